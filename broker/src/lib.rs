@@ -59,8 +59,6 @@ mod api_error;
 mod budget;
 mod cluster;
 pub mod config;
-pub mod controller;
-pub mod coordinator;
 mod grpc;
 mod health;
 mod http;
@@ -69,20 +67,22 @@ mod net;
 mod node;
 mod open_files;
 mod ops;
-pub mod partition;
 mod peer;
 pub mod replica;
 mod server;
 pub mod tls;
-pub mod topic;
 pub mod trusted_clock;
 
 pub use config::Config;
 /// The consensus under every partition and the controller.
 pub use highwater_consensus as raft;
 pub use highwater_consensus::{Clock, Reading};
+pub use highwater_controller as controller;
+pub use highwater_coordinator as coordinator;
+pub use highwater_partition as partition;
 /// What [`BrokerBuilder::file_system`] takes.
 pub use highwater_storage::fs;
+pub use highwater_topic as topic;
 pub use node::Error;
 pub use open_files::raise_open_file_limit;
 pub use server::{Addresses, Broker, BrokerBuilder, Connector, command_line};

@@ -21,9 +21,42 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-testscript",
         ],
     ),
+    ("highwater-topic", &["highwater-proto"]),
+    (
+        "highwater-partition",
+        &[
+            "highwater-consensus",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-topic",
+        ],
+    ),
+    (
+        "highwater-controller",
+        &[
+            "highwater-consensus",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-topic",
+        ],
+    ),
+    (
+        "highwater-coordinator",
+        &[
+            "highwater-consensus",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-testscript",
+        ],
+    ),
     (
         "highwater-broker",
         &[
+            "highwater-kafka",
+            "highwater-topic",
+            "highwater-partition",
+            "highwater-controller",
+            "highwater-coordinator",
             "highwater-consensus",
             "highwater-proto",
             "highwater-storage",
@@ -66,16 +99,12 @@ const MODULES: &[(&str, &[&str])] = &[
     ("access", &[]),
     ("budget", &[]),
     ("open_files", &[]),
-    ("topic", &[]),
     ("config", &[]),
     ("tls", &["config"]),
     ("health", &["tls"]),
     ("trusted_clock", &["health"]),
     ("metrics", &[]),
     ("net", &["config", "metrics", "tls"]),
-    ("partition", &[]),
-    ("controller", &[]),
-    ("coordinator", &[]),
     ("replica", &["controller", "coordinator", "partition"]),
     (
         "api_error",
@@ -176,8 +205,11 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// Crates that the broker exports under these names. A module may use one if its row names it.
+const MACHINES: &[&str] = &["controller", "coordinator", "partition"];
+
 /// Small modules that all may use.
-const EVERYBODYS: &[&str] = &["access", "budget", "open_files", "topic"];
+const EVERYBODYS: &[&str] = &["access", "budget", "open_files"];
 
 /// Files and folders that hold rules only.
 const PURE: &[&str] = &[
@@ -189,51 +221,51 @@ const PURE: &[&str] = &[
     "consensus/src/group.rs",
     "consensus/src/group/seeding.rs",
     "consensus/src/machine.rs",
-    "broker/src/partition/machine.rs",
-    "broker/src/partition/marks.rs",
-    "broker/src/partition/state.rs",
-    "broker/src/partition/pending.rs",
-    "broker/src/partition/producers.rs",
-    "broker/src/partition/retention.rs",
-    "broker/src/controller/machine.rs",
-    "broker/src/controller/coordinators.rs",
-    "broker/src/coordinator/assignor",
-    "broker/src/coordinator/catalog.rs",
-    "broker/src/coordinator/command.rs",
-    "broker/src/coordinator/commit.rs",
-    "broker/src/coordinator/draft.rs",
-    "broker/src/coordinator/event.rs",
-    "broker/src/coordinator/group.rs",
-    "broker/src/coordinator/heartbeat.rs",
-    "broker/src/coordinator/machine.rs",
-    "broker/src/coordinator/member.rs",
-    "broker/src/coordinator/observed.rs",
-    "broker/src/coordinator/offsets.rs",
-    "broker/src/coordinator/sessions.rs",
-    "broker/src/coordinator/size.rs",
-    "broker/src/coordinator/snapshot.rs",
-    "broker/src/coordinator/state.rs",
-    "broker/src/coordinator/subscription.rs",
-    "broker/src/coordinator/view.rs",
-    "broker/src/coordinator/wire.rs",
-    "broker/src/controller/machine/",
-    "broker/src/controller/encoding",
-    "broker/src/controller/event.rs",
-    "broker/src/controller/image.rs",
-    "broker/src/controller/image/",
-    "broker/src/controller/partition.rs",
-    "broker/src/controller/delta.rs",
-    "broker/src/controller/placement.rs",
-    "broker/src/controller/reconcile.rs",
-    "broker/src/controller/registrations.rs",
-    "broker/src/controller/snapshot.rs",
+    "partition/src/machine.rs",
+    "partition/src/marks.rs",
+    "partition/src/state.rs",
+    "partition/src/pending.rs",
+    "partition/src/producers.rs",
+    "partition/src/retention.rs",
+    "controller/src/machine.rs",
+    "controller/src/coordinators.rs",
+    "coordinator/src/assignor",
+    "coordinator/src/catalog.rs",
+    "coordinator/src/command.rs",
+    "coordinator/src/commit.rs",
+    "coordinator/src/draft.rs",
+    "coordinator/src/event.rs",
+    "coordinator/src/group.rs",
+    "coordinator/src/heartbeat.rs",
+    "coordinator/src/machine.rs",
+    "coordinator/src/member.rs",
+    "coordinator/src/observed.rs",
+    "coordinator/src/offsets.rs",
+    "coordinator/src/sessions.rs",
+    "coordinator/src/size.rs",
+    "coordinator/src/snapshot.rs",
+    "coordinator/src/state.rs",
+    "coordinator/src/subscription.rs",
+    "coordinator/src/view.rs",
+    "coordinator/src/wire.rs",
+    "controller/src/machine/",
+    "controller/src/encoding",
+    "controller/src/event.rs",
+    "controller/src/image.rs",
+    "controller/src/image/",
+    "controller/src/partition.rs",
+    "controller/src/delta.rs",
+    "controller/src/placement.rs",
+    "controller/src/reconcile.rs",
+    "controller/src/registrations.rs",
+    "controller/src/snapshot.rs",
     "broker/src/health/first_found.rs",
     "broker/src/health/log_finding.rs",
     "broker/src/node/founding/decision.rs",
     "broker/src/node/mending/treatment.rs",
     "broker/src/peer/liveness.rs",
     "broker/src/peer/wire.rs",
-    "broker/src/topic/",
+    "topic/src/",
     "broker/src/trusted_clock/",
     "client/src/producer/partitioner.rs",
     "client/src/producer/accumulator.rs",
@@ -479,6 +511,7 @@ fn exports() -> BTreeMap<String, String> {
         let module = words.next().expect("a path begins with a name");
         exports.extend(words.map(|word| (word.to_owned(), module.to_owned())));
     }
+    exports.retain(|name, _| !MACHINES.contains(&name.as_str()));
     exports
 }
 
@@ -526,7 +559,9 @@ fn the_modules_of_the_broker_have_no_cycle() {
     let mut wrong = Vec::new();
     for (place, (module, allowed)) in MODULES.iter().enumerate() {
         let below: Vec<_> = MODULES[..place].iter().map(|(below, _)| *below).collect();
-        let above = allowed.iter().filter(|other| !below.contains(other));
+        let above = allowed
+            .iter()
+            .filter(|other| !below.contains(other) && !MACHINES.contains(other));
         wrong.extend(above.map(|other| format!("{module} may use {other}")));
     }
     assert!(
@@ -547,7 +582,13 @@ fn modules_of_the_broker_use_only_those_that_they_may() {
         };
         let code = before_tests(&file.text).map(|(_, line)| line);
         let code: Vec<_> = code.filter(|line| !is_comment(line)).collect();
-        for name in names_of_the_root(&code.join("\n")) {
+        let code = MACHINES.iter().fold(code.join("\n"), |code, machine| {
+            code.replace(
+                &format!("highwater_{machine}::"),
+                &format!("crate::{machine}::"),
+            )
+        });
+        for name in names_of_the_root(&code) {
             let module = exports.get(name).map_or(name, String::as_str);
             let may = module == file.module
                 || module.starts_with("highwater_")

@@ -1,0 +1,335 @@
+//! What the controller's log says, and its bytes: the messages of `controller_events.proto`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_consensus::{GroupId, ReplicaId};
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
+use highwater_topic::config_keys::Overrides;
+use prost::Message;
+use uuid::Uuid;
+use wire::controller_event::Event as WireEvent;
+
+use super::codec::variants;
+use super::image::{Broker, BrokerState, Topic};
+use super::partition::{Partition, Recovery, Replica};
+
+/// Form of the events and of the snapshot that this program writes and understands.
+pub(super) const VERSION: u32 = 1;
+
+/// A change of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    /// The cluster exists from now on.
+    ClusterFounded { cluster_id: Uuid },
+    /// What every broker must understand.
+    FeatureLevelSet { level: u32 },
+    /// A broker, or what changed of it.
+    BrokerRegistered(Broker),
+    /// A topic.
+    TopicCreated(Arc<Topic>),
+    /// All overrides of a topic from now on.
+    TopicConfigsAltered {
+        topic_id: TopicId,
+        overrides: Overrides,
+    },
+    /// Partitions that follow those of the topic.
+    PartitionsAdded {
+        topic_id: TopicId,
+        partitions: Vec<Partition>,
+    },
+    /// A topic is gone.
+    TopicDeleted { topic_id: TopicId },
+    /// A broker holds nothing of a deleted topic any more.
+    TopicDeletionReported { topic_id: TopicId, broker: BrokerId },
+    /// Producer ids that are in use from now on.
+    ProducerIdsGranted {
+        first: ProducerId,
+        count: u32,
+        broker: BrokerId,
+    },
+    /// The replicas of a partition are changed from now on.
+    ReassignmentStarted {
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        target: Vec<Replica>,
+    },
+    /// A change of replicas is to be undone.
+    ReassignmentCancelled {
+        topic_id: TopicId,
+        partition: PartitionIndex,
+    },
+    /// A change of replicas is over; `is_done`: with those that were wanted.
+    ReassignmentEnded {
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        is_done: bool,
+    },
+    /// A broker holds nothing of a removed replica any more.
+    ReplicaRemovalReported { replica: ReplicaId },
+    /// Replicas that partitions of a topic have from now on.
+    ReplicationFactorSet {
+        topic_id: TopicId,
+        replication_factor: u32,
+    },
+    /// A partition begins again with one of its replicas, as another group.
+    PartitionRecovered {
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        group: GroupId,
+        survivor: ReplicaId,
+        recovery: Recovery,
+    },
+    /// It has durably begun.
+    RecoveryReported {
+        topic_id: TopicId,
+        partition: PartitionIndex,
+    },
+    /// What is to become of a broker.
+    BrokerStateSet {
+        broker: BrokerId,
+        state: BrokerState,
+    },
+    /// A broker is gone for good.
+    BrokerRemoved { broker: BrokerId },
+    /// The data directory of a broker was set back to an old copy.
+    BrokerSetBack { broker: BrokerId },
+    /// The cluster goes on as another one: the controller's majority was lost for good.
+    ClusterSucceeded { cluster_id: Uuid },
+}
+
+impl Event {
+    /// Whether clients or brokers may see what it changes.
+    pub(super) fn changes_metadata(&self) -> bool {
+        !matches!(self, Self::ProducerIdsGranted { .. })
+    }
+}
+
+/// The events of one entry as bytes.
+pub(super) fn encode(events: &[Event]) -> Bytes {
+    let wrap = |event: &Event| wire::ControllerEvent {
+        event: event.encode(),
+    };
+    let message = wire::ControllerEvents {
+        version: VERSION,
+        events: events.iter().map(wrap).collect(),
+    };
+    message.encode_to_vec().into()
+}
+
+/// The events of one entry. The error says what is not understood.
+pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
+    let message = wire::ControllerEvents::decode(data).map_err(|error| error.to_string())?;
+    if message.version != VERSION {
+        return Err(format!(
+            "events of version {} are not known",
+            message.version
+        ));
+    }
+    let unwrap = |event: wire::ControllerEvent| {
+        Event::decode(event.event.ok_or("it holds an event of an unknown kind")?)
+    };
+    message.events.into_iter().map(unwrap).collect()
+}
+
+variants! {
+    Event as WireEvent {
+        ClusterFounded { cluster_id: cluster_id } as ClusterFounded;
+        FeatureLevelSet { level: feature_level } as FeatureLevelSet;
+        BrokerRegistered(broker);
+        TopicCreated(topic);
+        TopicConfigsAltered { topic_id: topic_id, overrides: configs } as TopicConfigsAltered;
+        PartitionsAdded { topic_id: topic_id, partitions: partitions } as PartitionsAdded;
+        TopicDeleted { topic_id: topic_id } as TopicDeleted;
+        TopicDeletionReported { topic_id: topic_id, broker: broker_id } as TopicDeletionReported;
+        ProducerIdsGranted {
+            first: first_producer_id,
+            count: count,
+            broker: broker_id
+        } as ProducerIdsGranted;
+        ReassignmentStarted {
+            topic_id: topic_id,
+            partition: partition,
+            target: target
+        } as ReassignmentStarted;
+        ReassignmentCancelled {
+            topic_id: topic_id,
+            partition: partition
+        } as ReassignmentCancelled;
+        ReassignmentEnded {
+            topic_id: topic_id,
+            partition: partition,
+            is_done: is_done
+        } as ReassignmentEnded;
+        ReplicaRemovalReported { replica: replica_id } as ReplicaRemovalReported;
+        ReplicationFactorSet {
+            topic_id: topic_id,
+            replication_factor: replication_factor
+        } as ReplicationFactorSet;
+        PartitionRecovered {
+            topic_id: topic_id,
+            partition: partition,
+            group: group_id,
+            survivor: survivor_replica_id,
+            recovery: recovery
+        } as PartitionRecovered;
+        RecoveryReported { topic_id: topic_id, partition: partition } as RecoveryReported;
+        BrokerStateSet { broker: broker_id, state: state } as BrokerStateSet;
+        BrokerRemoved { broker: broker_id } as BrokerRemoved;
+        BrokerSetBack { broker: broker_id } as BrokerSetBack;
+        ClusterSucceeded { cluster_id: cluster_id } as ClusterSucceeded;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::image::{Listener, Start};
+
+    fn id(number: u128) -> TopicId {
+        TopicId(Uuid::from_u128(number))
+    }
+
+    fn replica(number: u64, broker: u32) -> Replica {
+        Replica {
+            id: ReplicaId(number),
+            broker: BrokerId(broker),
+        }
+    }
+
+    /// One event of each kind.
+    #[expect(clippy::too_many_lines, reason = "a table of cases")]
+    fn all() -> Vec<Event> {
+        let (topic_id, partition) = (id(7), PartitionIndex(3));
+        let overrides: Overrides = [("retention.ms".to_owned(), "5".to_owned())].into();
+        let recovery = Recovery {
+            lost: BTreeSet::from([BrokerId(2), BrokerId(5)]),
+            log_end_offset: 99,
+            has_begun: true,
+        };
+        let mut moving = Partition::new(GroupId(11), vec![replica(21, 1), replica(22, 2)]);
+        moving.epoch = 4;
+        moving.lost = BTreeSet::from([ReplicaId(22)]);
+        moving.recovery = Some(recovery.clone());
+        moving.reassignment = Some(crate::partition::Reassignment {
+            target: vec![replica(21, 1), replica(23, 3)],
+            is_cancelled: true,
+        });
+        let topic = Topic {
+            id: topic_id,
+            name: "flights".to_owned(),
+            replication_factor: 2,
+            partitions: vec![moving.clone()],
+            config: Arc::new(highwater_topic::config_keys::resolve(&overrides)),
+            overrides: overrides.clone(),
+        };
+        vec![
+            Event::ClusterFounded {
+                cluster_id: Uuid::from_u128(1),
+            },
+            Event::FeatureLevelSet { level: 1 },
+            Event::BrokerRegistered(Broker {
+                id: BrokerId(1),
+                incarnation_id: Uuid::from_u128(2),
+                controller_replica: ReplicaId(3),
+                listeners: vec![Listener {
+                    name: "peer".to_owned(),
+                    host: "::1".to_owned(),
+                    port: 7411,
+                }],
+                rack: Some("b".to_owned()),
+                state: BrokerState::Draining,
+                start: Start {
+                    number: 4,
+                    run_id: 77,
+                },
+            }),
+            Event::TopicCreated(Arc::new(topic)),
+            Event::TopicConfigsAltered {
+                topic_id,
+                overrides,
+            },
+            Event::PartitionsAdded {
+                topic_id,
+                partitions: vec![moving],
+            },
+            Event::TopicDeleted { topic_id },
+            Event::TopicDeletionReported {
+                topic_id,
+                broker: BrokerId(2),
+            },
+            Event::ProducerIdsGranted {
+                first: ProducerId(1000),
+                count: 500,
+                broker: BrokerId(2),
+            },
+            Event::ReassignmentStarted {
+                topic_id,
+                partition,
+                target: vec![replica(31, 1)],
+            },
+            Event::ReassignmentCancelled {
+                topic_id,
+                partition,
+            },
+            Event::ReassignmentEnded {
+                topic_id,
+                partition,
+                is_done: true,
+            },
+            Event::ReplicaRemovalReported {
+                replica: ReplicaId(22),
+            },
+            Event::ReplicationFactorSet {
+                topic_id,
+                replication_factor: 3,
+            },
+            Event::PartitionRecovered {
+                topic_id,
+                partition,
+                group: GroupId(12),
+                survivor: ReplicaId(21),
+                recovery,
+            },
+            Event::RecoveryReported {
+                topic_id,
+                partition,
+            },
+            Event::BrokerStateSet {
+                broker: BrokerId(2),
+                state: BrokerState::Replaceable,
+            },
+            Event::BrokerRemoved {
+                broker: BrokerId(2),
+            },
+            Event::BrokerSetBack {
+                broker: BrokerId(3),
+            },
+            Event::ClusterSucceeded {
+                cluster_id: Uuid::from_u128(9),
+            },
+        ]
+    }
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    #[test]
+    fn bytes_of_events_are_these() {
+        let found: Vec<_> = all()
+            .iter()
+            .map(|event| hex(&encode(std::slice::from_ref(event))))
+            .collect();
+        let expected: Vec<_> = include_str!("testdata/events.hex").lines().collect();
+        assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn events_are_read_as_they_were_written() {
+        assert_eq!(decode(&encode(&all())), Ok(all()));
+    }
+}

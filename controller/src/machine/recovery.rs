@@ -1,0 +1,159 @@
+//! Whether a partition may begin again with one of its replicas.
+//!
+//! A person decided that the others are gone for good; here is checked that this is about the
+//! partition as it is now, that it cannot go on without, and that the others are indeed gone. A
+//! broker that was silent for a moment is not: it may hold what nobody else does, and be back
+//! before the answer is read.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_consensus::machine::Decision;
+use highwater_proto::BrokerId;
+
+use super::{ControllerMachine, Decided, propose};
+use crate::command::{RecoverPartition, RecoveryReport, Response, Trace};
+use crate::error::Error;
+use crate::event::Event;
+use crate::image::{Broker, BrokerState, ClusterImage};
+use crate::partition::{Partition, Recovery, Replica};
+
+/// A broker that nobody has heard for so long counts as lost: longer than a restart takes, or a
+/// machine that is moved.
+const LOST_AFTER: Duration = Duration::from_secs(60);
+/// The same where its operator has said that it goes: `replace` and `decommission` name it. Longer
+/// than a machine stands still.
+pub const AWAY_AFTER: Duration = Duration::from_secs(5);
+
+impl ClusterImage {
+    /// How long nobody may have heard a broker before what it holds counts as lost.
+    pub fn lost_after(&self, broker: BrokerId) -> Duration {
+        let is_named = |broker: &Arc<Broker>| broker.state != BrokerState::Active;
+        match self.broker(broker).is_some_and(is_named) {
+            true => AWAY_AFTER,
+            false => LOST_AFTER,
+        }
+    }
+
+    /// Whether what is to be given up is lost: each replica was lost with its data directory, is of
+    /// no use, or is on a broker that has been silent for long.
+    ///
+    /// # Errors
+    /// The first broker that may hold it, and what to do.
+    pub fn check_lost(
+        &self,
+        partition: &Partition,
+        command: &RecoverPartition,
+    ) -> Result<(), String> {
+        let given_up = partition.replicas.iter();
+        let given_up = given_up.filter(|at| command.lost.contains(&at.broker));
+        for Replica { broker, .. } in given_up.filter(|at| !partition.lost.contains(&at.id)) {
+            match command.traces.get(broker) {
+                Some(Trace::Useless) => {}
+                Some(Trace::Silent(silence)) if *silence >= self.lost_after(*broker) => {}
+                Some(Trace::Silent(silence)) => {
+                    return Err(format!(
+                        "broker {broker} sent a heartbeat {:.1} s ago and may return with its data. It counts \
+                         as lost after {} s without a heartbeat; if its disk is lost, run `highwater cluster \
+                         replace {broker}`, and {} s are enough",
+                        silence.as_secs_f64(),
+                        LOST_AFTER.as_secs(),
+                        AWAY_AFTER.as_secs()
+                    ));
+                }
+                Some(Trace::Held) | None => {
+                    return Err(format!(
+                        "broker {broker} is up and its replica is not known to be damaged, so no recovery is \
+                         needed"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ControllerMachine {
+    pub(super) fn recover_partition(&self, command: &RecoverPartition) -> Decided {
+        let view = self.view();
+        let topic = self.find_any(&command.topic, command.topic_id)?;
+        let index = command.partition;
+        let partition = topic.partition(index).ok_or(Error::UnknownPartition {
+            topic: topic.name.clone(),
+            partition: index,
+        })?;
+        let cannot = |problem: String| {
+            let (topic, partition) = (topic.name.clone(), index);
+            Err(Error::CannotRecover {
+                topic,
+                partition,
+                problem,
+            })
+        };
+        if partition.epoch != command.epoch {
+            return cannot("its replicas changed since it was looked at: look again".to_owned());
+        }
+        let mut replicas = partition.replicas.iter();
+        let Some(survivor) = replicas.find(|at| at.id == command.survivor) else {
+            return cannot(format!(
+                "replica {} does not belong to this partition",
+                command.survivor.0
+            ));
+        };
+        let is_empty = view.beginner(topic, partition) == Some(*survivor);
+        let is_lost = partition.lost.contains(&survivor.id) && !is_empty;
+        if is_lost || command.lost.contains(&survivor.broker) {
+            return cannot(format!("replica {} is lost", survivor.id.0));
+        }
+        let held_by: BTreeSet<_> = partition.replicas.iter().map(|at| at.broker).collect();
+        if let Some(stranger) = command.lost.difference(&held_by).next() {
+            return cannot(format!("broker {stranger} holds no replica of it"));
+        }
+        let is_left =
+            |at: &&Replica| !partition.lost.contains(&at.id) && !command.lost.contains(&at.broker);
+        let left = partition.replicas.iter().filter(is_left).count();
+        if left * 2 > partition.replicas.len() {
+            return cannot(format!(
+                "{left} of {} replicas remain. That is a majority, so no recovery is needed",
+                partition.replicas.len()
+            ));
+        }
+        if let Err(problem) = view.check_lost(partition, command) {
+            return cannot(problem);
+        }
+        let mut lost = command.lost.clone();
+        if is_empty {
+            // So its broker knows that it is to begin without a log.
+            lost.insert(survivor.broker);
+        }
+        let recovered = Event::PartitionRecovered {
+            topic_id: topic.id,
+            partition: index,
+            group: view.next.group,
+            survivor: survivor.id,
+            recovery: Recovery {
+                lost,
+                log_end_offset: command.log_end_offset,
+                has_begun: false,
+            },
+        };
+        Ok(propose(&[recovered], Response::Done))
+    }
+
+    /// A report may come twice, or when the partition is another one.
+    pub(super) fn report_recovery(&self, report: &RecoveryReport) -> Decision<Response> {
+        let partition = self.view().partition(report.topic_id, report.partition);
+        let recovery = partition
+            .filter(|partition| partition.group == report.group)
+            .and_then(|partition| partition.recovery.as_ref());
+        if recovery.is_none_or(|recovery| recovery.has_begun) {
+            return self.unchanged(Response::Done);
+        }
+        let reported = Event::RecoveryReported {
+            topic_id: report.topic_id,
+            partition: report.partition,
+        };
+        propose(&[reported], Response::Done)
+    }
+}

@@ -1,0 +1,257 @@
+//! When records were in the log, at the latest.
+//!
+//! Records carry times that their producers chose: a reading of last month may have been appended a
+//! minute ago. So the age of a segment is not counted by them. Leaders note the time in the log
+//! ([`Events::noted`](super::state::Events)), and a partition remembers up to which offset its log
+//! went at some of these notes: whatever lies below was appended by then. Marks are part of the
+//! replicated state, so the age goes on over restarts, copies and new leaders.
+//!
+//! There are [`MAX_MARKS`] of them at most, spread evenly over the time that the log covers. A
+//! record's age is so taken for less than it is, by a twentieth of that time at most, and never for
+//! more.
+//!
+//! Records from before a partition had marks are *undated*: for them the times that they carry must
+//! do.
+
+use std::collections::VecDeque;
+
+use highwater_consensus::machine::Timestamp;
+use highwater_proto::internal::v1 as wire;
+use highwater_storage::Offset;
+
+/// Marks of one partition. Each takes 16 bytes of memory, and some more in every snapshot.
+const MAX_MARKS: usize = 48;
+
+/// Up to where the log went at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Mark {
+    next_offset: Offset,
+    at: Timestamp,
+}
+
+/// The marks of one partition.
+///
+/// Invariants: offsets rise, times never fall, and there are `MAX_MARKS` at most.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TimeMarks {
+    undated_below: Offset,
+    marks: VecDeque<Mark>,
+}
+
+impl TimeMarks {
+    /// The marks of a log that goes up to `next_offset` and whose records are all undated.
+    pub(super) fn undated(next_offset: Offset) -> Self {
+        Self {
+            undated_below: next_offset,
+            marks: VecDeque::new(),
+        }
+    }
+
+    /// Whether nothing is known of when the last record below `next_offset` was appended, nor ever
+    /// will be.
+    pub(super) fn is_undated(&self, next_offset: Offset) -> bool {
+        next_offset <= self.undated_below
+    }
+
+    /// The time by which all records below `next_offset` were in the log. `None` before anybody
+    /// noted it.
+    pub(super) fn appended_by(&self, next_offset: Offset) -> Option<Timestamp> {
+        let place = self
+            .marks
+            .partition_point(|mark| mark.next_offset < next_offset);
+        self.marks.get(place).map(|mark| mark.at)
+    }
+
+    /// The time of the last mark.
+    pub(super) fn last(&self) -> Option<Timestamp> {
+        self.marks.back().map(|mark| mark.at)
+    }
+
+    /// Whether a log that goes up to `next_offset` has records that a mark would date.
+    pub(super) fn is_behind(&self, next_offset: Offset) -> bool {
+        let marked = self.marks.back().map(|mark| mark.next_offset);
+        next_offset > marked.unwrap_or_default().max(self.undated_below)
+    }
+
+    /// The time as a leader may note it: times in the log do not go back.
+    pub(super) fn not_before_last(&self, now: Timestamp) -> Timestamp {
+        self.last().map_or(now, |last| last.max(now))
+    }
+
+    /// A leader noted the time when the log went up to `next_offset`.
+    pub(super) fn note(&mut self, next_offset: Offset, now: Timestamp) {
+        if !self.is_behind(next_offset) {
+            return;
+        }
+        let at = self.not_before_last(now);
+        self.marks.push_back(Mark { next_offset, at });
+        if self.marks.len() > MAX_MARKS {
+            self.thin_out();
+        }
+    }
+
+    /// Removes the mark whose neighbours are closest in time: the first and the last one stay.
+    fn thin_out(&mut self) {
+        let around = |place: usize| {
+            let (before, after) = (self.marks[place - 1].at, self.marks[place + 1].at);
+            after.0.abs_diff(before.0)
+        };
+        if let Some(place) = (1..self.marks.len() - 1).min_by_key(|place| around(*place)) {
+            self.marks.remove(place);
+        }
+    }
+
+    /// The records below `log_start` are gone. The last mark stays: it tells whether there is
+    /// anything new.
+    pub(super) fn forget_below(&mut self, log_start: Offset) {
+        while self.marks.len() > 1 && self.marks[0].next_offset <= log_start {
+            self.marks.pop_front();
+        }
+    }
+
+    pub(super) fn encode(&self) -> wire::TimeMarks {
+        let encode = |mark: &Mark| wire::TimeMark {
+            next_offset: mark.next_offset.0,
+            timestamp_ms: mark.at.0,
+        };
+        wire::TimeMarks {
+            undated_below: self.undated_below.0,
+            marks: self.marks.iter().map(encode).collect(),
+        }
+    }
+
+    /// The marks of a snapshot; the error says why they make no sense.
+    pub(super) fn decode(wire: &wire::TimeMarks) -> Result<Self, String> {
+        let decode = |mark: &wire::TimeMark| Mark {
+            next_offset: Offset(mark.next_offset),
+            at: Timestamp(mark.timestamp_ms),
+        };
+        let marks: VecDeque<_> = wire.marks.iter().map(decode).collect();
+        let mut pairs = marks.iter().zip(marks.iter().skip(1));
+        let is_ordered =
+            pairs.all(|(one, next)| one.next_offset < next.next_offset && one.at <= next.at);
+        if !is_ordered {
+            return Err("its marks of time are not in order".to_owned());
+        }
+        let mut decoded = Self {
+            undated_below: Offset(wire.undated_below),
+            marks,
+        };
+        // Another program may keep more.
+        while decoded.marks.len() > MAX_MARKS {
+            decoded.thin_out();
+        }
+        Ok(decoded)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE_MS: i64 = 60_000;
+    const WEEK_MINUTES: i64 = 7 * 24 * 60;
+
+    fn at(minute: i64) -> Timestamp {
+        Timestamp(minute * MINUTE_MS)
+    }
+
+    #[test]
+    fn records_are_as_old_as_the_first_note_behind_them() {
+        let mut marks = TimeMarks::default();
+        assert_eq!(marks.appended_by(Offset(1)), None);
+        marks.note(Offset(10), at(1));
+        marks.note(Offset(20), at(5));
+        let found = [1, 10, 11, 20, 21].map(|end| marks.appended_by(Offset(end)));
+        assert_eq!(
+            found,
+            [Some(at(1)), Some(at(1)), Some(at(5)), Some(at(5)), None]
+        );
+    }
+
+    #[test]
+    fn a_log_without_new_records_wants_no_mark() {
+        let mut marks = TimeMarks::default();
+        assert!(!marks.is_behind(Offset(0)));
+        assert!(marks.is_behind(Offset(3)));
+        marks.note(Offset(3), at(1));
+        let before = marks.clone();
+        assert!(!marks.is_behind(Offset(3)));
+        marks.note(Offset(3), at(9));
+        assert_eq!(marks, before);
+        marks.forget_below(Offset(3));
+        assert!(!marks.is_behind(Offset(3)), "all of it was trimmed");
+    }
+
+    #[test]
+    fn times_do_not_go_back() {
+        let mut marks = TimeMarks::default();
+        marks.note(Offset(1), at(7));
+        marks.note(Offset(2), at(3));
+        marks.note(Offset(3), at(8));
+        let found = [1, 2, 3].map(|end| marks.appended_by(Offset(end)));
+        assert_eq!(found, [Some(at(7)), Some(at(7)), Some(at(8))]);
+        assert_eq!(marks.not_before_last(at(2)), at(8));
+    }
+
+    #[test]
+    fn marks_are_few_and_a_week_is_dated_to_a_few_hours() {
+        let mut marks = TimeMarks::default();
+        for minute in 1..=WEEK_MINUTES {
+            marks.note(Offset(minute.unsigned_abs()), at(minute));
+            assert!(marks.marks.len() <= MAX_MARKS);
+        }
+        for minute in 1..=WEEK_MINUTES {
+            let dated = marks.appended_by(Offset(minute.unsigned_abs())).unwrap();
+            let late_ms = dated.0 - at(minute).0;
+            assert!(
+                (0..=WEEK_MINUTES * MINUTE_MS / 20).contains(&late_ms),
+                "{late_ms}"
+            );
+        }
+    }
+
+    #[test]
+    fn marks_leave_with_their_records() {
+        let mut marks = TimeMarks::default();
+        for minute in 1..=4_i64 {
+            marks.note(Offset(minute.unsigned_abs() * 10), at(minute));
+        }
+        marks.forget_below(Offset(25));
+        assert_eq!(marks.marks.len(), 2);
+        assert_eq!(marks.appended_by(Offset(26)), Some(at(3)));
+    }
+
+    #[test]
+    fn records_from_before_the_first_mark_stay_undated() {
+        let mut marks = TimeMarks::undated(Offset(10));
+        assert!(marks.is_undated(Offset(10)) && !marks.is_undated(Offset(11)));
+        assert!(!marks.is_behind(Offset(10)), "nobody is woken for them");
+        marks.note(Offset(10), at(1));
+        assert_eq!(marks, TimeMarks::undated(Offset(10)));
+        assert!(marks.is_behind(Offset(11)));
+    }
+
+    #[test]
+    fn marks_out_of_order_are_refused_and_too_many_are_thinned_out() {
+        let decode = |marks: &[(u64, i64)]| {
+            let marks = marks
+                .iter()
+                .map(|(next_offset, timestamp_ms)| wire::TimeMark {
+                    next_offset: *next_offset,
+                    timestamp_ms: *timestamp_ms,
+                });
+            TimeMarks::decode(&wire::TimeMarks {
+                undated_below: 0,
+                marks: marks.collect(),
+            })
+        };
+        assert!(decode(&[(1, 5), (2, 5)]).is_ok());
+        assert!(decode(&[(1, 5), (1, 6)]).is_err());
+        assert!(decode(&[(1, 5), (2, 4)]).is_err());
+        let many: Vec<_> = (1..200_i64)
+            .map(|number| (number.unsigned_abs(), number))
+            .collect();
+        assert_eq!(decode(&many).unwrap().marks.len(), MAX_MARKS);
+    }
+}
