@@ -70,6 +70,7 @@ macro_rules! variants {
     }) => {
         impl $kind {
             /// Its message; `None` for what is not sent.
+            #[allow(unreachable_pub, reason = "only some of the types are exported")]
             pub fn encode(&self) -> Option<$wire> {
                 Some(match self {
                     $(Self::$variant $({ $($field,)* .. })? $(($value))? => $wire::$variant(
@@ -83,6 +84,7 @@ macro_rules! variants {
             }
 
             /// What a message says. The error says what is wrong with it.
+            #[allow(unreachable_pub, reason = "only some of the types are exported")]
             pub fn decode(message: $wire) -> Result<Self, String> {
                 Ok(match message {
                     $($wire::$variant(message) => {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_consensus;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, EntryKind, NewEntry, Timestamp, Unlawful,
 };
@@ -14,7 +13,7 @@ use super::catalog::Catalog;
 use super::command::{
     Command, Commit, ExpiredMember, Expiry, FetchOffsets, Heartbeat, Presence, Response,
 };
-use super::draft::Draft;
+use super::dhighwater_consensus::Draft;
 use super::error::Error;
 use super::event::{Change, Event};
 use super::group::Group;
