@@ -223,6 +223,30 @@ pub fn split_first(batches: &mut Bytes) -> Result<Option<(BatchHeader, Bytes)>, 
     Ok(Some((header, batches.split_to(needed))))
 }
 
+/// A batch without records that takes `offset_count` offsets, one at least. It moves a reader past
+/// them.
+#[must_use]
+pub fn empty(base_offset: Offset, offset_count: u32, leader_epoch: i32) -> Bytes {
+    let mut header = BatchHeader {
+        base_offset,
+        batch_bytes: u32::try_from(HEADER_BYTES).expect("61 bytes"),
+        leader_epoch,
+        crc: 0,
+        compression: Compression::None,
+        timestamp_type: TimestampType::CreateTime,
+        transactional: false,
+        control: false,
+        delete_horizon: false,
+        base_timestamp_ms: -1,
+        max_timestamp_ms: -1,
+        producer: None,
+        offset_count,
+        record_count: 0,
+    };
+    header.crc = checksum(&header.encode());
+    Bytes::copy_from_slice(&header.encode())
+}
+
 /// The checksum that belongs into a batch of at least [`HEADER_BYTES`].
 pub(super) fn checksum(batch: &[u8]) -> u32 {
     crc32c::crc32c(&batch[CHECKSUMMED_FROM..])

@@ -24,6 +24,7 @@ mod encode;
 mod error;
 mod header;
 mod iterate;
+mod normalize;
 mod patch;
 mod readable;
 mod record;
@@ -35,11 +36,12 @@ pub use encode::BatchBuilder;
 pub use error::Error;
 pub use header::{
     BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, NO_LEADER_EPOCH, ProducerStamp, TimestampType,
-    split_first,
+    empty, split_first,
 };
 pub use iterate::{BadBatch, Headers, Record, Records};
+pub use normalize::normalize;
 pub use patch::{set_log_append_time, set_position, set_producer};
-pub use readable::check_readable;
+pub use readable::{check_max_timestamp, check_readable};
 pub use record::{Header, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem};
 pub use validate::{Limits, validate};
 

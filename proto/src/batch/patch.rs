@@ -42,7 +42,10 @@ pub fn set_producer(batch: &mut [u8], producer: Option<ProducerStamp>) -> Result
     rewrite(batch, |header| header.producer = producer)
 }
 
-fn rewrite(batch: &mut [u8], change: impl FnOnce(&mut BatchHeader)) -> Result<(), Error> {
+pub(super) fn rewrite(
+    batch: &mut [u8],
+    change: impl FnOnce(&mut BatchHeader),
+) -> Result<(), Error> {
     let mut header = BatchHeader::parse(batch)?;
     change(&mut header);
     batch[..super::HEADER_BYTES].copy_from_slice(&header.encode());

@@ -18,9 +18,34 @@ pub fn check_readable(
     header: &BatchHeader,
     max_decompressed_bytes: usize,
 ) -> Result<(), Error> {
-    if header.compression == Compression::None {
-        return Ok(());
+    greatest_timestamp(batch, header, max_decompressed_bytes).map(drop)
+}
+
+/// As [`check_readable`], and checks the header's max timestamp against the records.
+///
+/// # Errors
+/// Those of [`check_readable`]; [`Error::MaxTimestamp`] only for records that can be read.
+pub fn check_max_timestamp(
+    batch: &[u8],
+    header: &BatchHeader,
+    max_decompressed_bytes: usize,
+) -> Result<(), Error> {
+    let declared = header.max_timestamp_ms;
+    match greatest_timestamp(batch, header, max_decompressed_bytes)? {
+        greatest if greatest == declared => Ok(()),
+        greatest => Err(Error::MaxTimestamp { declared, greatest }),
     }
+}
+
+fn greatest_timestamp(
+    batch: &[u8],
+    header: &BatchHeader,
+    max_decompressed_bytes: usize,
+) -> Result<i64, Error> {
+    if header.compression == Compression::None {
+        return Ok(header.max_timestamp_ms);
+    }
+    let mut greatest = i64::MIN;
     let compressed = batch.get(HEADER_BYTES..).unwrap_or_default();
     let mut pieces = Pieces::new(header.compression, compressed, max_decompressed_bytes)?;
     let (mut bytes, mut at) = (Vec::new(), 0);
@@ -42,16 +67,17 @@ pub fn check_readable(
             problem,
         };
         let layout = record::parse(&bytes, at, index).map_err(malformed)?;
-        let timestamp_ms = header.base_timestamp_ms;
-        timestamp_ms
+        let timestamp_ms = header
+            .base_timestamp_ms
             .checked_add(layout.timestamp_delta_ms)
             .ok_or_else(|| malformed(Problem::Timestamp))?;
+        greatest = greatest.max(timestamp_ms);
         at = layout.end;
     }
     bytes.drain(..at);
     while bytes.is_empty() && pieces.append_next(&mut bytes)? {}
     if bytes.is_empty() {
-        return Ok(());
+        return Ok(greatest);
     }
     Err(Error::BytesAfterRecords {
         bytes: bytes.len() as u64,
