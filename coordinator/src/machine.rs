@@ -13,7 +13,7 @@ use super::catalog::Catalog;
 use super::command::{
     Command, Commit, ExpiredMember, Expiry, FetchOffsets, Heartbeat, Presence, Response,
 };
-use super::dhighwater_consensus::Draft;
+use super::draft::Draft;
 use super::error::Error;
 use super::event::{Change, Event};
 use super::group::Group;
@@ -48,7 +48,7 @@ impl Default for Limits {
         Self {
             max_groups: 100_000,
             max_members: 5_000,
-            max_bytes: raft::Config::default().snapshot_bytes / 4 * 3,
+            max_bytes: highwater_consensus::Config::default().snapshot_bytes / 4 * 3,
         }
     }
 }
