@@ -8,9 +8,7 @@ use uuid::Uuid;
 
 use crate::health::{HealthFinding, HealthState};
 use crate::metrics::Metrics;
-use crate::ops::{
-    BrokerMetadata, BrokerState, ClusterMetadata, PartitionMetadata, PlannedMove, TopicMetadata,
-};
+use crate::ops::{BrokerMetadata, BrokerState, ClusterMetadata, PartitionMetadata, TopicMetadata};
 
 pub(super) fn topic_id(id: TopicId) -> Bytes {
     Bytes::copy_from_slice(id.as_bytes())
@@ -104,17 +102,6 @@ impl From<TopicMetadata> for v1::TopicMetadata {
             topic_id: topic_id(topic.id),
             partitions: (0..).zip(topic.partitions).map(partition).collect(),
             name: topic.name,
-        }
-    }
-}
-
-impl From<PlannedMove> for v1::PlannedMove {
-    fn from(planned: PlannedMove) -> Self {
-        Self {
-            topic: planned.topic,
-            partition: planned.partition.0,
-            from_broker_ids: broker_ids(&planned.from),
-            to_broker_ids: broker_ids(&planned.to),
         }
     }
 }

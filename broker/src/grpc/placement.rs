@@ -26,7 +26,13 @@ fn wanted_move(wanted: v1::PartitionMove) -> Result<PartitionMove, ApiError> {
 }
 
 fn planned(moves: Vec<PlannedMove>) -> Vec<v1::PlannedMove> {
-    moves.into_iter().map(Into::into).collect()
+    let encode = |planned: PlannedMove| v1::PlannedMove {
+        topic: planned.topic,
+        partition: planned.partition.0,
+        from_broker_ids: broker_ids(&planned.from),
+        to_broker_ids: broker_ids(&planned.to),
+    };
+    moves.into_iter().map(encode).collect()
 }
 
 impl From<Move> for v1::Move {
