@@ -12,6 +12,8 @@ use std::sync::Arc;
 use highwater_proto::ApiError;
 use tokio::time::Instant;
 
+use crate::clients::Client;
+
 pub(crate) use methods::access_to;
 #[cfg(test)]
 pub(crate) use methods::{Access, METHODS};
@@ -60,6 +62,7 @@ pub(crate) struct Caller {
     principal: Principal,
     listener: Arc<str>,
     deadline: Option<Instant>,
+    client: Option<Arc<Client>>,
 }
 
 impl Caller {
@@ -70,7 +73,18 @@ impl Caller {
             principal,
             listener,
             deadline,
+            client: None,
         }
+    }
+
+    /// The same caller on a connection that is listed.
+    pub(crate) fn with_client(self, client: Option<Arc<Client>>) -> Self {
+        Self { client, ..self }
+    }
+
+    /// Its connection.
+    pub(crate) fn client(&self) -> Option<&Client> {
+        self.client.as_deref()
     }
 
     /// The name of the listener that it came in by.

@@ -57,11 +57,13 @@
 mod access;
 mod api_error;
 mod budget;
+mod clients;
 mod cluster;
 pub mod config;
 mod grpc;
 mod health;
 mod http;
+mod kafka;
 mod metrics;
 mod net;
 mod node;

@@ -176,12 +176,14 @@ macro_rules! ask {
 
 mod clock;
 mod cluster;
+mod connections;
 mod group;
 mod moves;
 mod recovery;
 mod topic;
 
 pub use cluster::{BrokerDescription, ClusterDescription, Finding};
+pub use connections::ClientConnection;
 pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};
 pub use moves::Moves;
 pub use topic::{PartitionDescription, TopicDescription, TopicSummary};

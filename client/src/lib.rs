@@ -61,8 +61,8 @@ mod tls;
 mod watch;
 
 pub use admin::{
-    Admin, BrokerDescription, ClusterDescription, ConfigChanges, CreatedTopic, Finding,
-    GroupDescription, GroupState, GroupSummary, MemberDescription, Moves, NewTopic,
+    Admin, BrokerDescription, ClientConnection, ClusterDescription, ConfigChanges, CreatedTopic,
+    Finding, GroupDescription, GroupState, GroupSummary, MemberDescription, Moves, NewTopic,
     PartitionDescription, TopicDescription, TopicSummary,
 };
 pub use client::{Client, ClientBuilder};

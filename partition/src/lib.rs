@@ -25,7 +25,7 @@ mod testing;
 
 pub use error::Error;
 pub use leaderships::Leaderships;
-pub use machine::{Command, Limits, PartitionMachine, Response, TrimTo};
+pub use machine::{Command, FirstSequence, Limits, PartitionMachine, Response, TrimTo};
 pub use marks::TimeMarks;
 pub use producers::ProducerTable;
 pub use replica::PartitionReplica;

@@ -49,6 +49,8 @@ pub enum Command {
         batch: Bytes,
         /// Its header.
         header: BatchHeader,
+        /// Where its producer may begin if the partition does not know it.
+        first_sequence: FirstSequence,
     },
     /// Drop records.
     Trim {
@@ -65,6 +67,15 @@ pub enum Command {
         /// When the clock was found to be right.
         trusted: Timestamp,
     },
+}
+
+/// The sequence with which a producer may begin in a partition that does not remember it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FirstSequence {
+    /// Only 0: any other batch might overtake an earlier one.
+    Zero,
+    /// Any: the sender knows of no earlier batch that is still to come.
+    Any,
 }
 
 /// The log start that a trim asks for.
@@ -164,7 +175,11 @@ impl PartitionMachine {
         now: Timestamp,
     ) -> Result<Decision<Response>, Error> {
         match command {
-            Command::Produce { batch, header } => self.decide_produce(config, batch, &header, now),
+            Command::Produce {
+                batch,
+                header,
+                first_sequence,
+            } => self.decide_produce(config, batch, &header, first_sequence, now),
             Command::Trim { to } => self.decide_trim(to),
             Command::ExpireProducers { trusted } => Ok(self.decide_expiry(trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),
@@ -178,10 +193,11 @@ impl PartitionMachine {
         config: &TopicConfig,
         batch: Bytes,
         header: &BatchHeader,
+        first: FirstSequence,
         now: Timestamp,
     ) -> Result<Decision<Response>, Error> {
         if let Some(stamp) = &header.producer
-            && let Some(answer) = self.place(stamp, header.record_count)?
+            && let Some(answer) = self.place(stamp, header.record_count, first)?
         {
             return Ok(answer);
         }
@@ -214,9 +230,10 @@ impl PartitionMachine {
         &self,
         stamp: &ProducerStamp,
         record_count: u32,
+        first: FirstSequence,
     ) -> Result<Option<Decision<Response>>, Error> {
         let Some(progress) = self.progress(stamp) else {
-            return self.admit(stamp).map(|()| None);
+            return self.admit(stamp, first).map(|()| None);
         };
         match progress.place(stamp, record_count) {
             Place::Next => Ok(None),
@@ -246,8 +263,8 @@ impl PartitionMachine {
     }
 
     /// Lets a producer in that is not remembered.
-    fn admit(&self, stamp: &ProducerStamp) -> Result<(), Error> {
-        if stamp.sequence != highwater_proto::Sequence(0) {
+    fn admit(&self, stamp: &ProducerStamp, first: FirstSequence) -> Result<(), Error> {
+        if first == FirstSequence::Zero && stamp.sequence != highwater_proto::Sequence(0) {
             return Err(Error::UnknownProducerId {
                 producer_id: stamp.id,
                 sequence: stamp.sequence,

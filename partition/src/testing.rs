@@ -57,5 +57,9 @@ pub(crate) fn batch(
 /// The command that appends such a batch.
 pub(crate) fn produce(producer: Option<ProducerStamp>, record_count: u32) -> Command {
     let (batch, header) = batch(producer, record_count, 0);
-    Command::Produce { batch, header }
+    Command::Produce {
+        batch,
+        header,
+        first_sequence: crate::FirstSequence::Zero,
+    }
 }

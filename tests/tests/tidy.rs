@@ -96,6 +96,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
 /// [`EVERYBODYS`]. With `HIGHWATER_UPDATE_DOCS=1` the table in ARCHITECTURE.md is written from
 /// here.
 const MODULES: &[(&str, &[&str])] = &[
+    ("clients", &[]),
     ("access", &[]),
     ("budget", &[]),
     ("open_files", &[]),
@@ -172,6 +173,7 @@ const MODULES: &[(&str, &[&str])] = &[
         "grpc",
         &["api_error", "config", "health", "metrics", "net", "ops"],
     ),
+    ("kafka", &["api_error", "config", "metrics", "net", "ops"]),
     (
         "http",
         &[
@@ -194,6 +196,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "grpc",
             "health",
             "http",
+            "kafka",
             "metrics",
             "net",
             "node",
@@ -209,7 +212,7 @@ const MODULES: &[(&str, &[&str])] = &[
 const MACHINES: &[&str] = &["controller", "coordinator", "partition"];
 
 /// Small modules that all may use.
-const EVERYBODYS: &[&str] = &["access", "budget", "open_files"];
+const EVERYBODYS: &[&str] = &["access", "budget", "clients", "open_files"];
 
 /// Files and folders that hold rules only.
 const PURE: &[&str] = &[

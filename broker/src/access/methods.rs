@@ -51,6 +51,10 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
     ),
     ("/highwater.v1.ClusterService/GetMetadata", Filtered),
     ("/highwater.v1.ClusterService/WatchMetadata", Filtered),
+    (
+        "/highwater.v1.ConnectionsService/ListConnections",
+        Cluster(Describe),
+    ),
     ("/highwater.v1.FetchService/Fetch", Topic(Read)),
     ("/highwater.v1.FetchService/Subscribe", Topic(Read)),
     ("/highwater.v1.GroupsService/CommitOffsets", Group(Read)),

@@ -30,14 +30,14 @@ pub use effective::Effective;
 pub use error::{Error, Problem, Source};
 pub use groups::GroupsConfig;
 pub use layers::Layers;
-pub(crate) use named_listener::CLIENT_LISTENER;
 pub use named_listener::NamedListener;
+pub(crate) use named_listener::{CLIENT_LISTENER, default_listener};
 pub use otlp::OtlpConfig;
 pub use reference::reference;
 pub use requests::{AdminConfig, FetchConfig, OffsetsConfig, ProduceConfig, RequestsConfig};
 pub use server::{
-    Http2Config, HttpListenerConfig, ListenerConfig, LogConfig, LogFormat, PeerListenerConfig,
-    ServerConfig,
+    Http2Config, HttpListenerConfig, KafkaListenerConfig, ListenerConfig, LogConfig, LogFormat,
+    PeerListenerConfig, ServerConfig,
 };
 pub use tls::TlsConfig;
 pub use upkeep::{ShardsConfig, StorageConfig, TopicsConfig, UpkeepConfig};
@@ -115,6 +115,10 @@ impl Config {
         self.log.check(check);
         self.otlp.check(check);
         self.server.check(check, self.insecure);
+        if self.server.kafka.is_on() && i32::try_from(self.broker_id).is_err() {
+            let reason = "Kafka's clients know ids up to 2147483647: unset server.kafka.address";
+            check.wrong("broker_id", self.broker_id, reason.to_owned());
+        }
         self.requests.check(check);
         self.produce.check(check, &self.requests);
         self.fetch.check(check, &self.requests);

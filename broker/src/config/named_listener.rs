@@ -6,6 +6,8 @@ use super::server::split_host_port;
 
 /// The name of the listener that is always there.
 pub(crate) const CLIENT_LISTENER: &str = "client";
+/// What the names of Kafka's listeners begin with. No name that an operator chooses has a slash.
+pub(super) const KAFKA_PREFIX: &str = "kafka/";
 /// Names of listeners that are not for clients, and of the one that is always there.
 const TAKEN_NAMES: &[&str] = &[CLIENT_LISTENER, "peer", "http"];
 /// Listeners beside the one that is always there. Each name stands in the metadata of each broker.
@@ -26,6 +28,15 @@ pub struct NamedListener {
     pub address: SocketAddr,
     /// Host and port that its clients are told to use; `None`: the address that was bound.
     pub advertised: Option<(String, u16)>,
+}
+
+/// The first listener of the protocol that the listener `name` speaks.
+pub(crate) fn default_listener(name: &str) -> &'static str {
+    if name.starts_with(KAFKA_PREFIX) {
+        "kafka/client"
+    } else {
+        CLIENT_LISTENER
+    }
 }
 
 /// The listeners of `NAME=IP:PORT@HOST:PORT,...`; `None` where the text is not such a list.

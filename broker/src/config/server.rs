@@ -7,7 +7,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 use super::check::{Bound, Check};
-use super::named_listener::{self, NAMED_LISTENERS, NamedListener};
+use super::named_listener::{self, CLIENT_LISTENER, KAFKA_PREFIX, NAMED_LISTENERS, NamedListener};
 use super::setting::settings;
 use super::tls::TlsConfig;
 
@@ -16,6 +16,8 @@ settings! {
     pub struct ServerConfig {
         /// gRPC for clients.
         pub client: ListenerConfig = ListenerConfig::default();
+        /// Kafka's protocol for clients.
+        pub kafka: KafkaListenerConfig = KafkaListenerConfig::default();
         /// gRPC for the other brokers of the cluster.
         pub peer: PeerListenerConfig = PeerListenerConfig::default();
         /// HTTP for probes.
@@ -59,6 +61,29 @@ settings! {
         /// Connections at once at each of these listeners; further ones are closed. Each can hold a
         /// window of unread bytes.
         pub max_connections: usize = 1024, in 1..=1 << 20;
+    }
+}
+
+settings! {
+    /// The listener for Kafka's clients. All brokers of a cluster need one, or none.
+    pub struct KafkaListenerConfig {
+        /// IP address and port, such as `127.0.0.1:9092`; port 0 takes any free one; empty: the
+        /// broker does not speak Kafka's protocol.
+        pub address: String = String::new();
+        /// Host and port that clients are told to use; empty: the address that was bound.
+        pub advertised: String = String::new();
+        /// Further listeners, each with its advertised address, as in `server.client.named`.
+        pub named: String = String::new();
+        /// Takes connections with TLS only, here and at the named listeners (`server.tls`).
+        pub tls: bool = false;
+        /// Connections at once at each of these listeners; further ones are closed.
+        pub max_connections: usize = 10_000, in 1..=1 << 20;
+        /// A connection without requests is closed after this time. Longer than the 9 minutes after
+        /// which Java's clients close it themselves.
+        pub idle_timeout_ms: u32 = 600_000, in 100..=86_400_000;
+        /// Creates a missing topic, with the default partitions and replicas, when a client asks
+        /// for its metadata and allows that.
+        pub auto_create_topics: bool = false;
     }
 }
 
@@ -109,20 +134,17 @@ impl ServerConfig {
             &self.client.address,
             insecure,
         );
-        let named = named_listener::parse_all(&self.client.named);
-        check.that(
-            "server.client.named",
-            format_args!("{:?}", self.client.named),
-            named.is_some(),
-            NAMED_LISTENERS,
-        );
-        for listener in named.unwrap_or_default() {
-            check_reach(check, "server.client.named", listener.address, insecure);
+        check_named(check, "server.client.named", &self.client.named, insecure);
+        // Named listeners are further ones, so they need the first.
+        if self.kafka.is_on() || !self.kafka.named.is_empty() {
+            check_address(check, "server.kafka.address", &self.kafka.address, insecure);
         }
+        check_named(check, "server.kafka.named", &self.kafka.named, insecure);
         check_address(check, "server.peer.address", &self.peer.address, insecure);
         check_address(check, "server.http.address", &self.http.address, insecure);
         for (key, advertised) in [
             ("server.client.advertised", &self.client.advertised),
+            ("server.kafka.advertised", &self.kafka.advertised),
             ("server.peer.advertised", &self.peer.advertised),
         ] {
             check.that(
@@ -148,6 +170,7 @@ impl ServerConfig {
                 self.peer.tls,
                 has_identity && has_peer_ca,
             ),
+            ("server.kafka.tls", self.kafka.tls, has_identity),
             ("server.http.tls", self.http.tls, has_identity),
         ] {
             let needed = if key == "server.peer.tls" {
@@ -174,6 +197,27 @@ impl ListenerConfig {
     }
 }
 
+impl KafkaListenerConfig {
+    pub(crate) fn is_on(&self) -> bool {
+        !self.address.is_empty()
+    }
+
+    /// All listeners for Kafka's clients, the one at `address` first.
+    pub(crate) fn listeners(&self) -> Vec<NamedListener> {
+        let first = self.address.parse().ok().map(|address| NamedListener {
+            name: CLIENT_LISTENER.to_owned(),
+            address,
+            advertised: split_host_port(&self.advertised),
+        });
+        let named = named_listener::parse_all(&self.named).unwrap_or_default();
+        let prefixed = |listener: NamedListener| NamedListener {
+            name: format!("{KAFKA_PREFIX}{}", listener.name),
+            ..listener
+        };
+        first.into_iter().chain(named).map(prefixed).collect()
+    }
+}
+
 impl PeerListenerConfig {
     /// Host and port that other brokers are told to use, given what was bound.
     #[must_use]
@@ -184,6 +228,19 @@ impl PeerListenerConfig {
 
 fn advertised_or(advertised: &str, bound: SocketAddr) -> (String, u16) {
     split_host_port(advertised).unwrap_or_else(|| (bound.ip().to_string(), bound.port()))
+}
+
+fn check_named(check: &mut Check, key: &'static str, text: &str, insecure: bool) {
+    let named = named_listener::parse_all(text);
+    check.that(
+        key,
+        format_args!("{text:?}"),
+        named.is_some(),
+        NAMED_LISTENERS,
+    );
+    for listener in named.unwrap_or_default() {
+        check_reach(check, key, listener.address, insecure);
+    }
 }
 
 fn check_address(check: &mut Check, key: &'static str, text: &str, insecure: bool) {

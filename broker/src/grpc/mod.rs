@@ -6,6 +6,7 @@
 mod admin;
 mod clock;
 mod cluster;
+mod connections;
 mod decode;
 mod encode;
 mod fetch;
@@ -21,6 +22,7 @@ mod subscribe;
 pub(crate) use admin::Admin;
 pub(crate) use clock::Clock;
 pub(crate) use cluster::Cluster;
+pub(crate) use connections::Connections;
 pub(crate) use fetch::Fetch;
 pub(crate) use groups::Groups;
 pub(crate) use offsets::Offsets;

@@ -36,7 +36,7 @@ impl Offsets {
             Spec::AtOffset(offset) => OffsetAt::Record(Offset(offset)),
         };
         let named = partition(item.partition.as_ref())?;
-        self.0.find_offset(caller, named, at).await
+        self.0.find_offset(caller, named, None, at).await
     }
 }
 

@@ -191,15 +191,13 @@ impl Rules {
         };
         let charges = MessageCharges::default();
         let (mut parts, body) = request.into_parts();
-        let listener = parts
-            .extensions
-            .get::<Origin>()
-            .map(|origin| origin.listener.clone());
-        parts.extensions.insert(Caller::new(
-            Principal::Anonymous,
-            listener.unwrap_or_default().into(),
+        let agent = parts.headers.get(http::header::USER_AGENT);
+        let caller = caller(
+            parts.extensions.get(),
+            agent.and_then(|agent| agent.to_str().ok()),
             deadline.map(|deadline| Instant::now() + deadline),
-        ));
+        );
+        parts.extensions.insert(caller);
         parts.extensions.insert(charges.clone());
         let body = MeteredBody::new(body, measure, self.budget.clone(), charges.clone());
         Ok(Admitted {
@@ -253,6 +251,22 @@ impl Rules {
         }
         Ok(())
     }
+}
+
+/// The caller of a request of any protocol, whose client calls itself `name`.
+pub(crate) fn caller(
+    origin: Option<&Origin>,
+    name: Option<&str>,
+    deadline: Option<Instant>,
+) -> Caller {
+    let client = origin.and_then(|origin| origin.client.clone());
+    if let (Some(client), Some(name)) = (&client, name) {
+        client.set_name(name);
+    }
+    let listener = origin
+        .map(|origin| origin.listener.clone())
+        .unwrap_or_default();
+    Caller::new(Principal::Anonymous, listener.into(), deadline).with_client(client)
 }
 
 /// The time the client gives the call. A value that is none is ignored, as the gRPC specification

@@ -112,6 +112,8 @@ async fn send_away(stream: &mut TcpStream, side: Side) -> io::Result<()> {
             await_request(stream).await?;
             stream.write_all(&goaway()).await?;
         }
+        // The protocol has no words for it.
+        Side::Kafka => {}
         Side::Probes => {
             let answer = format!(
                 "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{TLS_ONLY}\n",

@@ -25,6 +25,7 @@ use tracing::{debug, warn};
 use super::half_open::HalfOpen;
 use super::handshake::{brokers_shown, first_words, shake_hands};
 use super::stall::ConnectionCut;
+use crate::clients::{Client, Clients, Listing, Protocol};
 use crate::config::{CLIENT_LISTENER, ServerConfig};
 use crate::open_files::{Claim, leaves_enough};
 use crate::tls::{Acceptor, Tls};
@@ -114,6 +115,8 @@ pub(crate) struct Listener {
     connections: Connections,
     /// Who connects.
     claim: Claim,
+    /// Where its connections are listed, if they are those of clients.
+    clients: Option<(Clients, Protocol)>,
     /// Cuts all connections.
     abort: CancellationToken,
 }
@@ -137,6 +140,7 @@ impl Listener {
             memory: None,
             connections: Connections::new(max_connections),
             claim: Claim::Client,
+            clients: None,
             abort,
         }
     }
@@ -144,6 +148,12 @@ impl Listener {
     /// Takes connections of other brokers, which may have file handles that clients have to leave.
     pub(crate) fn for_brokers(mut self) -> Self {
         self.claim = Claim::Broker;
+        self
+    }
+
+    /// Lists its connections among `clients`.
+    pub(crate) fn for_clients(mut self, clients: &Clients, protocol: Protocol) -> Self {
+        self.clients = Some((clients.clone(), protocol));
         self
     }
 
@@ -295,7 +305,10 @@ impl Listener {
             Transport::Secured(stream, _) => brokers_shown(stream),
             Transport::Socket(..) | Transport::Memory(_) => None,
         };
+        let clients = self.clients.as_ref();
+        let listing = clients.map(|(clients, protocol)| clients.add(*protocol, transport.peer()));
         let origin = Origin {
+            client: listing.as_ref().map(|listing| Arc::clone(&listing.client)),
             cut: ConnectionCut::of(&self.abort),
             listener: self.name.clone(),
             brokers,
@@ -306,6 +319,7 @@ impl Listener {
             is_cut: Box::pin(origin.cut.token().clone().cancelled_owned()),
             origin,
             _place: place,
+            _listing: listing,
         })
     }
 }
@@ -363,6 +377,15 @@ enum Transport {
     Memory(DuplexStream),
 }
 
+impl Transport {
+    fn peer(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Socket(_, peer) | Self::Secured(_, peer) => Some(*peer),
+            Self::Memory(_) => None,
+        }
+    }
+}
+
 impl fmt::Display for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -401,6 +424,8 @@ pub(crate) struct Origin {
     pub(super) cut: ConnectionCut,
     /// The listener it came in by.
     pub(crate) listener: ListenerName,
+    /// The connection in the list of clients; `None` for brokers and probes.
+    pub(crate) client: Option<Arc<Client>>,
     /// The brokers that the certificate on the other end speaks for; `None` where none was shown.
     brokers: Option<Arc<[BrokerId]>>,
 }
@@ -428,6 +453,16 @@ pub(crate) struct Connection {
     is_cut: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Held for its drop.
     _place: OwnedSemaphorePermit,
+    _listing: Option<Listing>,
+}
+
+impl Connection {
+    fn count_written(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let (Some(client), Poll::Ready(Ok(bytes))) = (&self.origin.client, &written) {
+            client.outbound.add_bytes(*bytes);
+        }
+        written
+    }
 }
 
 impl Connected for Connection {
@@ -444,19 +479,25 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.origin.cut.token().is_cancelled() && self.is_cut.as_mut().poll(cx).is_pending() {
-            if !self.first_words.is_empty() {
-                let most = buffer.remaining().min(self.first_words.len());
-                buffer.put_slice(&self.first_words.split_to(most));
-                return Poll::Ready(Ok(()));
-            }
-            return match &mut self.transport {
+        if self.origin.cut.token().is_cancelled() || self.is_cut.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        let room = buffer.remaining();
+        if self.first_words.is_empty() {
+            let read = match &mut self.transport {
                 Transport::Socket(stream, _) => Pin::new(stream).poll_read(cx, buffer),
                 Transport::Secured(stream, _) => Pin::new(stream).poll_read(cx, buffer),
                 Transport::Memory(stream) => Pin::new(stream).poll_read(cx, buffer),
             };
+            ready!(read)?;
+        } else {
+            let most = room.min(self.first_words.len());
+            buffer.put_slice(&self.first_words.split_to(most));
         }
-        Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
+        if let Some(client) = &self.origin.client {
+            client.inbound.add_bytes(room - buffer.remaining());
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -466,11 +507,12 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.transport {
+        let written = match &mut self.transport {
             Transport::Socket(stream, _) => Pin::new(stream).poll_write(cx, bytes),
             Transport::Secured(stream, _) => Pin::new(stream).poll_write(cx, bytes),
             Transport::Memory(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
+        };
+        self.count_written(written)
     }
 
     fn poll_write_vectored(
@@ -478,11 +520,12 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.transport {
+        let written = match &mut self.transport {
             Transport::Socket(stream, _) => Pin::new(stream).poll_write_vectored(cx, slices),
             Transport::Secured(stream, _) => Pin::new(stream).poll_write_vectored(cx, slices),
             Transport::Memory(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-        }
+        };
+        self.count_written(written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -15,7 +15,7 @@ mod stall;
 
 #[cfg(feature = "otlp")]
 pub(crate) use call_span::CALL_TARGET;
-pub(crate) use gate::{GateLayer, explain};
+pub(crate) use gate::{GateLayer, caller, explain};
 pub(crate) use listener::{
     Connection, Connections, HalfOpenLimits, Listener, ListenerName, Origin,
 };

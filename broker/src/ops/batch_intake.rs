@@ -1,10 +1,11 @@
 //! From the bytes of a batch to one that may be appended.
 
 use bytes::Bytes;
-use highwater_proto::ApiError;
 use highwater_proto::batch::{self, BatchHeader, Compression};
+use highwater_proto::{ApiError, Reason};
 
 use crate::config::{Config, ProduceConfig, RequestsConfig};
+use crate::partition::FirstSequence;
 
 /// Bytes of a compressed batch that is looked into where it arrives, and of its records. That takes
 /// ten to a hundred microseconds, about as much as having a thread do it.
@@ -19,6 +20,47 @@ pub(crate) struct CheckedBatch {
     /// Whether its records surely can be read. Otherwise it is to be [looked
     /// into](super::screening).
     pub(crate) is_readable: bool,
+    /// Whether a wrong max timestamp is corrected when its records are read.
+    pub(crate) normalizes: bool,
+    pub(crate) first_sequence: FirstSequence,
+}
+
+impl CheckedBatch {
+    /// A batch with a valid header, whose compressed records are not read yet.
+    pub(super) fn unread(batch: Bytes, header: BatchHeader) -> Self {
+        Self {
+            batch,
+            header,
+            is_readable: false,
+            normalizes: false,
+            first_sequence: FirstSequence::Zero,
+        }
+    }
+
+    /// Reads all records as a consumer would.
+    pub(super) fn read(&mut self, max_decompressed_bytes: usize) -> Result<(), batch::Error> {
+        let (batch, header) = (&self.batch, &self.header);
+        if !self.normalizes {
+            batch::check_readable(batch, header, max_decompressed_bytes)?;
+        } else if let Err(error) = batch::check_max_timestamp(batch, header, max_decompressed_bytes)
+        {
+            self.batch = batch::normalize(batch, &error).ok_or(error)?;
+            self.header = BatchHeader::parse(&self.batch)?;
+        }
+        self.is_readable = true;
+        Ok(())
+    }
+
+    /// Reads the records unless that takes long.
+    fn read_if_small(mut self, max_decompressed_bytes: usize) -> Result<Self, ApiError> {
+        if self.header.compression != Compression::None && self.batch.len() > AT_ONCE_BYTES {
+            return Ok(self);
+        }
+        match self.read(max_decompressed_bytes.min(AT_ONCE_DECOMPRESSED_BYTES)) {
+            Ok(()) | Err(batch::Error::DecompressedTooLarge { .. }) => Ok(self),
+            Err(error) => Err(ApiError::from(&error)),
+        }
+    }
 }
 
 /// The limits on batches and records of all topics. A topic's own `max.message.bytes` is checked by
@@ -53,30 +95,41 @@ pub(crate) fn check(
     max_decompressed_bytes: usize,
 ) -> Result<CheckedBatch, ApiError> {
     let header = batch::validate(&batch, limits).map_err(|error| ApiError::from(&error))?;
-    let is_readable = is_readable_at_once(&batch, &header, max_decompressed_bytes)
-        .map_err(|error| ApiError::from(&error))?;
-    Ok(CheckedBatch {
-        batch,
-        header,
-        is_readable,
-    })
+    CheckedBatch::unread(batch, header).read_if_small(max_decompressed_bytes)
 }
 
-/// Whether the records can be read; false where it takes longer to say.
-fn is_readable_at_once(
-    batch: &[u8],
-    header: &BatchHeader,
+/// Checks a batch as Kafka does, which [fills in](batch::normalize) some fields of the header.
+///
+/// # Errors
+/// What is wrong with it.
+pub(crate) fn check_and_normalize(
+    mut batch: Bytes,
+    limits: &batch::Limits,
     max_decompressed_bytes: usize,
-) -> Result<bool, batch::Error> {
-    if header.compression != Compression::None && batch.len() > AT_ONCE_BYTES {
-        return Ok(false);
+) -> Result<CheckedBatch, ApiError> {
+    // Each round fills in another of three fields.
+    let header = loop {
+        match batch::validate(&batch, limits) {
+            Ok(header) => break header,
+            Err(error) => {
+                batch = batch::normalize(&batch, &error).ok_or_else(|| ApiError::from(&error))?
+            }
+        }
+    };
+    if header.compression == Compression::Lz4 && has_linked_blocks(&batch[batch::HEADER_BYTES..]) {
+        let message = "Java's consumers cannot read linked LZ4 blocks: send independent ones";
+        return Err(ApiError::new(Reason::InvalidRecord, message));
     }
-    let most = max_decompressed_bytes.min(AT_ONCE_DECOMPRESSED_BYTES);
-    match batch::check_readable(batch, header, most) {
-        Ok(()) => Ok(true),
-        Err(batch::Error::DecompressedTooLarge { .. }) => Ok(false),
-        Err(error) => Err(error),
-    }
+    let checked = CheckedBatch {
+        normalizes: true,
+        ..CheckedBatch::unread(batch, header)
+    };
+    checked.read_if_small(max_decompressed_bytes)
+}
+
+fn has_linked_blocks(lz4_frame: &[u8]) -> bool {
+    const INDEPENDENT: u8 = 1 << 5;
+    matches!(lz4_frame, [0x04, 0x22, 0x4d, 0x18, flags, ..] if flags & INDEPENDENT == 0)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::partition_findings;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::budget::Budget;
+use crate::clients::Clients;
 use crate::cluster::{ControllerClient, Partitions};
 use crate::config::Config;
 use crate::controller::ClusterImage;
@@ -31,6 +32,7 @@ const GATHER: Duration = Duration::from_millis(50);
 pub(crate) struct Cluster {
     pub(crate) config: Arc<Config>,
     pub(crate) budget: Budget,
+    pub(crate) clients: Clients,
     pub(crate) controller: ControllerClient,
     pub(crate) health: Arc<Health>,
     pub(crate) partitions: Partitions,
@@ -143,6 +145,15 @@ impl Cluster {
                 missing: self.peers.missing(),
             }
         }))
+    }
+
+    /// The clients that are connected to this broker.
+    ///
+    /// # Errors
+    /// What the caller may not do.
+    pub(crate) fn clients(&self, caller: &Caller) -> Result<&Clients, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        Ok(&self.clients)
     }
 
     /// Trusts the clock of this broker although it was in doubt. Answers its time in milliseconds

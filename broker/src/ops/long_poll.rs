@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use highwater_proto::ApiError;
-use highwater_storage::Offset;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -37,7 +36,10 @@ pub(crate) struct Answer {
     pub(crate) charge: Charge,
     bytes: u64,
     offsets: u64,
-    has_error: bool,
+    /// Bytes that count towards the minimum.
+    available_bytes: u64,
+    /// Whether the client has to act on an error or a redirection.
+    is_urgent: bool,
 }
 
 impl Reader {
@@ -60,7 +62,7 @@ impl Reader {
         loop {
             let is_last = Instant::now() >= limits.deadline || self.stop.is_cancelled();
             let answer = self.look(readers, limits.max_bytes, is_last, form).await?;
-            if is_last || answer.has_error || answer.bytes >= limits.min_bytes {
+            if is_last || answer.is_urgent || answer.available_bytes >= limits.min_bytes {
                 self.metrics.records.fetched(answer.offsets, answer.bytes);
                 return Ok(answer);
             }
@@ -87,7 +89,8 @@ impl Reader {
             charge: nothing.expect("a budget always has no bytes to give"),
             bytes: 0,
             offsets: 0,
-            has_error: false,
+            available_bytes: 0,
+            is_urgent: false,
         };
         for reader in readers {
             let reader = match reader {
@@ -109,7 +112,7 @@ impl Reader {
                     _ => {
                         let charge = self.budget.try_charge(read.bytes);
                         let charge = charge.ok_or_else(|| self.budget.exhausted())?;
-                        answer.add(reader.offset(), read, charge);
+                        answer.add(reader, read, charge);
                     }
                 },
                 Err(error) => answer.fail(Some(reader.marks()), error),
@@ -120,10 +123,15 @@ impl Reader {
 }
 
 impl Answer {
-    fn add(&mut self, from: Offset, read: Read, charge: Charge) {
+    fn add(&mut self, from: &PartitionReader, read: Read, charge: Charge) {
         self.charge.merge(charge);
         self.bytes += read.bytes;
-        self.offsets += read.next_offset.0.saturating_sub(from.0);
+        self.offsets += read.next_offset.0.saturating_sub(from.offset().0);
+        // Whole batches seldom fill a partition's limit exactly, and waiting adds nothing then.
+        let is_full =
+            read.next_offset < read.marks.high_watermark && !matches!(read.found, Found::Awaits(_));
+        self.available_bytes += read.bytes.max(if is_full { from.max_bytes } else { 0 });
+        self.is_urgent |= matches!(read.found, Found::Nearer(_));
         self.partitions.push(Polled {
             marks: Some(read.marks),
             outcome: Ok(read),
@@ -131,7 +139,7 @@ impl Answer {
     }
 
     fn fail(&mut self, marks: Option<Marks>, error: ApiError) {
-        self.has_error = true;
+        self.is_urgent = true;
         let outcome = Err(error);
         self.partitions.push(Polled { marks, outcome });
     }

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use crate::access::{Caller, Permission, Resource};
 use crate::cluster::{Leaders, Partitions};
-use crate::config::CLIENT_LISTENER;
+use crate::config::default_listener;
 use crate::controller::{BrokerState, ClusterImage, Listener, Partition, Topic};
 use crate::raft::machine::Role;
 use crate::replica::HostedPartitions;
@@ -53,6 +53,9 @@ pub(crate) struct PartitionMetadata {
     pub(crate) leader_epoch: u64,
     /// The preferred leader first.
     pub(crate) replicas: Vec<BrokerId>,
+    /// The replicas that keep up. Empty within a [`ClusterMetadata`], whose version and watchers
+    /// do not follow them.
+    pub(crate) in_sync: Vec<BrokerId>,
 }
 
 /// What metadata is made of.
@@ -106,10 +109,18 @@ impl Sources<'_> {
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics.dedup_by_key(|topic| topic.id);
         ClusterMetadata {
+            topics: topics.into_iter().map(|topic| self.topic(topic)).collect(),
+            ..self.overview(caller)
+        }
+    }
+
+    /// The cluster without its topics.
+    pub(super) fn overview(&self, caller: &Caller) -> ClusterMetadata {
+        ClusterMetadata {
             cluster_id: self.image.cluster_id(),
             brokers: self.brokers(caller.listener()),
             controller: self.controller(),
-            topics: topics.into_iter().map(|topic| self.topic(topic)).collect(),
+            topics: Vec::new(),
             // Neither part ever goes back, so that the sum grows when one of them does.
             version: self.image.version().saturating_add(self.leader_changes),
             image_version: self.image.version(),
@@ -137,6 +148,15 @@ impl Sources<'_> {
         self.leaders.controller(self.image, self.controller_role)
     }
 
+    /// A topic with the replicas that keep up.
+    pub(super) fn topic_in_full(&self, topic: &Topic) -> TopicMetadata {
+        let mut metadata = self.topic(topic);
+        for (described, (_, placed)) in metadata.partitions.iter_mut().zip(topic.numbered()) {
+            described.in_sync = self.leaders.in_sync(placed);
+        }
+        metadata
+    }
+
     fn topic(&self, topic: &Topic) -> TopicMetadata {
         let partitions = topic.numbered().map(|(index, partition)| {
             let hosted = self.hosted.get(topic.id, index).map(AsRef::as_ref);
@@ -145,6 +165,7 @@ impl Sources<'_> {
                 leader,
                 leader_epoch: term.0,
                 replicas: replica_brokers(partition),
+                in_sync: Vec::new(),
             }
         });
         TopicMetadata {
@@ -156,10 +177,10 @@ impl Sources<'_> {
 }
 
 /// How clients that came in by the listener `name`, here, reach a broker with these: by the one of
-/// that name there, or else by the one that every broker has.
-fn reached_by<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listener> {
+/// that name there, or else by the first one of that protocol.
+pub(super) fn reached_by<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listener> {
     let find = |name| listeners.iter().find(|one| one.name == name);
-    find(name).or_else(|| find(CLIENT_LISTENER))
+    find(name).or_else(|| find(default_listener(name)))
 }
 
 /// Brokers that hold a replica, the preferred leader first.

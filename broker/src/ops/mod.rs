@@ -12,6 +12,7 @@ mod findings;
 mod groups;
 mod limits;
 mod long_poll;
+mod lookup;
 mod metadata;
 mod named;
 mod offsets;
@@ -33,7 +34,7 @@ pub(crate) use crate::coordinator::{
     CommittedOffset, Expiry, GroupState, GroupSummary, GroupView, MemberClock, MemberState,
     MemberView, PausedPartition, RemovedMember, Subscription,
 };
-pub(crate) use crate::partition::Watch;
+pub(crate) use crate::partition::{FirstSequence, Watch};
 pub(crate) use crate::replica::PartitionName;
 pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
@@ -46,7 +47,7 @@ pub(crate) use named::Named;
 pub(crate) use offsets::{FoundOffset, OffsetAt};
 pub(crate) use placement::{CopyProgress, Move, Placement};
 pub(crate) use produce::{
-    Acks, Appended, Appender, Outcome, OutcomeQueue, Writable, Written, not_in_time,
+    Acks, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written, not_in_time,
 };
 pub(crate) use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};
 pub(crate) use recovery::{LeaderlessPartition, Recovery, RemainingReplica};

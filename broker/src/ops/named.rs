@@ -23,7 +23,13 @@ pub(crate) fn partition(
     named: PartitionName<'_>,
 ) -> Result<Arc<HostedPartition>, ApiError> {
     check(partitions, caller, permission, named)?;
-    partitions.find(named)
+    let partition = partitions.find(named)?;
+    match (caller.client(), permission) {
+        (Some(client), Permission::Write) => client.inbound.add_topic(&partition.topic.name),
+        (Some(client), Permission::Read) => client.outbound.add_topic(&partition.topic.name),
+        _ => {}
+    }
+    Ok(partition)
 }
 
 /// The identity of a partition, wherever it is.

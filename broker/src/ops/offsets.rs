@@ -1,8 +1,10 @@
 //! Finding offsets: the first, the next, or that of a time.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use highwater_proto::{ApiError, Reason, batch};
-use highwater_storage::{FrameKind, Offset};
+use highwater_storage::{Error, FrameKind, LogReader, Offset, Term};
 use tokio::time::Instant;
 
 use super::reader::Reader;
@@ -26,6 +28,10 @@ pub(crate) enum OffsetAt {
     Timestamp(i64),
     /// That of the first record at or after an offset, for its time.
     Record(Offset),
+    /// That of the first record with the largest timestamp.
+    MaxTimestamp,
+    /// The one behind the records of this leader epoch and all earlier ones.
+    EndOfEpoch(u64),
 }
 
 /// An offset that was found.
@@ -48,23 +54,29 @@ impl Reader {
         &self,
         caller: &Caller,
         partition: PartitionName<'_>,
+        known_epoch: Option<u64>,
         at: OffsetAt,
     ) -> Result<FoundOffset, ApiError> {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
-        let leader_epoch = self.leader_epoch(&partition).await?;
+        let leader_epoch = self.leader_epoch(&partition, known_epoch).await?;
         let shared = &partition.shared;
+        let timed = |(offset, timestamp_ms)| (offset, Some(timestamp_ms));
         let found = match at {
             OffsetAt::Earliest => Some((shared.log_start(), None)),
             OffsetAt::Latest => Some((shared.high_watermark(), None)),
-            OffsetAt::Timestamp(timestamp_ms) => self
-                .at_time(&partition, timestamp_ms)
-                .await?
-                .map(|(offset, timestamp_ms)| (offset, Some(timestamp_ms))),
-            OffsetAt::Record(offset) => self
-                .time_at(&partition, offset)
-                .await?
-                .map(|(offset, timestamp_ms)| (offset, Some(timestamp_ms))),
+            OffsetAt::Timestamp(time) => self.at_time(&partition, time).await?.map(timed),
+            OffsetAt::Record(offset) => self.time_at(&partition, offset).await?.map(timed),
+            OffsetAt::MaxTimestamp => match self.search(&partition, max_timestamp).await? {
+                Some(time) => self.at_time(&partition, time).await?.map(timed),
+                None => None,
+            },
+            // A sole replica whose log failed serves without an epoch.
+            OffsetAt::EndOfEpoch(epoch) if epoch > leader_epoch && leader_epoch > 0 => None,
+            OffsetAt::EndOfEpoch(epoch) => {
+                let end = move |log: &LogReader, held| end_of_term(log, held, Term(epoch));
+                Some((self.search(&partition, end).await?, None))
+            }
         };
         Ok(FoundOffset {
             offset: found.map(|(offset, _)| offset),
@@ -74,14 +86,30 @@ impl Reader {
     }
 
     /// The term in which this broker leads the partition; waits a moment for one that is about to.
-    async fn leader_epoch(&self, partition: &HostedPartition) -> Result<u64, ApiError> {
+    async fn leader_epoch(
+        &self,
+        partition: &HostedPartition,
+        known_epoch: Option<u64>,
+    ) -> Result<u64, ApiError> {
         let standing = partition
             .await_leader(Instant::now() + self.patience())
             .await;
         let standing = standing.ok_or_else(position::still_opening)?;
-        let term = position::leader_term(partition, standing, None)
+        let term = position::leader_term(partition, standing, known_epoch)
             .map_err(|error| self.partitions.with_leader_of(partition, error))?;
         term.map(|term| term.0).ok_or_else(position::still_opening)
+    }
+
+    /// Searches the committed offsets of a log, on a thread that may wait for the disk.
+    async fn search<T: Send + 'static>(
+        &self,
+        partition: &HostedPartition,
+        search: impl FnOnce(&LogReader, Range<Offset>) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let log = partition.reader.clone();
+        let held = partition.shared.log_start()..partition.shared.high_watermark();
+        let found = self.reads.run(move || search(&log, held)).await?;
+        found.map_err(|error| api_error::of_read(&error, partition.is_sole_replica))
     }
 
     /// The first record at or after an offset, and its time.
@@ -127,28 +155,67 @@ impl Reader {
         let is_sole_replica = partition.is_sole_replica;
         self.reads
             .run(move || {
-                let found = reader
-                    .offset_for_timestamp(timestamp_ms, high_watermark)
-                    .map_err(|error| api_error::of_read(&error, is_sole_replica))?;
-                let Some((base_offset, max_timestamp_ms)) = found else {
+                let unreadable = |error| api_error::of_read(&error, is_sole_replica);
+                let found = reader.offset_for_timestamp(timestamp_ms, high_watermark);
+                let Some((base_offset, _)) = found.map_err(unreadable)? else {
                     return Ok(None);
                 };
-                let from = base_offset.max(log_start);
-                let batches = reader
-                    .read(from, high_watermark, 1)
-                    .map_err(|error| api_error::of_read(&error, is_sole_replica))?;
-                let frames = batches.frames.into_iter();
-                for frame in frames.filter(|frame| frame.kind == FrameKind::Batch) {
-                    if let Some(found) = record_at_time(frame.payload, timestamp_ms, from, most)? {
+                // The search goes on where the records that were so late are trimmed.
+                let mut from = base_offset.max(log_start);
+                while from < high_watermark {
+                    let batches = reader.read(from, high_watermark, 1).map_err(unreadable)?;
+                    let Some(frame) = batches.frames.into_iter().next() else {
+                        break;
+                    };
+                    let next = frame.next_offset();
+                    if frame.kind == FrameKind::Batch
+                        && frame.max_timestamp_ms >= timestamp_ms
+                        && let Some(found) =
+                            record_at_time(frame.payload, timestamp_ms, from, most)?
+                    {
                         return Ok(Some(found));
                     }
+                    from = next;
                 }
-                // Only records that are trimmed already were so late: what comes next is not
-                // earlier.
-                Ok(Some((from, max_timestamp_ms)))
+                Ok(None)
             })
             .await?
     }
+}
+
+/// The first of the offsets `held` that was written after `term`, or their end.
+fn end_of_term(log: &LogReader, held: Range<Offset>, term: Term) -> Result<Offset, Error> {
+    let (mut low, mut high) = (held.start, held.end);
+    while low < high {
+        let middle = Offset(low.0.midpoint(high.0));
+        match log.read(middle, held.end, 1)?.frames.first() {
+            Some(frame) if frame.term <= term => low = frame.next_offset(),
+            Some(frame) => high = frame.base_offset.min(middle),
+            None => high = middle,
+        }
+    }
+    Ok(low)
+}
+
+/// The largest timestamp of the batches with the offsets `held`.
+fn max_timestamp(log: &LogReader, held: Range<Offset>) -> Result<Option<i64>, Error> {
+    const READ_BYTES: u64 = 1 << 20;
+    let mut largest = None;
+    for segment in log.segments() {
+        let mut from = segment.base_offset.max(held.start);
+        let upto = segment.next_offset.min(held.end);
+        if from < upto && (from, upto) == (segment.base_offset, segment.next_offset) {
+            largest = largest.max(Some(segment.max_timestamp_ms));
+            continue;
+        }
+        // The segment's own maximum may be that of a trimmed or uncommitted record.
+        while from < upto {
+            let frames = log.read(from, upto, READ_BYTES)?.frames;
+            largest = largest.max(frames.iter().map(|frame| frame.max_timestamp_ms).max());
+            from = frames.last().map_or(upto, |frame| frame.next_offset());
+        }
+    }
+    Ok(largest.filter(|largest| *largest >= LEAST_TIMESTAMP_MS))
 }
 
 fn record_at_time(

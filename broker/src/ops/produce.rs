@@ -202,6 +202,16 @@ impl Appender {
         batch_intake::check(batch, &self.batch_limits, most)
     }
 
+    /// Checks a batch of a producer that may leave fields of the header for the broker to fill in.
+    /// Only such a batch is copied.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn check_and_normalize(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
+        let most = batch_intake::max_decompressed_bytes(&self.config);
+        batch_intake::check_and_normalize(batch, &self.batch_limits, most)
+    }
+
     /// Appends a batch and answers `reply`. Batches that come by the same `lanes` keep their order
     /// within a partition. `charge` is the memory of the message that it came in.
     fn send(

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition, batch};
+use highwater_proto::{
+    ApiError, BrokerId, PartitionIndex, Reason, TopicId, TopicIdPartition, batch,
+};
 use highwater_storage::{Batches, FrameKind, Offset};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::metadata::reached_by;
 use super::position::{self, Place, Position, View};
 use super::read_pool::ReadPool;
 use super::{named, records};
@@ -51,7 +54,9 @@ pub(crate) struct ReadFrom<'a> {
 pub(crate) struct PartitionReader {
     partition: Arc<HostedPartition>,
     place: Place,
-    max_bytes: u64,
+    pub(super) max_bytes: u64,
+    /// Another broker whose replica is nearer to the client.
+    nearer: Option<BrokerId>,
 }
 
 /// In which form records are wanted.
@@ -94,6 +99,8 @@ pub(crate) enum Found {
     Records(Vec<batch::Record>),
     /// What has to happen before it can be said.
     Awaits(Awaited),
+    /// The client should read the replica on this broker: see [`Reader::prefer_rack`].
+    Nearer(BrokerId),
 }
 
 /// What a reader waits for, beside records.
@@ -156,7 +163,37 @@ impl Reader {
                 allow_follower: from.allow_follower,
             },
             max_bytes: u64::from(max_bytes),
+            nearer: None,
         })
+    }
+
+    /// Lets a client in `rack` read from a replica there that keeps up (KIP-392). The leader sends
+    /// the client to that replica, and the replica serves it as long as it knows a leader.
+    pub(crate) fn prefer_rack(&self, caller: &Caller, reader: &mut PartitionReader, rack: &str) {
+        let (image, leaders) = (self.partitions.cluster.image(), &self.partitions.leaders);
+        let topic = image.topic(reader.topic_id());
+        let Some(placed) = topic.and_then(|topic| topic.partition(reader.index())) else {
+            return;
+        };
+        let (Some(leader), _) = leaders.of(placed, Some(&reader.partition)) else {
+            return;
+        };
+        let is_near = |id: &BrokerId| {
+            image.broker(*id).is_some_and(|broker| {
+                broker.rack.as_deref() == Some(rack)
+                    && leaders.is_up(*id)
+                    && reached_by(&broker.listeners, caller.listener()).is_some()
+            })
+        };
+        match [leader]
+            .into_iter()
+            .chain(leaders.in_sync(placed))
+            .find(is_near)
+        {
+            Some(near) if near == leader => {}
+            Some(near) if near == leaders.me => reader.place.allow_follower = true,
+            near => reader.nearer = near,
+        }
     }
 
     /// Refuses to read more partitions at once than `fetch.max_partitions` allows.
@@ -205,6 +242,9 @@ impl Reader {
             next_offset: place.offset,
             bytes: 0,
         };
+        if let (Some(broker), Position::Data | Position::End) = (from.nearer, &position) {
+            return Ok(nothing(Found::Nearer(broker)));
+        }
         match position {
             Position::Data if room.bytes > 0 => {}
             Position::Data | Position::End => return Ok(nothing(Found::Nothing)),

@@ -12,7 +12,6 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use highwater_proto::batch;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
@@ -81,7 +80,7 @@ impl Screening {
 
     /// Sends what waits for a partition, and gives up the lane when nothing does any more.
     async fn empty(&self, lanes: &Lanes, group: GroupId) {
-        while let Some(sending) = lanes.next(group) {
+        while let Some(mut sending) = lanes.next(group) {
             if sending.checked.is_readable {
                 self.deliver(sending);
                 continue;
@@ -91,8 +90,7 @@ impl Screening {
             let most = self.max_decompressed_bytes;
             let checking = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                let CheckedBatch { batch, header, .. } = &sending.checked;
-                let checked = batch::check_readable(batch, header, most);
+                let checked = sending.checked.read(most);
                 (sending, checked)
             });
             match checking.await {
@@ -109,14 +107,24 @@ impl Screening {
     fn deliver(&self, sending: Sending) {
         let Sending {
             partition,
-            checked: CheckedBatch { batch, header, .. },
+            checked:
+                CheckedBatch {
+                    batch,
+                    header,
+                    first_sequence,
+                    ..
+                },
             acks,
             reply,
             charge,
         } = sending;
         let bytes = batch.len();
         self.metrics.records.produced(header.record_count, bytes);
-        let command = partition::Command::Produce { batch, header };
+        let command = partition::Command::Produce {
+            batch,
+            header,
+            first_sequence,
+        };
         partition.send(command, bytes, acks, reply);
         // From here on the shard's mailbox counts the batch.
         drop(charge);
@@ -187,11 +195,7 @@ mod tests {
         for _ in 0..2 {
             let (reply, client) = Reply::once();
             drop(client);
-            let checked = CheckedBatch {
-                header: BatchHeader::parse(&batch).unwrap(),
-                batch: batch.clone(),
-                is_readable: false,
-            };
+            let checked = CheckedBatch::unread(batch.clone(), BatchHeader::parse(&batch).unwrap());
             let sending = Sending {
                 partition: Arc::clone(&partition),
                 checked,

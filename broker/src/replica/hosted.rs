@@ -352,14 +352,16 @@ pub(crate) fn unknown_topic_id(id: TopicId) -> ApiError {
 
 /// The answer for a name that no topic has. A name that could be none is not repeated.
 pub(crate) fn unknown_topic(name: &str) -> ApiError {
-    let lawful = name.len() <= 249
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-    let message = if lawful {
+    let message = if is_topic_name(name) {
         format!("topic {name} does not exist: check the name, or create it")
     } else {
         "invalid topic name: use 1 to 249 letters, digits, `.`, `_` and `-`".to_owned()
     };
     ApiError::new(Reason::UnknownTopicOrPartition, message)
+}
+
+/// Whether a topic could have this name.
+pub(crate) fn is_topic_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    name.len() <= 249 && !["", ".", ".."].contains(&name) && name.bytes().all(is_allowed)
 }

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::builder::{BrokerBuilder, Ports};
 use super::connector::Connector;
-use super::doors::{self, Doors};
+use super::doors::{self, ClientListeners, Doors};
 use super::services::Services;
 use crate::budget::Budget;
 use crate::cluster::Partitions;
@@ -25,6 +25,7 @@ use crate::config::Config;
 use crate::controller;
 use crate::health::Readiness;
 use crate::http::{Pages, Sources};
+use crate::kafka;
 use crate::metrics::{Catalog, Metrics};
 use crate::net::schema::{Schema, client_descriptors};
 use crate::net::{Connections, GateLayer, Listener, ListenerName, Stalls};
@@ -56,6 +57,7 @@ pub struct Broker {
     address: String,
     addresses: Addresses,
     named: Vec<(String, SocketAddr)>,
+    kafka_address: Option<SocketAddr>,
     connector: Connector,
     node: Node,
     readiness: Readiness,
@@ -104,10 +106,8 @@ impl Broker {
         let (connector, incoming) = Connector::new();
         let doors = Doors::open(&config, ports, incoming, &abort).await?;
         let addresses = doors.addresses;
-        let descriptors = client_descriptors();
-        let schema = Schema::parse(&descriptors).expect("the compiled protos are a descriptor set");
         let mut catalog = Catalog::default();
-        let metrics = Arc::new(Metrics::new(&mut catalog, schema.method_names()));
+        let (schema, metrics) = methods(&mut catalog);
         let readiness = Readiness::default();
         let pages = Arc::new(Pages::new(readiness.clone(), catalog));
         let mut servers = begin_serving(doors.http, doors.tls.clone(), &pages, &stop, &abort);
@@ -150,11 +150,12 @@ impl Broker {
         servers.extend(open.servers);
         readiness.set(true);
         let address = doors::address(&config, addresses);
-        announce(&config, &address, addresses);
+        announce(&config, &address, addresses, doors.kafka_address);
         Ok(Self {
             address,
             addresses,
             named: doors.named,
+            kafka_address: doors.kafka_address,
             connector,
             node,
             readiness,
@@ -191,6 +192,12 @@ impl Broker {
     pub fn named_address(&self, name: &str) -> Option<SocketAddr> {
         let mut named = self.named.iter();
         named.find(|(one, _)| one == name).map(|(_, bound)| *bound)
+    }
+
+    /// Where it listens for Kafka's clients: their `bootstrap.servers`.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.kafka_address
     }
 
     /// What clients connect to, `HOST:PORT`. For a broker without ports it is a name that only
@@ -241,6 +248,15 @@ impl Broker {
     }
 }
 
+/// The methods of gRPC, and the metrics, in which Kafka's APIs are numbered behind them.
+fn methods(catalog: &mut Catalog) -> (Schema, Arc<Metrics>) {
+    let schema =
+        Schema::parse(&client_descriptors()).expect("the compiled protos are a descriptor set");
+    let mut names = schema.method_names().to_vec();
+    names.extend(kafka::method_names());
+    (schema, Arc::new(Metrics::new(catalog, &names)))
+}
+
 /// This broker's entry in the cluster.
 fn entry(
     config: &Config,
@@ -275,9 +291,10 @@ fn begin_serving(
     probes.into_iter().chain(watching).collect()
 }
 
-fn announce(config: &Config, address: &str, addresses: Addresses) {
+fn announce(config: &Config, address: &str, addresses: Addresses, kafka: Option<SocketAddr>) {
     info!(
         client = address,
+        kafka = kafka.map(tracing::field::display),
         peer = addresses.peer.map(tracing::field::display),
         http = addresses.http.map(tracing::field::display),
         broker_id = config.broker_id,
@@ -303,7 +320,7 @@ struct Opening<'a> {
 struct Open {
     health: HealthReporter,
     /// The last one watches over connections, and ends after the others.
-    servers: [JoinHandle<()>; 2],
+    servers: [JoinHandle<()>; 3],
     #[cfg(test)]
     routes: Routes,
 }
@@ -311,7 +328,7 @@ struct Open {
 impl Opening<'_> {
     async fn open(
         self,
-        listeners: Vec<Listener>,
+        listeners: ClientListeners,
         connections: Vec<(ListenerName, Connections)>,
         tls: Option<Tls>,
     ) -> Open {
@@ -329,11 +346,16 @@ impl Opening<'_> {
             node,
             partitions: &partitions,
             budget: &budget,
+            clients: listeners.connected,
             metrics: &self.metrics,
             clock: self.clock,
             stop: self.stop,
         };
-        let routes = services.routes();
+        let operations = services.operations();
+        let routes = services.routes(&operations);
+        let first_method = self.schema.method_names().len();
+        let kafka = kafka::serve(listeners.kafka, operations, first_method, self.stop.clone());
+        let kafka = tokio::spawn(unless_aborted(self.abort.clone(), kafka));
         let lags = GroupLags::new(services.coordinators());
         let sources = Sources {
             readiness: self.readiness.clone(),
@@ -357,11 +379,11 @@ impl Opening<'_> {
         );
         #[cfg(test)]
         let behind_the_gate = routes.clone();
-        let serving = serve_clients(config, listeners, gate, routes, self.stop, self.abort);
+        let serving = serve_clients(config, listeners.grpc, gate, routes, self.stop, self.abort);
         let (health, serving) = serving.await;
         Open {
             health,
-            servers: [serving, watching],
+            servers: [serving, kafka, watching],
             #[cfg(test)]
             routes: behind_the_gate,
         }

@@ -56,6 +56,8 @@ pub(super) struct Ports {
     /// The listener for other brokers, where it was bound before.
     pub(super) bound_peer: Option<TcpListener>,
     pub(super) http: bool,
+    /// The first listener for Kafka's clients, where it was bound before.
+    pub(super) bound_kafka: Option<TcpListener>,
 }
 
 impl BrokerBuilder {
@@ -140,6 +142,19 @@ impl BrokerBuilder {
         self
     }
 
+    /// Listens for Kafka's clients at this IP address and port.
+    pub fn kafka_address(mut self, address: impl ToString) -> Self {
+        self.config.server.kafka.address = address.to_string();
+        self.ports.bound_kafka = None;
+        self
+    }
+
+    /// Listens for Kafka's clients with `listener`, which is bound already.
+    pub fn kafka_listener(mut self, listener: TcpListener) -> Self {
+        self.ports.bound_kafka = Some(listener);
+        self
+    }
+
     /// Listens for probes at this IP address and port.
     pub fn http_address(mut self, address: impl ToString) -> Self {
         self.config.server.http.address = address.to_string();
@@ -198,6 +213,7 @@ impl BrokerBuilder {
     /// Opens no port at all: clients reach the broker by its [`Connector`](crate::Connector) only.
     pub fn without_ports(mut self) -> Self {
         self.ports = Ports::default();
+        self.config.server.kafka.address.clear();
         self
     }
 
@@ -216,6 +232,10 @@ impl BrokerBuilder {
         if let Some(listener) = &self.ports.bound_peer {
             let address = listener.local_addr().map_err(Error::Listen)?;
             self.config.server.peer.address = address.to_string();
+        }
+        if let Some(listener) = &self.ports.bound_kafka {
+            let address = listener.local_addr().map_err(Error::Listen)?;
+            self.config.server.kafka.address = address.to_string();
         }
         self.config.validate()?;
         let fs: Arc<dyn Fs> = match self.disk {

@@ -94,6 +94,12 @@ struct Run {
     /// Where clients connect; port 0 takes any free port
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<String>,
+    /// Where Kafka's clients connect; without it the broker does not speak their protocol
+    #[arg(long, value_name = "IP:PORT")]
+    kafka_listen: Option<String>,
+    /// Host and port that Kafka's clients are told to connect to
+    #[arg(long, value_name = "HOST:PORT")]
+    kafka_advertise: Option<String>,
     /// Where the other brokers of the cluster connect; port 0 takes any free port
     #[arg(long, value_name = "IP:PORT")]
     peer_listen: Option<String>,
@@ -137,6 +143,12 @@ impl Run {
             ("--node-id", "broker_id", &self.node_id),
             ("--data-dir", "data_dir", &self.data_dir),
             ("--listen", "server.client.address", &self.listen),
+            ("--kafka-listen", "server.kafka.address", &self.kafka_listen),
+            (
+                "--kafka-advertise",
+                "server.kafka.advertised",
+                &self.kafka_advertise,
+            ),
             ("--peer-listen", "server.peer.address", &self.peer_listen),
             (
                 "--peer-advertise",

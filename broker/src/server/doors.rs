@@ -1,6 +1,6 @@
 //! Where connections come in: a broker's listeners, bound, and what others are told of them.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 
 use rustls::pki_types::UnixTime;
 use tokio::io::DuplexStream;
@@ -9,12 +9,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::broker::Addresses;
 use super::builder::Ports;
-use crate::config::{CLIENT_LISTENER, Config};
+use crate::clients::{Clients, Protocol};
+use crate::config::{CLIENT_LISTENER, Config, NamedListener};
 use crate::controller;
 use crate::net::{Connections, HalfOpenLimits, Listener, ListenerName};
 use crate::node::Error;
 use crate::peer::PEER_LISTENER;
-use crate::tls::{Acceptor, Side, Tls};
+use crate::tls::{Side, Tls};
 
 /// Name of the listener for probes.
 const HTTP_LISTENER: &str = "http";
@@ -23,8 +24,7 @@ const PORT_OF_NO_PORT: u16 = 7410;
 
 /// The listeners of a broker.
 pub(super) struct Doors {
-    /// The listener that every broker has, then the named ones.
-    pub(super) clients: Vec<Listener>,
+    pub(super) clients: ClientListeners,
     pub(super) peer: Option<Listener>,
     pub(super) http: Option<Listener>,
     /// By the listener's name, for as long as they are listened for.
@@ -32,10 +32,20 @@ pub(super) struct Doors {
     /// What those listeners with TLS have in common.
     pub(super) tls: Option<Tls>,
     pub(super) addresses: Addresses,
+    /// Where the first listener for Kafka's clients listens.
+    pub(super) kafka_address: Option<SocketAddr>,
     /// Where the named ones listen.
     pub(super) named: Vec<(String, SocketAddr)>,
     /// What clients and other brokers are told.
     pub(super) advertised: Vec<controller::Listener>,
+}
+
+/// The listeners for clients: of each protocol the first one, then the named ones.
+pub(super) struct ClientListeners {
+    pub(super) grpc: Vec<Listener>,
+    pub(super) kafka: Vec<Listener>,
+    /// The connections of all of them.
+    pub(super) connected: Clients,
 }
 
 impl Doors {
@@ -55,10 +65,13 @@ impl Doors {
         };
         let half_open = HalfOpenLimits::of(server);
         let listener = |name: &str, most| Listener::new(name, most, half_open, abort.clone());
-        let of_clients = acceptor(server.client.tls, Side::Clients);
-        let client = listener(CLIENT_LISTENER, server.client.max_connections)
-            .with_tls(of_clients.clone())
-            .also(incoming);
+        let connected = Clients::default();
+        let grpc = |name: &str| {
+            listener(name, server.client.max_connections)
+                .with_tls(acceptor(server.client.tls, Side::Clients))
+                .for_clients(&connected, Protocol::Grpc)
+        };
+        let client = grpc(CLIENT_LISTENER).also(incoming);
         let client = bind(client, ports.client, &server.client.address).await?;
         let peer = listener(PEER_LISTENER, server.peer.max_connections)
             .with_tls(acceptor(server.peer.tls, Side::Peers))
@@ -78,46 +91,71 @@ impl Doors {
         let mut doors = Self {
             tls: tls.clone(),
             connections: Vec::new(),
-            clients: vec![client],
+            clients: ClientListeners {
+                grpc: vec![client],
+                kafka: Vec::new(),
+                connected: connected.clone(),
+            },
+            kafka_address: None,
             peer: addresses.peer.map(|_| peer),
             http: addresses.http.map(|_| http),
             addresses,
             named: Vec::new(),
             advertised: advertised(config, addresses),
         };
-        if ports.client {
-            doors.open_named(config, of_clients, abort).await?;
+        for named in server.client.named().into_iter().filter(|_| ports.client) {
+            let (listener, bound) = doors.open_named(grpc(&named.name), &named, None).await?;
+            doors.clients.grpc.push(listener);
+            doors.named.push((named.name, bound));
         }
-        let listeners = doors.clients.iter().chain(&doors.peer).chain(&doors.http);
+        doors.open_kafka(config, ports.bound_kafka, abort).await?;
+        let clients = doors.clients.grpc.iter().chain(&doors.clients.kafka);
+        let listeners = clients.chain(&doors.peer).chain(&doors.http);
         doors.connections = listeners
             .map(|listener| (listener.name().clone(), listener.connections()))
             .collect();
         Ok(doors)
     }
 
-    async fn open_named(
+    async fn open_kafka(
         &mut self,
         config: &Config,
-        acceptor: Option<Acceptor>,
+        mut first: Option<TcpListener>,
         abort: &CancellationToken,
     ) -> Result<(), Error> {
-        let client = &config.server.client;
+        let kafka = &config.server.kafka;
         let half_open = HalfOpenLimits::of(&config.server);
-        for named in client.named() {
-            let most = client.max_connections;
-            let listener = Listener::new(&named.name, most, half_open, abort.clone());
-            let listener = listener.with_tls(acceptor.clone());
-            let listener = listener.bind(named.address).await.map_err(Error::Listen)?;
-            let bound = listener.address().map_err(Error::Listen)?;
-            let bound = bound.unwrap_or(named.address);
-            let told = named
-                .advertised
-                .unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
-            self.clients.push(listener);
-            self.advertised.push(entry(&named.name, told));
-            self.named.push((named.name, bound));
+        for named in kafka.listeners() {
+            let tls = self.tls.as_ref().filter(|_| kafka.tls);
+            let listener =
+                Listener::new(&named.name, kafka.max_connections, half_open, abort.clone())
+                    .with_tls(tls.map(|tls| tls.acceptor(Side::Kafka)))
+                    .for_clients(&self.clients.connected, Protocol::Kafka);
+            let (listener, bound) = self.open_named(listener, &named, first.take()).await?;
+            self.clients.kafka.push(listener);
+            self.kafka_address.get_or_insert(bound);
         }
         Ok(())
+    }
+
+    /// Binds a listener unless it has a `socket`, and advertises it.
+    async fn open_named(
+        &mut self,
+        listener: Listener,
+        named: &NamedListener,
+        socket: Option<TcpListener>,
+    ) -> Result<(Listener, SocketAddr), Error> {
+        let listener = match socket {
+            Some(socket) => listener.bound(socket),
+            None => listener.bind(named.address).await,
+        };
+        let listener = listener.map_err(Error::Listen)?;
+        let bound = listener.address().map_err(Error::Listen)?;
+        let bound = bound.unwrap_or(named.address);
+        let told = named.advertised.clone();
+        let told = told.unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
+        self.advertised.push(entry(&named.name, told));
+        Ok((listener, bound))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The gRPC services of a broker, each with what it works with.
+//! The operations of a broker, each with what it works with, and the gRPC services over them.
 
 use std::sync::Arc;
 
@@ -9,9 +9,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::budget::Budget;
+use crate::clients::Clients;
 use crate::cluster::{Partitions, ProducerIds};
 use crate::config::Config;
 use crate::grpc;
+use crate::kafka::Operations;
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::ops::{self, Appender, Coordinators, Reader};
@@ -22,6 +24,7 @@ pub(super) struct Services<'a> {
     pub(super) node: &'a Node,
     pub(super) partitions: &'a Partitions,
     pub(super) budget: &'a Budget,
+    pub(super) clients: Clients,
     pub(super) metrics: &'a Arc<Metrics>,
     pub(super) clock: Clock,
     /// Cancelled when the broker stops.
@@ -83,6 +86,7 @@ impl Services<'_> {
         ops::Cluster {
             config: Arc::clone(self.config),
             budget: self.budget.clone(),
+            clients: self.clients.clone(),
             controller: self.node.controller.clone(),
             health: Arc::clone(&self.node.health),
             partitions: self.partitions.clone(),
@@ -110,11 +114,27 @@ impl Services<'_> {
         }
     }
 
+    /// The operations that both protocols share, with their limits.
+    pub(super) fn operations(&self) -> Operations {
+        Operations {
+            config: Arc::clone(self.config),
+            budget: self.budget.clone(),
+            metrics: Arc::clone(self.metrics),
+            appender: Arc::new(self.appender()),
+            reader: Arc::new(self.reader()),
+            groups: self.groups(),
+            topics: self.topics(),
+            cluster: self.cluster(),
+            placement: self.placement(),
+        }
+    }
+
     /// All services of the client API. The sizes of messages are checked before they come here.
-    pub(super) fn routes(&self) -> Routes {
+    pub(super) fn routes(&self, shared: &Operations) -> Routes {
         use v1::admin_service_server::AdminServiceServer;
         use v1::clock_service_server::ClockServiceServer;
         use v1::cluster_service_server::ClusterServiceServer;
+        use v1::connections_service_server::ConnectionsServiceServer;
         use v1::fetch_service_server::FetchServiceServer;
         use v1::groups_service_server::GroupsServiceServer;
         use v1::offsets_service_server::OffsetsServiceServer;
@@ -122,21 +142,22 @@ impl Services<'_> {
         use v1::produce_service_server::ProduceServiceServer;
         use v1::recovery_service_server::RecoveryServiceServer;
         const ANY: usize = usize::MAX;
-        let (reader, cluster) = (Arc::new(self.reader()), self.cluster());
-        let produce = grpc::Produce(Arc::new(self.appender()));
+        let (reader, cluster) = (Arc::clone(&shared.reader), shared.cluster.clone());
+        let produce = grpc::Produce(Arc::clone(&shared.appender));
         let fetch = grpc::Fetch(Arc::clone(&reader));
         let offsets = grpc::Offsets(reader);
         let groups = grpc::Groups {
-            groups: self.groups(),
+            groups: shared.groups.clone(),
             metrics: Arc::clone(self.metrics),
         };
         let admin = grpc::Admin {
-            topics: self.topics(),
+            topics: shared.topics.clone(),
             metrics: Arc::clone(self.metrics),
         };
-        let placement = grpc::Placement(self.placement());
+        let placement = grpc::Placement(shared.placement.clone());
         let recovery = grpc::Recovery(self.recovery());
         let clock = grpc::Clock(cluster.clone());
+        let connections = grpc::Connections(cluster.clone());
         let cluster = grpc::Cluster(cluster);
         Routes::new(ProduceServiceServer::new(produce).max_decoding_message_size(ANY))
             .add_service(FetchServiceServer::new(fetch).max_decoding_message_size(ANY))
@@ -146,6 +167,7 @@ impl Services<'_> {
             .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY))
             .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))
             .add_service(RecoveryServiceServer::new(recovery).max_decoding_message_size(ANY))
+            .add_service(ConnectionsServiceServer::new(connections).max_decoding_message_size(ANY))
             .add_service(ClockServiceServer::new(clock).max_decoding_message_size(ANY))
     }
 }

@@ -58,6 +58,8 @@ impl fmt::Debug for Tls {
 pub(crate) enum Side {
     /// Clients by gRPC, with a certificate if an authority for those is configured.
     Clients,
+    /// Kafka's clients, under the same rules.
+    Kafka,
     /// Other brokers, with a certificate.
     Peers,
     /// Probes by HTTP/1.
@@ -154,7 +156,7 @@ impl Tls {
 /// Whether a listener has TLS.
 fn is_wanted(config: &Config) -> bool {
     let server = &config.server;
-    server.client.tls || server.peer.tls || server.http.tls
+    server.client.tls || server.kafka.tls || server.peer.tls || server.http.tls
 }
 
 /// Checks the files that the configuration names, as far as a listener has TLS. Answers why others
@@ -193,7 +195,7 @@ impl Acceptor {
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
         let material = self.tls.current.load();
         Arc::clone(match self.side {
-            Side::Clients => &material.clients,
+            Side::Clients | Side::Kafka => &material.clients,
             Side::Peers => &material.peers,
             Side::Probes => &material.probes,
         })

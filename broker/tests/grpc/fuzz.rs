@@ -248,6 +248,10 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             .encode_to_vec(),
         ),
         (
+            "/highwater.v1.ConnectionsService/ListConnections",
+            v1::ListConnectionsRequest { after_id: 1 }.encode_to_vec(),
+        ),
+        (
             "/highwater.v1.ClockService/TrustClock",
             v1::TrustClockRequest {}.encode_to_vec(),
         ),

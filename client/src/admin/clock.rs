@@ -1,11 +1,10 @@
 //! The clocks of brokers.
 
-use highwater_proto::{ApiError, Reason, v1};
+use highwater_proto::v1;
 use v1::clock_service_client::ClockServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::metadata;
 
 impl Admin {
     /// Confirms that the clock of a broker is right, although the cluster doubts it (`CLOCK_SKEW`).
@@ -16,13 +15,7 @@ impl Admin {
     /// `POLICY_VIOLATION` while the other brokers' clocks disagree; `INVALID_REQUEST` if the
     /// cluster has no such broker.
     pub async fn trust_clock(&self, broker: u32) -> Result<i64, Error> {
-        let brokers = self.metadata(&[]).await?.brokers;
-        let at = brokers.iter().find(|at| at.broker_id == broker);
-        let at = at.ok_or_else(|| {
-            let message = format!("the cluster has no broker {broker}");
-            Error::Api(ApiError::new(Reason::InvalidRequest, message))
-        })?;
-        let channel = self.cluster.channel(&metadata::address_of(at))?;
+        let channel = self.channel_to(broker).await?;
         let request = self.cluster.request(v1::TrustClockRequest {});
         let answer = ClockServiceClient::new(channel)
             .trust_clock(request)

@@ -386,7 +386,11 @@ fn size_and_timestamps_are_held_against_the_configuration() {
     leader.config.timestamp_before_max_ms = 300;
     let dated = |timestamp_ms, count| {
         let (batch, header) = batch(stamp(1, 0, 0), count, timestamp_ms);
-        Command::Produce { batch, header }
+        Command::Produce {
+            batch,
+            header,
+            first_sequence: crate::FirstSequence::Zero,
+        }
     };
     let too_large = leader.refusal_of(dated(NOW.0, 2));
     assert!(matches!(too_large, Error::MessageTooLarge { .. }));
@@ -429,7 +433,11 @@ fn the_leader_dates_the_batch_where_the_topic_says_so() {
     leader.config.timestamp_after_max_ms = 0;
     let command = |producer| {
         let (batch, header) = batch(producer, 2, i64::MAX);
-        Command::Produce { batch, header }
+        Command::Produce {
+            batch,
+            header,
+            first_sequence: crate::FirstSequence::Zero,
+        }
     };
     leader.handle(command(stamp(1, 0, 0))).unwrap();
     let entry = leader.log[0].clone();

@@ -64,6 +64,7 @@ impl Attempt {
                 let produce = partition::Command::Produce {
                     batch: batch.clone(),
                     header: *header,
+                    first_sequence: partition::FirstSequence::Zero,
                 };
                 (Command::Partition(produce), batch.len())
             }

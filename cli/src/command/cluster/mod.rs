@@ -1,8 +1,9 @@
-//! `highwater cluster`: info, health, brokers, move, moves, cancel, transfer-leader, decommission,
-//! replace, recover, trust-clock.
+//! `highwater cluster`: info, health, brokers, clients, move, moves, cancel, transfer-leader,
+//! decommission, replace, recover, trust-clock.
 
 mod brokers;
 mod cancel;
+mod clients;
 mod decommission;
 mod health;
 mod info;
@@ -28,6 +29,8 @@ pub(crate) enum Command {
     Health,
     /// List the brokers
     Brokers,
+    /// List the connected clients with their traffic during one second, busiest first
+    Clients,
     /// Give a partition its replicas on other brokers
     Move(moves::Options),
     /// Show the changes of replicas that are under way
@@ -53,6 +56,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<(), Failu
         Command::Info => info::run(context).await,
         Command::Health => health::run(context).await,
         Command::Brokers => brokers::run(context).await,
+        Command::Clients => clients::run(context).await,
         Command::Move(options) => moves::run(options, context).await,
         Command::Moves => moves::list(context).await,
         Command::Cancel(options) => cancel::run(options, context).await,

@@ -2,6 +2,7 @@
 //! against.
 
 mod directory;
+mod kafka;
 
 use std::fmt::Write;
 use std::io::ErrorKind;
@@ -51,6 +52,9 @@ pub(crate) struct Options {
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_LISTEN)]
     listen: String,
 
+    #[command(flatten)]
+    kafka: kafka::Options,
+
     /// Number of brokers, which form one cluster
     #[arg(short = 'n', value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
     broker_count: u32,
@@ -66,6 +70,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
         1 => vec![single(&options, listen)?],
         _ => several(&options, listen)?,
     };
+    let builders = options.kafka.open(listen, builders).await?;
     // They found the cluster together: none of them serves before all have started.
     let starting = try_join_all(builders.into_iter().map(BrokerBuilder::start));
     let brokers = tokio::select! {
@@ -76,6 +81,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let address = brokers.first().map_or("", Broker::address).to_owned();
     context::print(&format!("ready {address}\n"))?;
     context::tell(&others(&brokers));
+    context::tell(&kafka::bootstrap_servers(&brokers));
     context::tell(&next_steps(&program(), &address, brokers.len()));
     stop_signals.next().await;
     tokio::select! {

@@ -1,0 +1,169 @@
+//! The clients that are connected, and what they transfer.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Topics that are remembered of a connection in each direction.
+const MAX_TOPICS: usize = 16;
+/// Bytes of a client id that are remembered.
+const MAX_CLIENT_ID_BYTES: usize = 255;
+
+/// The protocol of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Grpc,
+    Kafka,
+}
+
+/// The open connections of clients at all listeners. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Clients(Arc<Mutex<Table>>);
+
+#[derive(Debug, Default)]
+struct Table {
+    last_id: u64,
+    open: BTreeMap<u64, Arc<Client>>,
+}
+
+/// One connection of a client.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) id: u64,
+    /// `None` for a client inside this process.
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) protocol: Protocol,
+    /// From the client to the broker.
+    pub(crate) inbound: Traffic,
+    /// From the broker to the client.
+    pub(crate) outbound: Traffic,
+    name: OnceLock<String>,
+    connected_at: Instant,
+}
+
+/// One direction of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    bytes: AtomicU64,
+    topics: Mutex<Vec<String>>,
+}
+
+/// Keeps a client listed until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    pub(crate) client: Arc<Client>,
+    clients: Clients,
+}
+
+impl Clients {
+    /// Lists a new connection.
+    pub(crate) fn add(&self, protocol: Protocol, address: Option<SocketAddr>) -> Listing {
+        let mut table = lock(&self.0);
+        table.last_id += 1;
+        let client = Arc::new(Client {
+            id: table.last_id,
+            address,
+            protocol,
+            inbound: Traffic::default(),
+            outbound: Traffic::default(),
+            name: OnceLock::new(),
+            connected_at: Instant::now(),
+        });
+        table.open.insert(client.id, Arc::clone(&client));
+        let clients = self.clone();
+        Listing { client, clients }
+    }
+
+    /// At most `count` connections with ids above `after_id`, oldest first.
+    pub(crate) fn page(&self, after_id: u64, count: usize) -> Vec<Arc<Client>> {
+        let table = lock(&self.0);
+        let later = table
+            .open
+            .range((Bound::Excluded(after_id), Bound::Unbounded));
+        later
+            .take(count)
+            .map(|(_, client)| Arc::clone(client))
+            .collect()
+    }
+}
+
+impl Client {
+    /// Remembers what the client calls itself. The first name stays.
+    pub(crate) fn set_name(&self, name: &str) {
+        let short = || name[..name.floor_char_boundary(MAX_CLIENT_ID_BYTES)].to_owned();
+        self.name.get_or_init(short);
+    }
+
+    /// What the client calls itself; empty until it has said so.
+    pub(crate) fn name(&self) -> &str {
+        self.name.get().map_or("", String::as_str)
+    }
+
+    /// How long the connection has been open.
+    pub(crate) fn age(&self) -> Duration {
+        self.connected_at.elapsed()
+    }
+}
+
+impl Traffic {
+    pub(crate) fn add_bytes(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add_topic(&self, topic: &str) {
+        let mut topics = lock(&self.topics);
+        if topics.len() < MAX_TOPICS && !topics.iter().any(|known| known == topic) {
+            topics.push(topic.to_owned());
+        }
+    }
+
+    /// The first topics whose records went this way.
+    pub(crate) fn topics(&self) -> Vec<String> {
+        lock(&self.topics).clone()
+    }
+}
+
+impl Drop for Listing {
+    fn drop(&mut self) {
+        lock(&self.clients.0).open.remove(&self.client.id);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_hold_the_connections_that_are_open() {
+        let clients = Clients::default();
+        let mut open: Vec<_> = (0..4).map(|_| clients.add(Protocol::Kafka, None)).collect();
+        open.remove(1);
+        let ids = |after| Vec::from_iter(clients.page(after, 2).iter().map(|client| client.id));
+        assert_eq!(
+            [ids(0), ids(3), ids(u64::MAX)],
+            [vec![1, 3], vec![4], vec![]]
+        );
+    }
+
+    #[test]
+    fn a_client_takes_bounded_memory() {
+        let listing = Clients::default().add(Protocol::Kafka, None);
+        listing.client.set_name(&"ä".repeat(1000));
+        assert_eq!(listing.client.name(), "ä".repeat(127));
+        for number in 0..100 {
+            listing.client.inbound.add_topic(&(number / 2).to_string());
+        }
+        assert_eq!(listing.client.inbound.topics().last().unwrap(), "15");
+    }
+}

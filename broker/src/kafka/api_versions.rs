@@ -1,0 +1,40 @@
+//! ApiVersions: which requests the broker answers.
+
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
+
+use super::call::Call;
+use super::dispatch::SERVED;
+
+/// The first version in which clients name their software.
+const NAMES_SOFTWARE: i16 = 3;
+
+pub(super) async fn list(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    let software = [
+        request.client_software_name,
+        request.client_software_version,
+    ];
+    if call.version >= NAMES_SOFTWARE && !software.iter().all(|word| is_valid(word)) {
+        return response(ErrorCode::InvalidRequest);
+    }
+    response(ErrorCode::None)
+}
+
+/// The versions are listed beside an error too: clients choose their next request by them.
+pub(super) fn response(error_code: ErrorCode) -> ApiVersionsResponse {
+    let mut api_keys = ApiVersion::advertised(SERVED.iter().copied());
+    api_keys.sort_by_key(|api| api.api_key);
+    ApiVersionsResponse {
+        error_code,
+        api_keys,
+        ..Default::default()
+    }
+}
+
+/// The rule of KIP-511: letters and digits, with `.` and `-` between them.
+fn is_valid(word: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric();
+    word.starts_with(is_plain)
+        && word.ends_with(is_plain)
+        && word.chars().all(|c| is_plain(c) || c == '.' || c == '-')
+}

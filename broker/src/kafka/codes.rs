@@ -1,0 +1,215 @@
+//! The one table from reasons to Kafka's error codes.
+//!
+//! Most reasons have a code of their name. But clients treat a code that they do not expect from an
+//! API as fatal, so each API has a row: the codes that it may answer, and what stands for the rest.
+
+use highwater_kafka::ApiKey as Api;
+use highwater_kafka::ErrorCode::{self, *};
+use highwater_proto::Reason;
+
+/// How an API reports errors.
+struct Row {
+    /// Codes that its clients know.
+    expected: &'static [ErrorCode],
+    /// For any other reason that passes by itself.
+    retriable: ErrorCode,
+    /// For any other reason that stays.
+    permanent: ErrorCode,
+}
+
+const PRODUCE: Row = Row {
+    expected: &[
+        CorruptMessage,
+        DuplicateSequenceNumber,
+        InvalidProducerEpoch,
+        InvalidRecord,
+        InvalidRequest,
+        InvalidTimestamp,
+        KafkaStorageError,
+        MessageTooLarge,
+        NotEnoughReplicas,
+        NotEnoughReplicasAfterAppend,
+        OutOfOrderSequenceNumber,
+        RequestTimedOut,
+        TopicAuthorizationFailed,
+        UnknownServerError,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ],
+    retriable: NotLeaderOrFollower,
+    permanent: InvalidRecord,
+};
+
+const PRODUCER_ID: Row = Row {
+    expected: &[ClusterAuthorizationFailed, InvalidRequest],
+    retriable: CoordinatorLoadInProgress,
+    permanent: UnknownServerError,
+};
+
+const READ: Row = Row {
+    expected: &[
+        CorruptMessage,
+        FencedLeaderEpoch,
+        InvalidRequest,
+        KafkaStorageError,
+        OffsetNotAvailable,
+        OffsetOutOfRange,
+        TopicAuthorizationFailed,
+        UnknownLeaderEpoch,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ],
+    retriable: NotLeaderOrFollower,
+    permanent: UnknownServerError,
+};
+
+const METADATA: Row = Row {
+    expected: &[
+        InvalidPartitions,
+        InvalidReplicationFactor,
+        InvalidRequest,
+        InvalidTopicException,
+        PolicyViolation,
+        TopicAuthorizationFailed,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ],
+    retriable: LeaderNotAvailable,
+    permanent: UnknownServerError,
+};
+
+const GROUPS: Row = Row {
+    expected: &[
+        CoordinatorLoadInProgress,
+        FencedInstanceId,
+        FencedMemberEpoch,
+        GroupAuthorizationFailed,
+        GroupIdNotFound,
+        GroupMaxSizeReached,
+        GroupSubscribedToTopic,
+        IllegalGeneration,
+        InconsistentGroupProtocol,
+        InvalidGroupId,
+        InvalidRegularExpression,
+        InvalidRequest,
+        InvalidSessionTimeout,
+        MemberIdRequired,
+        NonEmptyGroup,
+        NotCoordinator,
+        OffsetMetadataTooLarge,
+        RebalanceInProgress,
+        StaleMemberEpoch,
+        TopicAuthorizationFailed,
+        UnknownMemberId,
+        UnknownTopicOrPartition,
+        UnreleasedInstanceId,
+        UnsupportedAssignor,
+        UnsupportedVersion,
+    ],
+    retriable: CoordinatorNotAvailable,
+    permanent: UnknownServerError,
+};
+
+/// Administrators' clients show any code to their users.
+const ADMINISTRATION: Row = Row {
+    expected: ErrorCode::ALL,
+    retriable: RequestTimedOut,
+    permanent: UnknownServerError,
+};
+
+fn row(api: Api) -> &'static Row {
+    match api {
+        Api::Produce => &PRODUCE,
+        Api::InitProducerId => &PRODUCER_ID,
+        Api::Fetch | Api::ListOffsets | Api::OffsetForLeaderEpoch => &READ,
+        Api::Metadata | Api::DescribeTopicPartitions => &METADATA,
+        Api::FindCoordinator
+        | Api::JoinGroup
+        | Api::SyncGroup
+        | Api::Heartbeat
+        | Api::LeaveGroup
+        | Api::OffsetCommit
+        | Api::OffsetFetch
+        | Api::OffsetDelete
+        | Api::ListGroups
+        | Api::DescribeGroups
+        | Api::DeleteGroups
+        | Api::ConsumerGroupHeartbeat
+        | Api::ConsumerGroupDescribe => &GROUPS,
+        _ => &ADMINISTRATION,
+    }
+}
+
+/// The code with which `api` reports `reason`.
+pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
+    let row = row(api);
+    match (api, reason) {
+        // Producers retry this one without asking for metadata.
+        (Api::Produce, Reason::Throttled) => NotEnoughReplicas,
+        // An earlier batch of the producer was refused. UNKNOWN_PRODUCER_ID would stop librdkafka.
+        (Api::Produce, Reason::UnknownProducerId) => OutOfOrderSequenceNumber,
+        // The only refusal of transactions that all clients report instead of retrying.
+        (Api::InitProducerId, Reason::Unsupported) => TransactionalIdAuthorizationFailed,
+        _ => match counterpart(reason) {
+            Some(code) if row.expected.contains(&code) => code,
+            _ if reason.is_retriable() => row.retriable,
+            _ => row.permanent,
+        },
+    }
+}
+
+/// Kafka's code for the same thing, where it has one.
+fn counterpart(reason: Reason) -> Option<ErrorCode> {
+    match reason {
+        Reason::AuthenticationFailed => Some(SaslAuthenticationFailed),
+        Reason::DataLoss => Some(CorruptMessage),
+        Reason::DiskFull | Reason::StorageError => Some(KafkaStorageError),
+        Reason::InvalidTopic => Some(InvalidTopicException),
+        Reason::LimitExceeded => Some(InvalidRequest),
+        Reason::Unsupported => Some(UnsupportedVersion),
+        // Kafka's clients do not retry the codes of these names.
+        Reason::BrokerNotAvailable | Reason::InconsistentClusterId => Option::None,
+        _ => ErrorCode::ALL
+            .iter()
+            .copied()
+            .find(|code| code.name() == reason.name()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_permanent_reason_has_a_code_of_its_own() {
+        for reason in Reason::ALL.iter().filter(|reason| !reason.is_retriable()) {
+            assert!(counterpart(*reason).is_some(), "{reason}");
+        }
+    }
+
+    #[test]
+    fn each_api_has_a_code_for_each_reason_and_clients_retry_what_passes() {
+        // The group protocol says itself what a member does about these.
+        let of_members = [
+            "STALE_MEMBER_EPOCH",
+            "UNRELEASED_INSTANCE_ID",
+            "REBALANCE_IN_PROGRESS",
+        ];
+        for api in Api::ALL {
+            for reason in Reason::ALL {
+                let code = of(*api, *reason);
+                assert_ne!(code, ErrorCode::None);
+                if reason.is_retriable() && !of_members.contains(&reason.name()) {
+                    assert!(code.is_retriable(), "{api:?} answers {reason} with {code}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_batch_that_may_be_stored_is_never_called_refused() {
+        for reason in Reason::ALL.iter().filter(|reason| !reason.is_definite()) {
+            assert_ne!(of(Api::Produce, *reason), InvalidRecord, "{reason}");
+        }
+    }
+}

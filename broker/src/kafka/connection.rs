@@ -1,0 +1,231 @@
+//! A connection: requests take effect, and responses leave, in the order in which they were sent.
+//!
+//! One half reads requests and the other writes responses. Produce requests overlap: each goes to
+//! its partitions when it is read, so that many share a sync of the journal. Any other request runs
+//! alone. A *window* holds both rules: Produce takes its size from it, the others take all of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use highwater_kafka::{ApiKey, RequestHeader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Connected as _;
+use tracing::{debug, info};
+
+use super::call::Call;
+use super::dispatch::{self, Answering, Operations, Request, SERVED};
+use super::frames::{self, Disconnect, Head, unless_stalled};
+use super::produce::Pipeline;
+use crate::net::{self, Listener, Origin};
+
+/// Bytes that are read ahead. Small, because each idle connection holds them.
+const BUFFER_BYTES: usize = 2048;
+/// Requests of a connection that await their responses.
+const MAX_IN_FLIGHT: usize = 1024;
+/// Responses that are written together.
+const MAX_GATHERED: usize = 16;
+/// A decoded request takes at most this many times its size.
+const DECODED_PER_BYTE: usize = 32;
+/// Memory of a decoded element, by which `requests.max_elements` bounds a request.
+const ELEMENT_BYTES: usize = 128;
+/// Time for the last requests of a client that has left, such as a commit it did not wait for.
+const LINGER: Duration = Duration::from_secs(1);
+
+type Input = BufReader<ReadHalf<net::Connection>>;
+
+/// Serves Kafka's clients until `stop`, then answers what they have sent. Dropping the future cuts
+/// all connections off. `first_method` is the number of the first served API in the metrics.
+pub(crate) async fn serve(
+    listeners: Vec<Listener>,
+    operations: Operations,
+    first_method: usize,
+    stop: CancellationToken,
+) {
+    let operations = Arc::new(operations);
+    let mut incoming = futures::stream::select_all(listeners);
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(Ok(socket)) = incoming.next() => {
+                let origin = socket.connect_info();
+                let connection = Connection::new(&operations, origin, first_method, &stop);
+                connections.spawn(connection.run(socket));
+            }
+            Some(_) = connections.join_next() => {}
+            () = stop.cancelled() => break,
+        }
+    }
+    drop(incoming);
+    while connections.join_next().await.is_some() {}
+}
+
+struct Connection {
+    operations: Arc<Operations>,
+    origin: Origin,
+    first_method: usize,
+    stop: CancellationToken,
+    window: Semaphore,
+    window_bytes: u32,
+    pipeline: Pipeline,
+}
+
+impl Connection {
+    fn new(
+        operations: &Arc<Operations>,
+        origin: Origin,
+        first_method: usize,
+        stop: &CancellationToken,
+    ) -> Self {
+        let window_bytes = operations.config.produce.max_stream_bytes;
+        let window_bytes = u32::try_from(window_bytes).unwrap_or(u32::MAX);
+        Self {
+            operations: Arc::clone(operations),
+            origin,
+            first_method,
+            stop: stop.child_token(),
+            window: Semaphore::new(window_bytes as usize),
+            window_bytes,
+            pipeline: Pipeline::default(),
+        }
+    }
+
+    async fn run(self, socket: net::Connection) {
+        let (input, output) = tokio::io::split(socket);
+        let (in_flight, to_write) = mpsc::channel(MAX_IN_FLIGHT);
+        let mut writing = Box::pin(self.write(output, to_write));
+        let reading = Box::pin(self.read(BufReader::with_capacity(BUFFER_BYTES, input), in_flight));
+        let end = tokio::select! {
+            // A request that can be answered at once is answered in the same turn.
+            biased;
+            () = self.stop.cancelled() => writing.await,
+            read = reading => read.and(timeout(LINGER, writing).await.unwrap_or(Ok(()))),
+            written = &mut writing => written,
+        };
+        let client = self.origin.client.as_deref();
+        let client_id = client.map(|client| client.name());
+        let address = client
+            .and_then(|client| client.address)
+            .map(tracing::field::display);
+        match end {
+            Ok(()) => {}
+            Err(Disconnect::Io(error)) => debug!(address, client_id, %error, "connection lost"),
+            Err(reason) => info!(address, client_id, %reason, "closed a Kafka connection"),
+        }
+    }
+
+    async fn read<'a>(
+        &'a self,
+        mut input: Input,
+        in_flight: mpsc::Sender<Answering<'a>>,
+    ) -> Result<(), Disconnect> {
+        let idle = self.operations.config.server.kafka.idle_timeout_ms;
+        loop {
+            let was_busy = self.window.available_permits() < self.window_bytes as usize;
+            match timeout(Duration::from_millis(idle.into()), input.fill_buf()).await {
+                Ok(Ok([])) => return Ok(()),
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => return Err(error.into()),
+                Err(_) if was_busy => continue,
+                Err(_) => return Ok(()),
+            }
+            let Ok(place) = in_flight.reserve().await else {
+                return Ok(());
+            };
+            place.send(self.begin(&mut input).await?);
+        }
+    }
+
+    /// Reads the next request when it is its turn.
+    async fn begin(&self, input: &mut Input) -> Result<Answering<'_>, Disconnect> {
+        let operations = &*self.operations;
+        let (budget, limits) = (&operations.budget, &operations.config.requests);
+        let head = unless_stalled(self.patience(), Head::read(input, limits)).await?;
+        let served = SERVED.iter().position(|api| *api == head.api);
+        let method = self.first_method + served.ok_or(Disconnect::NotServed(head.api as i16))?;
+        let is_produce = head.api == ApiKey::Produce;
+        let share = u32::try_from(head.size).ok().filter(|_| is_produce);
+        let turn = self
+            .window
+            .acquire_many(share.unwrap_or(self.window_bytes))
+            .await;
+        let reading = head.read_frame(input, budget, limits);
+        let (frame, mut memory) = unless_stalled(self.patience(), reading).await?;
+        let arrived = Instant::now();
+        let (header, body) = RequestHeader::decode(frame)?;
+        let decoded_bytes =
+            (head.size * DECODED_PER_BYTE).min(limits.max_elements as usize * ELEMENT_BYTES);
+        let call = self.call(&header, method, arrived + limits.timeout());
+        let request = Request {
+            header,
+            body,
+            decoded_bytes,
+            call,
+        };
+        let (answering, memory) = if is_produce {
+            (
+                self.pipeline.begin(operations, request, memory).await?,
+                None,
+            )
+        } else {
+            memory.merge(frames::charge(budget, limits, decoded_bytes).await?);
+            (dispatch::answer(operations, request), Some(memory))
+        };
+        Ok(Box::pin(async move {
+            let response = answering.await;
+            drop((turn, memory));
+            operations
+                .metrics
+                .requests
+                .answered(Some(method), arrived.elapsed());
+            response
+        }))
+    }
+
+    fn call(&self, header: &RequestHeader, method: usize, deadline: Instant) -> Call {
+        let client_id = header.client_id.as_deref();
+        let caller = net::caller(Some(&self.origin), client_id, Some(deadline));
+        Call {
+            address: caller.client().and_then(|client| client.address),
+            caller,
+            api: header.api,
+            version: header.version,
+            client_id: client_id.unwrap_or_default().into(),
+            metrics: Arc::clone(&self.operations.metrics),
+            method,
+        }
+    }
+
+    async fn write(
+        &self,
+        mut output: WriteHalf<net::Connection>,
+        in_flight: mpsc::Receiver<Answering<'_>>,
+    ) -> Result<(), Disconnect> {
+        let mut ready = gathered(in_flight);
+        while let Some(outcomes) = ready.next().await {
+            let mut responses = Vec::with_capacity(outcomes.len());
+            let mut outcomes = outcomes.into_iter();
+            let end = outcomes.try_for_each(|outcome| outcome.map(|one| responses.push(one)));
+            frames::write(&mut output, &responses, self.patience()).await?;
+            end?;
+        }
+        unless_stalled(LINGER, output.shutdown()).await
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_millis(self.operations.config.server.stall_timeout_ms.into())
+    }
+}
+
+/// The responses in order; those that are ready at the same time come together.
+fn gathered(
+    in_flight: mpsc::Receiver<Answering<'_>>,
+) -> futures::stream::BoxStream<'_, Vec<Result<frames::Response, Disconnect>>> {
+    let responses = ReceiverStream::new(in_flight).then(|answering| answering);
+    responses.ready_chunks(MAX_GATHERED).boxed()
+}

@@ -1,0 +1,94 @@
+//! Which handler answers which API.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use highwater_kafka::{ApiKey, ErrorCode, RequestHeader};
+
+use super::call::Call;
+use super::frames::{Disconnect, Response};
+use super::{api_versions, fetch};
+use crate::budget::Budget;
+use crate::config::Config;
+use crate::metrics::Metrics;
+use crate::ops;
+
+/// What the handlers work with.
+pub(crate) struct Operations {
+    pub(crate) config: Arc<Config>,
+    pub(crate) budget: Budget,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) appender: Arc<ops::Appender>,
+    pub(crate) reader: Arc<ops::Reader>,
+    pub(crate) groups: ops::Groups,
+    pub(crate) topics: ops::Topics,
+    pub(crate) cluster: ops::Cluster,
+    pub(crate) placement: ops::Placement,
+}
+
+/// A request that is not decoded yet.
+pub(super) struct Request {
+    pub(super) header: RequestHeader,
+    pub(super) body: Bytes,
+    /// Memory that it may take when it is decoded.
+    pub(super) decoded_bytes: usize,
+    pub(super) call: Call,
+}
+
+impl Request {
+    pub(super) fn decode<R: highwater_kafka::Request>(&self) -> Result<R, Disconnect> {
+        Ok(self.header.request(self.body.clone(), self.decoded_bytes)?)
+    }
+}
+
+/// The response to a request, once it is there.
+pub(super) type Answering<'a> = BoxFuture<'a, Result<Response, Disconnect>>;
+
+macro_rules! handlers {
+    ($( $api:ident => $module:ident::$handler:ident($($operation:ident),*); )*) => {
+        /// The APIs that are advertised. Produce and Fetch carry records and have their own ways.
+        pub(super) const SERVED: &[ApiKey] = &[ApiKey::Produce, ApiKey::Fetch, $(ApiKey::$api),*];
+
+        /// Each handler is boxed alone, so that no request takes the memory of the largest.
+        fn by_table(operations: &Operations, request: Request) -> Answering<'_> {
+            match request.header.api {
+                $( ApiKey::$api => Box::pin(async move {
+                    let (call, body) = (&request.call, request.decode()?);
+                    let answer = super::$module::$handler($(&operations.$operation,)* call, body);
+                    Response::of(&request.header, &answer.await, &operations.budget)
+                }), )*
+                api => Box::pin(std::future::ready(Err(Disconnect::NotServed(api as i16)))),
+            }
+        }
+    };
+}
+
+handlers! {
+    ApiVersions => api_versions::list();
+    Metadata => metadata::describe(cluster, topics);
+    InitProducerId => produce::init_producer_id(appender);
+    ListOffsets => list_offsets::list(reader);
+    OffsetForLeaderEpoch => list_offsets::epoch_ends(reader);
+
+    // Groups.
+
+    // Administration.
+}
+
+/// Answers any request but Produce, which its connection begins without waiting for earlier ones.
+pub(super) fn answer(operations: &Operations, request: Request) -> Answering<'_> {
+    match request.header.api {
+        ApiKey::Fetch => Box::pin(fetch::answer(operations, request)),
+        ApiKey::ApiVersions if !request.header.is_supported() => Box::pin(async move {
+            let versions = api_versions::response(ErrorCode::UnsupportedVersion);
+            Response::of(&request.header, &versions, &operations.budget)
+        }),
+        _ => by_table(operations, request),
+    }
+}
+
+/// What the served APIs are called in metrics, in their order.
+pub(crate) fn method_names() -> impl Iterator<Item = String> {
+    SERVED.iter().map(|api| format!("kafka.{}", api.name()))
+}

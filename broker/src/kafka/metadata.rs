@@ -1,0 +1,227 @@
+//! Metadata: the brokers, and the leaders of partitions. Creates topics where that is allowed.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::{
+    LeaderIdAndEpoch, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic, NodeEndpoint,
+};
+use highwater_proto::{ApiError, BrokerId, Reason};
+use tokio::time::{Instant, timeout_at};
+
+use super::call::Call;
+use super::ids;
+use crate::access::Resource;
+use crate::ops::{BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMetadata, Topics};
+
+/// How long a request waits for the topics that it creates. The client asks again for the rest.
+const CREATION_WAIT: Duration = Duration::from_secs(3);
+
+pub(super) async fn describe(
+    cluster: &Cluster,
+    topics: &Topics,
+    call: &Call,
+    request: MetadataRequest,
+) -> MetadataResponse {
+    let named = request
+        .topics
+        .filter(|named| call.version > 0 || !named.is_empty());
+    let may_create =
+        request.allow_auto_topic_creation && cluster.config.server.kafka.auto_create_topics;
+    if may_create && let Some(named) = &named {
+        create_missing(cluster, topics, call, named).await;
+    }
+    let mut metadata = cluster.overview(&call.caller);
+    metadata.brokers.retain(is_reachable);
+    let brokers = &metadata.brokers;
+    let describe = |topic: TopicMetadata| MetadataResponseTopic {
+        topic_id: topic.id.0,
+        partitions: (0..)
+            .zip(&topic.partitions)
+            .map(|(index, one)| partition(brokers, index, one))
+            .collect(),
+        topic_authorized_operations: call.authorized_operations(
+            request.include_topic_authorized_operations,
+            Resource::Topic(&topic.name),
+        ),
+        name: Some(topic.name),
+        ..Default::default()
+    };
+    let mut seen = HashSet::new();
+    let describe_named = |named: MetadataRequestTopic| match find(cluster, call, &named) {
+        Ok(topic) => seen.insert(topic.id).then(|| describe(topic)),
+        Err(error) => Some(MetadataResponseTopic {
+            error_code: call.code(&error),
+            name: named.name,
+            topic_id: named.topic_id,
+            ..Default::default()
+        }),
+    };
+    MetadataResponse {
+        topics: match named {
+            Some(named) => named.into_iter().filter_map(describe_named).collect(),
+            None => cluster
+                .all_topics(&call.caller)
+                .into_iter()
+                .map(describe)
+                .collect(),
+        },
+        cluster_id: metadata.cluster_id.map(ids::cluster_id),
+        controller_id: controller_id(brokers, metadata.controller),
+        brokers: metadata.brokers.into_iter().map(broker).collect(),
+        cluster_authorized_operations: call.authorized_operations(
+            request.include_cluster_authorized_operations,
+            Resource::Cluster,
+        ),
+        ..Default::default()
+    }
+}
+
+/// Whether Kafka's clients are told of a broker: it is up and has a listener for them.
+pub(super) fn is_reachable(broker: &BrokerMetadata) -> bool {
+    broker.is_up && broker.port != 0
+}
+
+/// The broker that administrators are sent to. Any will do: each passes changes to the controller.
+pub(super) fn controller_id(reachable: &[BrokerMetadata], controller: Option<BrokerId>) -> i32 {
+    let leader = reachable
+        .iter()
+        .find(|broker| Some(broker.id) == controller);
+    leader
+        .or(reachable.first())
+        .map_or(-1, |broker| ids::node_id(broker.id))
+}
+
+/// A partition, in which replicas count only on brokers that are `reachable`.
+pub(super) fn partition(
+    reachable: &[BrokerMetadata],
+    partition_index: i32,
+    partition: &PartitionMetadata,
+) -> MetadataResponsePartition {
+    let is_online = |id: &BrokerId| reachable.iter().any(|broker| broker.id == *id);
+    let leader = partition.leader.filter(is_online);
+    let is_in_sync = |id: &BrokerId| leader == Some(*id) || partition.in_sync.contains(id);
+    let replicas = || partition.replicas.iter().copied();
+    MetadataResponsePartition {
+        error_code: leader.map_or(ErrorCode::LeaderNotAvailable, |_| ErrorCode::None),
+        partition_index,
+        leader_id: leader.map_or(-1, ids::node_id),
+        leader_epoch: ids::leader_epoch(partition.leader_epoch),
+        replica_nodes: ids::node_ids(&partition.replicas),
+        isr_nodes: replicas()
+            .filter(is_online)
+            .filter(is_in_sync)
+            .map(ids::node_id)
+            .collect(),
+        offline_replicas: replicas()
+            .filter(|id| !is_online(id))
+            .map(ids::node_id)
+            .collect(),
+    }
+}
+
+fn broker(broker: BrokerMetadata) -> MetadataResponseBroker {
+    MetadataResponseBroker {
+        node_id: ids::node_id(broker.id),
+        host: broker.host,
+        port: broker.port.into(),
+        rack: broker.rack,
+    }
+}
+
+fn find(
+    cluster: &Cluster,
+    call: &Call,
+    named: &MetadataRequestTopic,
+) -> Result<TopicMetadata, ApiError> {
+    match ids::topic_id(named.topic_id) {
+        Some(id) => cluster.topic_with_id(&call.caller, id),
+        None => cluster.topic_named(&call.caller, named.name.as_deref().unwrap_or_default()),
+    }
+}
+
+/// A topic that cannot be created is answered as unknown, and the log says why.
+async fn create_missing(
+    cluster: &Cluster,
+    topics: &Topics,
+    call: &Call,
+    named: &[MetadataRequestTopic],
+) {
+    let deadline = Instant::now() + CREATION_WAIT;
+    let is_missing = |error: ApiError| error.reason == Reason::UnknownTopicOrPartition;
+    for named in named {
+        if !find(cluster, call, named).is_err_and(is_missing) {
+            continue;
+        }
+        let topic = NewTopic {
+            name: named.name.clone().unwrap_or_default(),
+            ..Default::default()
+        };
+        match timeout_at(deadline, topics.create(&call.caller, topic)).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => tracing::info!(topic = named.name, %error, "topic not created"),
+            Err(_) => return,
+        }
+    }
+}
+
+/// The leaders that a response sends its client to, which saves it a Metadata request (KIP-951).
+pub(super) struct LeaderHints<'a> {
+    cluster: &'a Cluster,
+    call: &'a Call,
+    /// The addresses of the leaders named so far.
+    pub(super) endpoints: Vec<NodeEndpoint>,
+}
+
+impl<'a> LeaderHints<'a> {
+    pub(super) fn new(cluster: &'a Cluster, call: &'a Call) -> Self {
+        Self {
+            cluster,
+            call,
+            endpoints: Vec::new(),
+        }
+    }
+
+    /// The leader that an error names, if the client can reach it.
+    pub(super) fn leader_in(&mut self, error: &ApiError) -> LeaderIdAndEpoch {
+        self.hint(error).unwrap_or_default()
+    }
+
+    fn hint(&mut self, error: &ApiError) -> Option<LeaderIdAndEpoch> {
+        let fact = |key: &str| {
+            error
+                .metadata
+                .get(key)?
+                .parse::<i32>()
+                .ok()
+                .filter(|n| *n > 0)
+        };
+        let (leader_id, leader_epoch) = (fact("leader_broker_id")?, fact("leader_epoch")?);
+        if !self
+            .endpoints
+            .iter()
+            .any(|known| known.node_id == leader_id)
+        {
+            let brokers = self.cluster.overview(&self.call.caller).brokers;
+            let mut brokers = brokers.into_iter().filter(is_reachable).map(broker);
+            let MetadataResponseBroker {
+                node_id,
+                host,
+                port,
+                rack,
+            } = brokers.find(|broker| broker.node_id == leader_id)?;
+            self.endpoints.push(NodeEndpoint {
+                node_id,
+                host,
+                port,
+                rack,
+            });
+        }
+        Some(LeaderIdAndEpoch {
+            leader_id,
+            leader_epoch,
+        })
+    }
+}

@@ -1,0 +1,245 @@
+//! Produce and InitProducerId. A batch stays a slice of its frame until it is in the log.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher as _;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::{
+    InitProducerIdRequest, InitProducerIdResponse, PartitionProduceResponse, ProduceRequest,
+    ProduceResponse, TopicProduceResponse,
+};
+use highwater_proto::batch::ProducerStamp;
+use highwater_proto::{ApiError, Reason};
+use tokio::time::Instant;
+
+use super::call::Call;
+use super::dispatch::{Answering, Operations, Request};
+use super::frames::{self, Disconnect, Response};
+use super::{ids, metadata};
+use crate::budget::Charge;
+use crate::ops::{Acks, Appender, FirstSequence, Lanes, Outcome, PartitionName, Pending};
+
+/// Memory that a topic or a batch of a request takes until it is answered, beside its frame.
+const ITEM_BYTES: usize = 512;
+/// Pairs of producer and partition whose oldest open batch a connection remembers.
+const MAX_OPEN: usize = 16_384;
+
+/// A producer that asks again gets a new id instead of a new epoch, as from Kafka.
+pub(super) async fn init_producer_id(
+    appender: &Appender,
+    call: &Call,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    let transactional_id = request.transactional_id.unwrap_or_default();
+    match appender
+        .init_producer(&call.caller, &transactional_id)
+        .await
+    {
+        Ok(id) => InitProducerIdResponse {
+            producer_id: id.0,
+            ..Default::default()
+        },
+        Err(error) => InitProducerIdResponse {
+            error_code: call.code(&error),
+            producer_epoch: -1,
+            ..Default::default()
+        },
+    }
+}
+
+/// The batches of one connection that are on their way.
+///
+/// Kafka's producers go on with their sequence when a partition has forgotten them. That is allowed
+/// only to a producer's oldest batch without an acknowledgement: a later one would overtake it.
+#[derive(Default)]
+pub(super) struct Pipeline {
+    lanes: Lanes,
+    /// That oldest batch, by a hash of producer and partition.
+    oldest_open: Mutex<HashMap<u64, ProducerStamp>>,
+}
+
+/// A batch that its partition has been given.
+struct Sent {
+    pending: Pending,
+    /// Its key in [`Pipeline::oldest_open`], if its producer is idempotent.
+    key: Option<u64>,
+}
+
+impl Pipeline {
+    /// Hands the batches of a request to their partitions.
+    pub(super) async fn begin<'a>(
+        &'a self,
+        operations: &'a Operations,
+        mut request: Request,
+        mut memory: Charge,
+    ) -> Result<Answering<'a>, Disconnect> {
+        let (config, appender) = (&operations.config, &operations.appender);
+        request.decoded_bytes = request
+            .decoded_bytes
+            .min(config.produce.max_items * ITEM_BYTES);
+        let mut body: ProduceRequest = request.decode()?;
+        let Request { header, call, .. } = request;
+        let items: usize = body
+            .topic_data
+            .iter()
+            .map(|topic| 1 + topic.partition_data.len())
+            .sum();
+        memory
+            .merge(frames::charge(&operations.budget, &config.requests, items * ITEM_BYTES).await?);
+        let (memory, arrived) = (Arc::new(memory), Instant::now());
+        let mut sent = Vec::with_capacity(items);
+        for topic in &mut body.topic_data {
+            for data in &mut topic.partition_data {
+                let to = ids::partition(&topic.name, data.index);
+                let batch = data.records.take().unwrap_or_default();
+                let send = |acks| self.send(appender, &call, to, batch, acks, &memory);
+                sent.push(acks(body.acks).and_then(send));
+            }
+        }
+        let timeout_ms = match u32::try_from(body.timeout_ms) {
+            Ok(0) | Err(_) => config.produce.default_timeout_ms,
+            Ok(asked) => asked.min(config.produce.max_timeout_ms),
+        };
+        let deadline = arrived + Duration::from_millis(timeout_ms.into());
+        Ok(Box::pin(async move {
+            let mut outcomes = Vec::with_capacity(sent.len());
+            for sent in sent {
+                outcomes.push(self.outcome(appender, sent, deadline).await);
+                operations.metrics.records.acknowledged(arrived.elapsed());
+            }
+            let wants_response = body.acks != 0;
+            let response = response(operations, &call, body, outcomes);
+            if !wants_response {
+                return silence(response);
+            }
+            Ok(Response::paid(
+                header.response(&response)?,
+                Arc::into_inner(memory),
+            ))
+        }))
+    }
+
+    fn send(
+        &self,
+        appender: &Appender,
+        call: &Call,
+        to: PartitionName<'_>,
+        batch: Bytes,
+        acks: Acks,
+        memory: &Arc<Charge>,
+    ) -> Result<Sent, ApiError> {
+        let partition = appender.open(&call.caller, to);
+        let mut batch = match appender.check_and_normalize(batch) {
+            Ok(batch) => batch,
+            Err(error) => return Err(partition.err().unwrap_or(error)),
+        };
+        // Noted also where the partition is not here yet: it may be for the next batch.
+        let key = batch.header.producer.map(|stamp| {
+            let mut open = self.oldest_open();
+            if open.len() >= MAX_OPEN {
+                open.clear();
+            }
+            let key = open
+                .hasher()
+                .hash_one((stamp.id, stamp.epoch, to.topic, to.partition));
+            if *open.entry(key).or_insert(stamp) == stamp {
+                batch.first_sequence = FirstSequence::Any;
+            }
+            key
+        });
+        let memory = Some(Arc::clone(memory));
+        let pending = appender.append(&self.lanes, partition?, batch, acks, memory);
+        Ok(Sent { pending, key })
+    }
+
+    async fn outcome(
+        &self,
+        appender: &Appender,
+        sent: Result<Sent, ApiError>,
+        by: Instant,
+    ) -> Outcome {
+        let Sent { pending, key } = sent?;
+        let appended = pending.outcome(appender, by).await?;
+        if let Some(key) = key {
+            self.oldest_open().remove(&key);
+        }
+        Ok(appended)
+    }
+
+    fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, ProducerStamp>> {
+        self.oldest_open
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// With `acks=0` the connection still waits for the leader's disk, so that a fast client is slowed
+/// down instead of losing records.
+fn acks(acks: i16) -> Result<Acks, ApiError> {
+    match acks {
+        0 | 1 => Ok(Acks::Leader),
+        -1 => Ok(Acks::All),
+        _ => Err(ApiError::new(
+            Reason::InvalidRequest,
+            format!("`acks` is {acks}: use 0, 1 or -1"),
+        )),
+    }
+}
+
+/// A client that wants no response learns of an error by losing its connection.
+fn silence(response: ProduceResponse) -> Result<Response, Disconnect> {
+    let mut partitions = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partition_responses);
+    match partitions.find_map(|partition| partition.error_message) {
+        Some(message) => Err(Disconnect::Unacknowledged(message)),
+        None => Ok(Response::default()),
+    }
+}
+
+fn response(
+    operations: &Operations,
+    call: &Call,
+    request: ProduceRequest,
+    outcomes: Vec<Outcome>,
+) -> ProduceResponse {
+    let mut hints = metadata::LeaderHints::new(&operations.cluster, call);
+    let mut answer = |index, outcome: Outcome| match outcome {
+        Ok(appended) => PartitionProduceResponse {
+            index,
+            base_offset: ids::offset(appended.base_offset),
+            log_append_time_ms: appended.log_append_time_ms.unwrap_or(-1),
+            log_start_offset: ids::offset(appended.log_start),
+            ..Default::default()
+        },
+        Err(error) => PartitionProduceResponse {
+            index,
+            error_code: acks(request.acks)
+                .map_or(ErrorCode::InvalidRequiredAcks, |_| call.code(&error)),
+            base_offset: -1,
+            current_leader: hints.leader_in(&error),
+            error_message: Some(error.message),
+            ..Default::default()
+        },
+    };
+    let mut outcomes = outcomes.into_iter();
+    let topics = request.topic_data.into_iter().map(|topic| {
+        let partitions = topic.partition_data.iter().zip(&mut outcomes);
+        TopicProduceResponse {
+            partition_responses: partitions
+                .map(|(data, outcome)| answer(data.index, outcome))
+                .collect(),
+            name: topic.name,
+            topic_id: topic.topic_id,
+        }
+    });
+    ProduceResponse {
+        responses: topics.collect(),
+        node_endpoints: hints.endpoints,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,76 @@
+//! Metadata piece by piece, for protocols that answer each topic with an error of its own.
+
+use highwater_proto::{ApiError, Reason, TopicId};
+
+use super::cluster::Cluster;
+use super::metadata::{ClusterMetadata, TopicMetadata, with_sources};
+use crate::access::{Caller, Permission, Resource};
+use crate::controller::Topic;
+use crate::replica::{is_topic_name, unknown_topic, unknown_topic_id};
+
+impl Cluster {
+    /// The cluster without its topics.
+    pub(crate) fn overview(&self, caller: &Caller) -> ClusterMetadata {
+        with_sources(&self.partitions, |sources| sources.overview(caller))
+    }
+
+    /// The topics that the caller may see, by name.
+    pub(crate) fn all_topics(&self, caller: &Caller) -> Vec<TopicMetadata> {
+        let mut topics: Vec<_> = with_sources(&self.partitions, |sources| {
+            let seen = sources
+                .image
+                .client_topics()
+                .filter(|topic| may_see(caller, topic));
+            seen.map(|topic| sources.topic_in_full(topic)).collect()
+        });
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics
+    }
+
+    /// One topic.
+    ///
+    /// # Errors
+    /// What the caller may not do, `INVALID_TOPIC`, `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub(crate) fn topic_named(
+        &self,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<TopicMetadata, ApiError> {
+        caller.may(Permission::Describe, Resource::Topic(name))?;
+        with_sources(&self.partitions, |sources| {
+            match sources.image.topic_named(name) {
+                Some(topic) => Ok(sources.topic_in_full(topic)),
+                None if is_topic_name(name) => Err(unknown_topic(name)),
+                None => Err(ApiError::new(
+                    Reason::InvalidTopic,
+                    unknown_topic(name).message,
+                )),
+            }
+        })
+    }
+
+    /// One topic.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_ID`, also for a topic that the caller may not see.
+    pub(crate) fn topic_with_id(
+        &self,
+        caller: &Caller,
+        id: TopicId,
+    ) -> Result<TopicMetadata, ApiError> {
+        with_sources(&self.partitions, |sources| {
+            let topic = sources
+                .image
+                .topic(id)
+                .filter(|topic| may_see(caller, topic));
+            Ok(sources.topic_in_full(topic.ok_or_else(|| unknown_topic_id(id))?))
+        })
+    }
+}
+
+fn may_see(caller: &Caller, topic: &Topic) -> bool {
+    !topic.is_internal()
+        && caller
+            .may(Permission::Describe, Resource::Topic(&topic.name))
+            .is_ok()
+}
