@@ -131,6 +131,7 @@ plain!(
     u64,
     String,
     Vec<String>,
+    Vec<u64>,
     Option<u32>,
     Option<String>
 );

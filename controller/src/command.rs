@@ -32,6 +32,14 @@ pub enum Command {
     /// A broker started, perhaps with new addresses. One that was never here is given a replica of
     /// the controller group.
     RegisterBroker(Registration),
+    /// Raise the feature level, if every broker understands the new one.
+    RaiseFeatureLevel {
+        /// The new level.
+        level: u32,
+        /// Run ids of broker processes that are known to understand it. They stand in for
+        /// registrations from which an older program dropped the level.
+        capable_runs: Vec<u64>,
+    },
     /// Create a topic.
     CreateTopic(CreateTopic),
     /// Change configs of a topic.
@@ -180,6 +188,9 @@ pub struct CreateTopic {
     pub partitions: Option<u32>,
     /// Replicas of each partition; `None`: the default.
     pub replication_factor: Option<u32>,
+    /// The brokers of each new partition, the preferred leader first. Empty: the controller places
+    /// the replicas.
+    pub assignments: Vec<Vec<BrokerId>>,
     /// Configs to set.
     pub configs: Overrides,
     /// Brokers that are down as far as the active controller knows: they get replicas only where
@@ -213,6 +224,8 @@ pub struct AddPartitions {
     pub topic_id: Option<TopicId>,
     /// Number of partitions afterwards.
     pub total: u32,
+    /// As [`CreateTopic::assignments`].
+    pub assignments: Vec<Vec<BrokerId>>,
     /// As [`CreateTopic::avoid`].
     pub avoid: BTreeSet<BrokerId>,
     /// Check only.
@@ -233,6 +246,9 @@ pub struct DeleteTopic {
 pub struct MoveReplicas {
     /// Each partition once.
     pub moves: Vec<PartitionMove>,
+    /// Whether a partition may get another number of replicas. The topic's replication factor
+    /// follows once all of its partitions have that number.
+    pub allow_resize: bool,
     /// Check only.
     pub validate_only: bool,
 }

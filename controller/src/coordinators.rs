@@ -16,11 +16,9 @@ use super::error::Error;
 use super::event::Event;
 use super::image::{Broker, BrokerState, ClusterImage, Topic};
 use super::machine::{ControllerMachine, Decided, new_partitions, propose};
-use super::name::RESERVED_PREFIX;
+use super::name::COORDINATOR_TOPIC;
 use super::partition::{Partition, Replica};
 
-/// Name of the topic whose partitions are the coordinators. No other can have it.
-const COORDINATOR_TOPIC: &str = "__consumer_groups";
 /// Size of a segment of a coordinator's log: snapshots replace what is older.
 const SEGMENT_BYTES: u64 = 4 << 20;
 /// Replicas of a coordinator where there are enough brokers: one may then be lost at any time.
@@ -29,7 +27,7 @@ pub(super) const REPLICATION_FACTOR: usize = 3;
 impl Topic {
     /// Whether it belongs to the broker: clients do not see it.
     pub fn is_internal(&self) -> bool {
-        self.name.starts_with(RESERVED_PREFIX)
+        self.name == COORDINATOR_TOPIC
     }
 }
 

@@ -34,6 +34,7 @@ pub(super) fn encode_broker(broker: &Broker) -> wire::Broker {
         state: encode_state(broker.state).into(),
         start_number: broker.start.number,
         run_id: broker.start.run_id,
+        feature_level: broker.start.feature_level,
         lost_controller_replica_id: None,
         is_set_back: false,
     }
@@ -53,6 +54,7 @@ pub(super) fn decode_broker(broker: wire::Broker) -> Result<Broker, String> {
         start: Start {
             number: broker.start_number,
             run_id: broker.run_id,
+            feature_level: broker.feature_level,
         },
         id: BrokerId(broker.broker_id),
         incarnation_id: decode_uuid(&broker.incarnation_id)?,

@@ -5,6 +5,8 @@ use highwater_proto::{BrokerId, PartitionIndex, Reason, TopicId};
 use highwater_topic::config_keys::ConfigError;
 use uuid::Uuid;
 
+use super::feature::Feature;
+
 /// Why the controller refused a command. All but [`Refusal::Indefinite`] are definite: the command
 /// wrote nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +49,26 @@ pub enum Error {
         /// The id that the broker had.
         id: BrokerId,
     },
+    /// The broker's program is too old for the level that the cluster has or should get.
+    #[error("broker {id} runs a version without feature level {level}: upgrade it")]
+    BrokerOutdated {
+        /// The id.
+        id: BrokerId,
+        /// The level.
+        level: u32,
+    },
+    /// The active controller's own program is too old for the level.
+    #[error("the active controller runs a version without feature level {level}: upgrade it")]
+    UnknownFeatureLevel {
+        /// The level.
+        level: u32,
+    },
+    /// The change needs a higher feature level than the cluster has.
+    #[error("{feature} needs feature level {}: upgrade all brokers", .feature.level())]
+    FeatureNotEnabled {
+        /// What is needed.
+        feature: Feature,
+    },
     /// The broker is up, and must not be for this.
     #[error("broker {id} is up: its data directory is not lost. Stop it first")]
     BrokerIsUp {
@@ -88,6 +110,12 @@ pub enum Error {
         topic: String,
         /// The partition.
         partition: PartitionIndex,
+        /// The rule.
+        problem: String,
+    },
+    /// The brokers that were named for new partitions cannot hold them.
+    #[error("the replica assignment is invalid: {problem}")]
+    InvalidAssignment {
         /// The rule.
         problem: String,
     },
@@ -259,7 +287,9 @@ impl Error {
             | Self::MovedByDraining { .. }
             | Self::Rebuilt { .. } => Reason::PolicyViolation,
             Self::UnknownPartition { .. } => Reason::UnknownTopicOrPartition,
-            Self::InvalidReplicas { .. } => Reason::InvalidReplicaAssignment,
+            Self::InvalidAssignment { .. } | Self::InvalidReplicas { .. } => {
+                Reason::InvalidReplicaAssignment
+            }
             Self::AlreadyMoving { .. } => Reason::ReassignmentInProgress,
             Self::NothingToCancel => Reason::NoReassignmentInProgress,
             Self::InvalidName { .. } => Reason::InvalidTopic,
@@ -270,7 +300,10 @@ impl Error {
             Self::InvalidPartitions { .. } => Reason::InvalidPartitions,
             Self::TooManyPartitions { .. } => Reason::LimitExceeded,
             Self::InvalidReplicationFactor { .. } => Reason::InvalidReplicationFactor,
-            Self::Config(ConfigError::Unsupported { .. }) => Reason::Unsupported,
+            Self::FeatureNotEnabled { .. }
+            | Self::BrokerOutdated { .. }
+            | Self::UnknownFeatureLevel { .. }
+            | Self::Config(ConfigError::Unsupported { .. }) => Reason::Unsupported,
             Self::Config(_) | Self::MinInsyncReplicas { .. } => Reason::InvalidConfig,
             Self::Refused(refusal) => refusal.reason(Reason::NotController, Reason::NotController),
         }

@@ -12,11 +12,9 @@ use uuid::Uuid;
 use wire::controller_event::Event as WireEvent;
 
 use super::codec::variants;
+use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::image::{Broker, BrokerState, Topic};
 use super::partition::{Partition, Recovery, Replica};
-
-/// Form of the events and of the snapshot that this program writes and understands.
-pub(super) const VERSION: u32 = 1;
 
 /// A change of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +102,14 @@ impl Event {
     pub(super) fn changes_metadata(&self) -> bool {
         !matches!(self, Self::ProducerIdsGranted { .. })
     }
+
+    /// The feature level that a program needs to go on after this event.
+    fn version(&self) -> u32 {
+        match self {
+            Self::FeatureLevelSet { level } => *level,
+            _ => FIRST_FEATURE_LEVEL,
+        }
+    }
 }
 
 /// The events of one entry as bytes.
@@ -112,7 +118,10 @@ pub(super) fn encode(events: &[Event]) -> Bytes {
         event: event.encode(),
     };
     let message = wire::ControllerEvents {
-        version: VERSION,
+        version: events
+            .iter()
+            .map(Event::version)
+            .fold(FIRST_FEATURE_LEVEL, u32::max),
         events: events.iter().map(wrap).collect(),
     };
     message.encode_to_vec().into()
@@ -121,7 +130,7 @@ pub(super) fn encode(events: &[Event]) -> Bytes {
 /// The events of one entry. The error says what is not understood.
 pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
     let message = wire::ControllerEvents::decode(data).map_err(|error| error.to_string())?;
-    if message.version != VERSION {
+    if !is_known_version(message.version) {
         return Err(format!(
             "events of version {} are not known",
             message.version
@@ -245,6 +254,7 @@ mod tests {
                 start: Start {
                     number: 4,
                     run_id: 77,
+                    feature_level: 0,
                 },
             }),
             Event::TopicCreated(Arc::new(topic)),

@@ -19,6 +19,7 @@ use highwater_topic::config_keys::{self, Overrides};
 use uuid::Uuid;
 
 use super::event::Event;
+use super::feature::Feature;
 use super::name::folded;
 use super::partition::{Partition, RemovedReplica, Replica};
 
@@ -70,6 +71,9 @@ pub struct Start {
     pub number: u64,
     /// Drawn at the start.
     pub run_id: u64,
+    /// The highest feature level that the program understands. 0: not known, because a program of
+    /// level 1 sent, forwarded or stored the registration.
+    pub feature_level: u32,
 }
 
 /// What an operator wants to become of a broker.
@@ -192,6 +196,18 @@ impl ClusterImage {
     /// The feature level that the cluster runs at; 0 before it is set.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
+    }
+
+    /// Whether the cluster's feature level includes `feature`.
+    pub fn has_feature(&self, feature: Feature) -> bool {
+        self.feature_level >= feature.level()
+    }
+
+    /// The brokers that must understand a feature level before the cluster rises to it: all except
+    /// those whose data directory was declared lost.
+    pub fn expected_brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
+        self.brokers()
+            .filter(|broker| broker.state != BrokerState::Replaceable)
     }
 
     /// The brokers, by id.

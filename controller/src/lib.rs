@@ -18,6 +18,7 @@ mod delta;
 mod encoding;
 mod error;
 mod event;
+mod feature;
 mod image;
 mod logs;
 mod machine;
@@ -37,6 +38,7 @@ pub use command::{
 };
 pub use delta::Delta;
 pub use error::Error;
+pub use feature::{FIRST_FEATURE_LEVEL, Feature, LATEST_FEATURE_LEVEL};
 pub use image::{
     Broker, BrokerState, CONTROLLER_GROUP, ClusterImage, DeletedTopic, FIRST_PARTITION_GROUP,
     FOUNDING_REPLICA, Listener, Start, Topic,

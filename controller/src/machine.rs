@@ -1,16 +1,17 @@
 //! The rules of the cluster.
 
+mod assignment;
 mod brokers;
 mod cancelling;
+mod features;
 mod moves;
 mod recovery;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, NewEntry, Unlawful};
-use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, TopicId};
 use highwater_storage::RaftIndex;
 use highwater_topic::TopicConfig;
@@ -22,12 +23,13 @@ use super::command::{
 };
 use super::error::Error;
 use super::event::{self, Event};
+use super::feature::Feature;
 use super::image::{Broker, BrokerState, ClusterImage, FOUNDING_REPLICA, Topic};
 use super::name;
-use super::partition::{Partition, Replica};
-use super::placement::Placement;
 use super::snapshot::{self, BadSnapshot};
 
+use assignment::assigned_partitions;
+pub(super) use assignment::new_partitions;
 pub use recovery::AWAY_AFTER;
 
 /// Producer ids that a broker is granted at once: it gives them out one by one without asking
@@ -123,6 +125,10 @@ impl ControllerMachine {
             _ if self.view().cluster_id().is_none() => Err(Error::NotFounded),
             Command::Succeed { cluster_id } => Ok(self.succeed(cluster_id)),
             Command::RegisterBroker(registration) => self.register_broker(registration),
+            Command::RaiseFeatureLevel {
+                level,
+                capable_runs,
+            } => self.raise_feature_level(level, &capable_runs),
             Command::CreateTopic(command) => self.create_topic(command),
             Command::AlterTopic(command) => self.alter_topic(command),
             Command::AddPartitions(command) => self.add_partitions(&command),
@@ -224,6 +230,7 @@ impl ControllerMachine {
         let replication_factor = command
             .replication_factor
             .unwrap_or_else(|| self.default_replication_factor());
+        let assigned = assigned_partitions(view, count, replication_factor, &command.assignments)?;
         check_replication_factor(view, replication_factor)?;
         let overrides = config_keys::check(&command.configs)?;
         let config = config_keys::resolve(&overrides);
@@ -240,11 +247,13 @@ impl ControllerMachine {
         if command.validate_only {
             return Ok(self.unchanged(response(None)));
         }
+        self.check_feature(Feature::needed_by_topic(&command.name, &overrides))?;
         let topic = Topic {
             id,
             name: command.name,
             replication_factor,
-            partitions: new_partitions(view, count, replication_factor, &command.avoid),
+            partitions: assigned
+                .unwrap_or_else(|| new_partitions(view, count, replication_factor, &command.avoid)),
             overrides,
             config: Arc::new(config),
         };
@@ -271,6 +280,7 @@ impl ControllerMachine {
         if command.validate_only || overrides == topic.overrides {
             return Ok(self.unchanged(Response::Done));
         }
+        self.check_feature(Feature::needed_by_topic(&topic.name, &overrides))?;
         let altered = Event::TopicConfigsAltered {
             topic_id: topic.id,
             overrides,
@@ -283,18 +293,16 @@ impl ControllerMachine {
         let topic = self.find(&command.name, command.topic_id)?;
         let now = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         self.check_partitions(now, command.total)?;
-        check_replication_factor(view, topic.replication_factor)?;
+        let (count, factor) = (command.total - now, topic.replication_factor);
+        let assigned = assigned_partitions(view, count, factor, &command.assignments)?;
+        check_replication_factor(view, factor)?;
         if command.validate_only {
             return Ok(self.unchanged(Response::Done));
         }
         let added = Event::PartitionsAdded {
             topic_id: topic.id,
-            partitions: new_partitions(
-                view,
-                command.total - now,
-                topic.replication_factor,
-                &command.avoid,
-            ),
+            partitions: assigned
+                .unwrap_or_else(|| new_partitions(view, count, factor, &command.avoid)),
         };
         Ok(propose(&[added], Response::Done))
     }
@@ -514,30 +522,6 @@ fn check_found<'a>(
 fn staying(view: &ClusterImage) -> impl Iterator<Item = &Arc<Broker>> {
     let stays = |broker: &&Arc<Broker>| broker.state == BrokerState::Active;
     view.brokers().filter(stays)
-}
-
-/// Partitions with ids that were never used, on the brokers that hold the least.
-pub(super) fn new_partitions(
-    view: &ClusterImage,
-    count: u32,
-    replication_factor: u32,
-    avoid: &BTreeSet<BrokerId>,
-) -> Vec<Partition> {
-    let mut placement = Placement::new(view, avoid);
-    let mut next = view.next;
-    let replicas = usize::try_from(replication_factor).unwrap_or(usize::MAX);
-    let mut partition = || {
-        let group = next.group;
-        next.group = GroupId(group.0 + 1);
-        let give_id = |broker| {
-            let id = next.replica;
-            next.replica = ReplicaId(id.0 + 1);
-            Replica { id, broker }
-        };
-        let replicas = placement.place(replicas).into_iter().map(give_id).collect();
-        Partition::new(group, replicas)
-    };
-    (0..count).map(|_| partition()).collect()
 }
 
 #[cfg(test)]

@@ -4,8 +4,16 @@ use super::error::Error;
 
 /// Longest name in bytes: Kafka's, which comes from file names.
 const MAX_NAME_BYTES: usize = 249;
-/// Names that begin so belong to the broker.
-pub(super) const RESERVED_PREFIX: &str = "__";
+/// The topic whose partitions are the group coordinators.
+pub(super) const COORDINATOR_TOPIC: &str = "__consumer_groups";
+/// The broker's own topic, and Kafka's internal ones. Tools create others that begin with `__`.
+const RESERVED: [&str; 5] = [
+    COORDINATOR_TOPIC,
+    "__consumer_offsets",
+    "__transaction_state",
+    "__cluster_metadata",
+    "__share_group_state",
+];
 /// Characters of a refused name that are repeated in the answer.
 const SHOWN_CHARS: usize = 64;
 
@@ -23,8 +31,10 @@ pub(super) fn check(name: &str) -> Result<(), Error> {
         "it is longer than 249 bytes"
     } else if !name.bytes().all(is_legal) {
         "only a-z, A-Z, 0-9, `.`, `_` and `-` are allowed"
-    } else if name.starts_with(RESERVED_PREFIX) {
-        "names that begin with `__` are reserved"
+    } else if RESERVED.contains(&name) {
+        "the name is reserved"
+    } else if folded(name) == COORDINATOR_TOPIC {
+        "it differs from the broker's own `__consumer_groups` in `.` and `_` only"
     } else {
         return Ok(());
     };
@@ -52,6 +62,7 @@ mod tests {
             "...",
             "_a",
             "a__",
+            "__debezium-heartbeat",
             longest.as_str(),
         ] {
             assert_eq!(check(name), Ok(()), "{name}");
@@ -61,8 +72,9 @@ mod tests {
             "",
             ".",
             "..",
-            "__a",
-            "__",
+            "__consumer_offsets",
+            "__consumer_groups",
+            "__consumer.groups",
             "a b",
             "a/b",
             "a\0",

@@ -131,7 +131,11 @@ mod tests {
     #[test]
     fn the_last_start_counts_in_whatever_order_they_are_found() {
         let with = |number| Broker {
-            start: Start { number, run_id: 7 },
+            start: Start {
+                number,
+                run_id: 7,
+                feature_level: 1,
+            },
             ..Registrations::of([(BrokerId(3), ReplicaId(9))]).brokers[&BrokerId(3)].clone()
         };
         let mut known = Registrations::of_snapshot(b"what nobody wrote");
@@ -153,7 +157,11 @@ mod tests {
         let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
         let with = |incarnation_id, number| Broker {
             incarnation_id,
-            start: Start { number, run_id: 7 },
+            start: Start {
+                number,
+                run_id: 7,
+                feature_level: 1,
+            },
             ..Registrations::of([(BrokerId(3), ReplicaId(9))]).brokers[&BrokerId(3)].clone()
         };
         let mut known = Registrations::default();

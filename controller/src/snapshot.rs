@@ -13,7 +13,7 @@ use super::encoding::{
     decode_broker, decode_removed, decode_retired, decode_topic, decode_uuid, encode_broker,
     encode_removed, encode_retired, encode_topic, encode_uuid,
 };
-use super::event::VERSION;
+use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::image::{ClusterImage, DeletedTopic, NextIds, Parts};
 
 /// A snapshot that no known version wrote.
@@ -31,7 +31,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
         waiting_broker_ids: deleted.waiting.iter().map(|broker| broker.0).collect(),
     };
     let snapshot = wire::ControllerSnapshot {
-        version: VERSION,
+        version: image.feature_level.max(FIRST_FEATURE_LEVEL),
         metadata_version: image.metadata_version.0,
         cluster_id: image.cluster_id.map(encode_uuid).unwrap_or_default(),
         feature_level: image.feature_level,
@@ -60,7 +60,7 @@ pub(super) fn decode(snapshot: &[u8]) -> Result<ClusterImage, BadSnapshot> {
 
 fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
     let snapshot = wire::ControllerSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
-    if snapshot.version != VERSION {
+    if !is_known_version(snapshot.version) {
         return Err(format!("version {} is not known", snapshot.version));
     }
     let cluster_id = if snapshot.cluster_id.is_empty() {

@@ -23,6 +23,7 @@ records! {
         name: name,
         partitions: partitions,
         replication_factor: replication_factor,
+        assignments: assignments,
         configs: configs,
         validate_only: validate_only;
         without avoid
@@ -38,11 +39,16 @@ records! {
         name: name,
         topic_id: topic_id,
         total: total,
+        assignments: assignments,
         validate_only: validate_only;
         without avoid
     }
     DeleteTopic as DeleteTopicCommand { name: name, topic_id: topic_id }
-    MoveReplicas as MoveReplicasCommand { moves: moves, validate_only: validate_only }
+    MoveReplicas as MoveReplicasCommand {
+        moves: moves,
+        allow_resize: allow_resize,
+        validate_only: validate_only
+    }
     PartitionMove as PartitionMove {
         topic: topic,
         topic_id: topic_id,
@@ -95,6 +101,10 @@ records! {
 variants! {
     Command as WireCommand {
         RegisterBroker(registration);
+        RaiseFeatureLevel {
+            level: feature_level,
+            capable_runs: capable_run_ids
+        } as RaiseFeatureLevelCommand;
         CreateTopic(create);
         AlterTopic(alter);
         AddPartitions(add);
@@ -157,6 +167,24 @@ impl Codec for Registration {
 
     fn decode(broker: wire::Broker) -> Result<Self, String> {
         decode_registration(broker)
+    }
+}
+
+impl Codec for Vec<Vec<BrokerId>> {
+    type Wire = Vec<wire::ReplicaAssignment>;
+
+    fn encode(&self) -> Self::Wire {
+        let lists = self.iter().map(Codec::encode);
+        lists
+            .map(|broker_ids| wire::ReplicaAssignment { broker_ids })
+            .collect()
+    }
+
+    fn decode(assignments: Self::Wire) -> Result<Self, String> {
+        assignments
+            .into_iter()
+            .map(|one| Codec::decode(one.broker_ids))
+            .collect()
     }
 }
 
@@ -272,6 +300,7 @@ mod tests {
             start: crate::Start {
                 number: 4,
                 run_id: 77,
+                feature_level: 2,
             },
             lost_controller_replica: Some(ReplicaId(12)),
             is_set_back: true,
@@ -287,6 +316,7 @@ mod tests {
                 name: "a".to_owned(),
                 partitions,
                 replication_factor,
+                assignments: Vec::new(),
                 configs: overrides(),
                 avoid: BTreeSet::new(),
                 validate_only: partitions.is_none(),
@@ -303,6 +333,10 @@ mod tests {
         };
         let commands = [
             Command::RegisterBroker(registration()),
+            Command::RaiseFeatureLevel {
+                level: 2,
+                capable_runs: vec![77],
+            },
             create(None, Some(0)),
             create(Some(0), None),
             alter(None),
@@ -311,6 +345,7 @@ mod tests {
                 name: "a".to_owned(),
                 topic_id: Some(id(2)),
                 total: 7,
+                assignments: vec![vec![BrokerId(3), BrokerId(1)]],
                 avoid: BTreeSet::new(),
                 validate_only: true,
             }),
@@ -331,6 +366,7 @@ mod tests {
                 broker: BrokerId(3),
             },
             Command::MoveReplicas(MoveReplicas {
+                allow_resize: true,
                 moves: vec![PartitionMove {
                     topic: "a".to_owned(),
                     topic_id: Some(id(2)),

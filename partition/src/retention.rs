@@ -108,14 +108,16 @@ pub fn new_log_start(
         .map(|segment| segment.bytes)
         .sum();
     let is_old = |segment: &SegmentInfo| {
-        let (now, limit_ms) = now.zip(config.retention_ms)?;
+        let (now, limit_ms) = now.zip(config.age_limit_ms())?;
         Some(older(appended.newest_by(segment)?, now, limit_ms))
     };
     let mut end = None;
     for segment in segments.iter().filter(live) {
         let may_leave = segment.sealed && segment.next_offset <= high_watermark;
         let without = bytes_kept - segment.bytes;
-        let is_too_much = config.retention_bytes.is_some_and(|limit| without >= limit);
+        let is_too_much = config
+            .size_limit_bytes()
+            .is_some_and(|limit| without >= limit);
         if !may_leave || !(is_too_much || is_old(segment) == Some(true)) {
             break;
         }
@@ -149,7 +151,7 @@ pub fn should_roll(
         appended.marks.appended_by(active.next_offset)
     };
     is_older(appended.first_by(active), Some(config.segment_ms))
-        || is_older(newest, config.retention_ms)
+        || is_older(newest, config.age_limit_ms())
 }
 
 /// Whether the leader should note the time: there are records since the last note, and that is some
@@ -161,7 +163,7 @@ pub fn wants_note(
     high_watermark: Offset,
 ) -> bool {
     let of_limit = |limit_ms| limit_ms / NOTE_PART;
-    let interval_ms = config.retention_ms.map_or(NOTE_INTERVAL_MS, of_limit);
+    let interval_ms = config.age_limit_ms().map_or(NOTE_INTERVAL_MS, of_limit);
     marks.is_behind(high_watermark)
         && marks
             .last()
@@ -280,6 +282,21 @@ mod tests {
                 let gone = new_log_start(&loaded, appended, &config, Some(later), from, upto);
                 assert_eq!(gone, Some(Offset(20)));
             }
+        }
+    }
+
+    #[test]
+    fn a_compacted_topic_is_trimmed_only_if_its_policy_also_says_delete() {
+        let (three, noted) = (segments(&[NOW.0; 3]), marks(&[(30, LONG_AGO)]));
+        let small = TopicConfig {
+            retention_bytes: Some(0),
+            ..config()
+        };
+        for mut config in [kept_for(1), small] {
+            config.cleanup.compact = true;
+            assert_eq!(start(&three, &noted, &config, 30), Some(Offset(20)));
+            config.cleanup.delete = false;
+            assert_eq!(start(&three, &noted, &config, 30), None);
         }
     }
 

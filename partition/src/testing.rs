@@ -20,8 +20,7 @@ pub(crate) fn config() -> TopicConfig {
         timestamp_type: TimestampType::CreateTime,
         timestamp_before_max_ms: u64::MAX,
         timestamp_after_max_ms: u64::MAX,
-        min_insync_replicas: 1,
-        write_caching: false,
+        ..TopicConfig::default()
     }
 }
 

@@ -254,6 +254,7 @@ const PURE: &[&str] = &[
     "controller/src/machine/",
     "controller/src/encoding",
     "controller/src/event.rs",
+    "controller/src/feature.rs",
     "controller/src/image.rs",
     "controller/src/image/",
     "controller/src/partition.rs",

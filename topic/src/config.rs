@@ -3,11 +3,15 @@
 //! Names, defaults and bounds are in the table of [names](super::config_keys), which makes these
 //! values.
 
+use std::fmt;
+
 pub use highwater_proto::batch::TimestampType;
 
 /// What a topic is configured to, with defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
+    /// How old records leave.
+    pub cleanup: CleanupPolicy,
     /// Sealed segments older than this leave, in milliseconds; `None`: never for their age.
     pub retention_ms: Option<u64>,
     /// The oldest sealed segments leave while the rest holds this many bytes; `None`: never for
@@ -31,12 +35,25 @@ pub struct TopicConfig {
     pub write_caching: bool,
 }
 
+impl TopicConfig {
+    /// `retention_ms`, if the cleanup policy lets retention delete.
+    pub fn age_limit_ms(&self) -> Option<u64> {
+        self.retention_ms.filter(|_| self.cleanup.delete)
+    }
+
+    /// `retention_bytes`, if the cleanup policy lets retention delete.
+    pub fn size_limit_bytes(&self) -> Option<u64> {
+        self.retention_bytes.filter(|_| self.cleanup.delete)
+    }
+}
+
 impl Default for TopicConfig {
     /// Kafka's defaults.
     fn default() -> Self {
         const HOUR_MS: u64 = 60 * 60 * 1_000;
         const WEEK_MS: u64 = 7 * 24 * HOUR_MS;
         Self {
+            cleanup: CleanupPolicy::default(),
             retention_ms: Some(WEEK_MS),
             retention_bytes: None,
             segment_bytes: 1 << 30,
@@ -49,5 +66,34 @@ impl Default for TopicConfig {
             min_insync_replicas: 1,
             write_caching: false,
         }
+    }
+}
+
+/// The words of `cleanup.policy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CleanupPolicy {
+    /// Only the last record of each key is needed. This version keeps the others too.
+    pub compact: bool,
+    /// Segments leave by age and size.
+    pub delete: bool,
+}
+
+impl Default for CleanupPolicy {
+    fn default() -> Self {
+        Self {
+            compact: false,
+            delete: true,
+        }
+    }
+}
+
+impl fmt::Display for CleanupPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match (self.compact, self.delete) {
+            (true, true) => "compact,delete",
+            (true, false) => "compact",
+            (false, true) => "delete",
+            (false, false) => "",
+        })
     }
 }

@@ -1,15 +1,19 @@
 //! The configuration of topics by Kafka's names: one table of names, bounds, defaults and meaning.
 
-use std::collections::BTreeMap;
-use std::fmt;
+mod table;
+mod value;
 
-use crate::{TimestampType, TopicConfig};
+use std::collections::BTreeMap;
+
+pub use self::table::KEYS;
+use self::table::{FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
+use self::value::{Kind, Value};
+pub use self::value::{ValueType, list_items};
+use crate::{CleanupPolicy, TopicConfig};
 
 /// Configs that a topic sets itself, by name.
 pub type Overrides = BTreeMap<String, String>;
 
-/// Segments are made of whole pages.
-const PAGE_BYTES: u64 = 4096;
 /// A suggestion must be at least this similar to what was written, from 0 to 1.
 const SIMILAR: f64 = 0.8;
 /// Characters of a refused name or value that are repeated in the answer.
@@ -20,279 +24,25 @@ const SHOWN_CHARS: usize = 64;
 pub struct Key {
     /// Kafka's name of it.
     pub name: &'static str,
+    /// Kafka's name of the broker config that holds its default.
+    pub broker_name: Option<&'static str>,
     /// What it means, with unit.
     pub documentation: &'static str,
     kind: Kind,
-    get: fn(&TopicConfig) -> Value,
-    set: fn(&mut TopicConfig, Value),
+    effect: Effect,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    /// A whole number in these bounds.
-    Integer { min: i64, max: i64 },
-    /// `true` or `false`.
-    Flag,
-    /// One of these words.
-    Choice {
-        supported: &'static [&'static str],
-        unsupported: &'static [&'static str],
-        why: &'static str,
+/// What setting a config does.
+#[derive(Debug)]
+enum Effect {
+    /// It is a field of [`TopicConfig`].
+    Honoured {
+        get: fn(&TopicConfig) -> Value,
+        set: fn(&mut TopicConfig, &Value),
     },
+    /// It is checked, stored and shown, and changes nothing.
+    StoredOnly { default: &'static str },
 }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Value {
-    Integer(i64),
-    Flag(bool),
-    Word(&'static str),
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Integer(number) => number.fmt(f),
-            Self::Flag(flag) => flag.fmt(f),
-            Self::Word(word) => word.fmt(f),
-        }
-    }
-}
-
-impl Value {
-    fn integer(self) -> i64 {
-        match self {
-            Self::Integer(number) => number,
-            other => unreachable!("the table gives {other:?} to a number"),
-        }
-    }
-
-    fn flag(self) -> bool {
-        match self {
-            Self::Flag(flag) => flag,
-            other => unreachable!("the table gives {other:?} to a flag"),
-        }
-    }
-
-    fn natural(self) -> u64 {
-        u64::try_from(self.integer()).expect("the table bounds it from below by 0")
-    }
-
-    /// A number where -1 stands for none.
-    fn optional(self) -> Option<u64> {
-        u64::try_from(self.integer()).ok()
-    }
-
-    fn of(number: u64) -> Self {
-        Self::Integer(i64::try_from(number).unwrap_or(i64::MAX))
-    }
-
-    fn of_optional(number: Option<u64>) -> Self {
-        number.map_or(Self::Integer(-1), Self::of)
-    }
-}
-
-/// Every config that topics have, by name.
-pub static KEYS: &[Key] = &[
-    Key {
-        name: "cleanup.policy",
-        documentation: "How old records leave: `delete` removes whole segments by `retention.ms` and `retention.bytes`.",
-        kind: Kind::Choice {
-            supported: &["delete"],
-            unsupported: &["compact", "compact,delete", "delete,compact"],
-            why: "compaction is not built yet",
-        },
-        get: |_| Value::Word("delete"),
-        set: |_, _| {},
-    },
-    Key {
-        name: "compression.type",
-        documentation: "Who compresses: with `producer`, batches are stored as their producer compressed them.",
-        kind: Kind::Choice {
-            supported: &["producer"],
-            unsupported: &["uncompressed", "gzip", "snappy", "lz4", "zstd"],
-            why: "the broker stores batches as they are sent and never compresses; set the producer's compression",
-        },
-        get: |_| Value::Word("producer"),
-        set: |_, _| {},
-    },
-    Key {
-        name: "max.message.bytes",
-        documentation: "Largest batch in bytes, as sent (after compression).",
-        kind: Kind::Integer {
-            min: 128,
-            max: 16 << 20,
-        },
-        get: |config| Value::of(config.max_message_bytes),
-        set: |config, value| config.max_message_bytes = value.natural(),
-    },
-    Key {
-        name: "message.timestamp.after.max.ms",
-        documentation: "How far in the future, in milliseconds, a producer may date a record.",
-        kind: Kind::Integer {
-            min: 0,
-            max: i64::MAX,
-        },
-        get: |config| Value::of(config.timestamp_after_max_ms),
-        set: |config, value| config.timestamp_after_max_ms = value.natural(),
-    },
-    Key {
-        name: "message.timestamp.before.max.ms",
-        documentation: "How far in the past, in milliseconds, a producer may date a record.",
-        kind: Kind::Integer {
-            min: 0,
-            max: i64::MAX,
-        },
-        get: |config| Value::of(config.timestamp_before_max_ms),
-        set: |config, value| config.timestamp_before_max_ms = value.natural(),
-    },
-    Key {
-        name: "message.timestamp.type",
-        documentation: "Who dates records: `CreateTime` the producer, `LogAppendTime` the partition's leader.",
-        kind: Kind::Choice {
-            supported: &["CreateTime", "LogAppendTime"],
-            unsupported: &[],
-            why: "",
-        },
-        get: |config| {
-            Value::Word(match config.timestamp_type {
-                TimestampType::CreateTime => "CreateTime",
-                TimestampType::LogAppendTime => "LogAppendTime",
-            })
-        },
-        set: |config, value| {
-            config.timestamp_type = match value {
-                Value::Word("LogAppendTime") => TimestampType::LogAppendTime,
-                _ => TimestampType::CreateTime,
-            };
-        },
-    },
-    Key {
-        name: "min.insync.replicas",
-        documentation: "Replicas that must be able to take part in a write. A majority is always needed.",
-        kind: Kind::Integer { min: 1, max: 255 },
-        get: |config| Value::of(u64::from(config.min_insync_replicas)),
-        set: |config, value| {
-            config.min_insync_replicas =
-                u32::try_from(value.natural()).expect("the table bounds it from above by 255");
-        },
-    },
-    Key {
-        name: "retention.bytes",
-        documentation: "The oldest segments of a partition leave while the rest holds this many bytes; -1: never.",
-        kind: Kind::Integer {
-            min: -1,
-            max: i64::MAX,
-        },
-        get: |config| Value::of_optional(config.retention_bytes),
-        set: |config, value| config.retention_bytes = value.optional(),
-    },
-    Key {
-        name: "retention.ms",
-        documentation: "Segments whose records were all appended longer than this many milliseconds ago leave; -1: never.",
-        kind: Kind::Integer {
-            min: -1,
-            max: i64::MAX,
-        },
-        get: |config| Value::of_optional(config.retention_ms),
-        set: |config, value| config.retention_ms = value.optional(),
-    },
-    Key {
-        name: "segment.bytes",
-        documentation: "Largest size of a segment in bytes, taken down to whole 4 KiB pages. Records leave by whole segments.",
-        kind: Kind::Integer {
-            min: 64 << 10,
-            max: i32::MAX as i64,
-        },
-        get: |config| Value::of(config.segment_bytes),
-        set: |config, value| config.segment_bytes = value.natural() / PAGE_BYTES * PAGE_BYTES,
-    },
-    Key {
-        name: "segment.ms",
-        documentation: "A segment with records is closed after this many milliseconds, so that retention can reach it.",
-        kind: Kind::Integer {
-            min: 1,
-            max: i64::MAX,
-        },
-        get: |config| Value::of(config.segment_ms),
-        set: |config, value| config.segment_ms = value.natural(),
-    },
-    Key {
-        name: "write.caching",
-        documentation: "Acknowledge when a majority holds a batch in memory (Kafka's default promise) instead of on disk.",
-        kind: Kind::Flag,
-        get: |config| Value::Flag(config.write_caching),
-        set: |config, value| config.write_caching = value.flag(),
-    },
-];
-
-/// Names that Kafka knows and Highwater does not, with the reason.
-static UNSUPPORTED: &[(&str, &str)] = &[
-    ("compression.gzip.level", "the broker never compresses"),
-    ("compression.lz4.level", "the broker never compresses"),
-    ("compression.zstd.level", "the broker never compresses"),
-    ("consumer_byte_rate", "quotas are not built yet"),
-    ("controller_mutation_rate", "quotas are not built yet"),
-    ("delete.retention.ms", "compaction is not built yet"),
-    (
-        "file.delete.delay.ms",
-        "a file leaves when its last reader has left",
-    ),
-    (
-        "flush.messages",
-        "what is acknowledged is on disk; see write.caching",
-    ),
-    (
-        "flush.ms",
-        "what is acknowledged is on disk; see write.caching",
-    ),
-    (
-        "follower.replication.throttled.replicas",
-        "replication throttles are not built yet",
-    ),
-    (
-        "index.interval.bytes",
-        "indexes are derived data and tune themselves",
-    ),
-    (
-        "leader.replication.throttled.replicas",
-        "replication throttles are not built yet",
-    ),
-    ("local.retention.bytes", "tiered storage is not built yet"),
-    ("local.retention.ms", "tiered storage is not built yet"),
-    ("max.compaction.lag.ms", "compaction is not built yet"),
-    (
-        "message.downconversion.enable",
-        "there is one message format",
-    ),
-    ("message.format.version", "there is one message format"),
-    (
-        "message.timestamp.difference.max.ms",
-        "use message.timestamp.before.max.ms and message.timestamp.after.max.ms",
-    ),
-    ("min.cleanable.dirty.ratio", "compaction is not built yet"),
-    ("min.compaction.lag.ms", "compaction is not built yet"),
-    ("preallocate", "segments always are"),
-    ("producer_byte_rate", "quotas are not built yet"),
-    ("remote.log.copy.disable", "tiered storage is not built yet"),
-    (
-        "remote.log.delete.on.disable",
-        "tiered storage is not built yet",
-    ),
-    ("remote.storage.enable", "tiered storage is not built yet"),
-    ("request_percentage", "quotas are not built yet"),
-    (
-        "segment.index.bytes",
-        "indexes are derived data and tune themselves",
-    ),
-    (
-        "segment.jitter.ms",
-        "segments of different partitions already end at different times",
-    ),
-    (
-        "unclean.leader.election.enable",
-        "a leader always has every acknowledged record",
-    ),
-];
 
 /// Why a config is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -305,10 +55,10 @@ pub enum ConfigError {
         /// A config whose name is similar.
         suggestion: Option<&'static str>,
     },
-    /// Kafka has this config or value; this version does not.
+    /// Kafka has this name, but Kafka 4 has no such config for topics.
     #[error("topic config `{what}` is not supported: {why}")]
     Unsupported {
-        /// Name, or name and value.
+        /// The name.
         what: String,
         /// The reason.
         why: &'static str,
@@ -329,12 +79,17 @@ fn suggest(suggestion: Option<&'static str>) -> String {
     suggestion.map_or_else(String::new, |name| format!("; did you mean `{name}`?"))
 }
 
+/// Every config that a topic may set.
+pub fn all() -> impl Iterator<Item = &'static Key> {
+    KEYS.iter().chain(KAFKA_ONLY)
+}
+
 /// The config of this name.
 ///
 /// # Errors
 /// [`ConfigError::Unknown`], or [`ConfigError::Unsupported`] when only Kafka has it.
 pub fn key(name: &str) -> Result<&'static Key, ConfigError> {
-    if let Some(key) = KEYS.iter().find(|key| key.name == name) {
+    if let Some(key) = all().find(|key| key.name == name) {
         return Ok(key);
     }
     if let Some((name, why)) = UNSUPPORTED.iter().find(|(known, _)| *known == name) {
@@ -345,9 +100,7 @@ pub fn key(name: &str) -> Result<&'static Key, ConfigError> {
     }
     let name = shown(name);
     let similarity = |key: &Key| strsim::jaro_winkler(key.name, &name);
-    let closest = KEYS
-        .iter()
-        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    let closest = all().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
     let suggestion = closest
         .filter(|key| similarity(key) >= SIMILAR)
         .map(|key| key.name);
@@ -373,12 +126,22 @@ pub fn resolve(overrides: &Overrides) -> TopicConfig {
     let mut config = TopicConfig::default();
     for (name, text) in overrides {
         if let Ok(key) = key(name)
+            && let Effect::Honoured { set, .. } = key.effect
             && let Ok(value) = key.parse(text)
         {
-            (key.set)(&mut config, value);
+            set(&mut config, &value);
         }
     }
     config
+}
+
+/// Whether brokers of feature level 1 treat a topic with these configs correctly. They use the
+/// default in place of a value that they do not know, so they would trim a compacted topic.
+pub fn suits_first_feature_level(overrides: &Overrides) -> bool {
+    let message_bytes = overrides.get("max.message.bytes");
+    let message_bytes = message_bytes.and_then(|text| text.trim().parse().ok());
+    resolve(overrides).cleanup == CleanupPolicy::default()
+        && message_bytes.is_none_or(|bytes| FIRST_LEVEL_MESSAGE_BYTES.contains(&bytes))
 }
 
 /// A config of a topic as it is in force.
@@ -394,62 +157,57 @@ pub struct Setting {
     pub documentation: &'static str,
 }
 
-/// Every config of a topic, by name.
+/// The [`KEYS`] of a topic and any other config that it sets, by name.
 pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     let config = resolve(overrides);
+    let is_set = |key: &&Key| overrides.contains_key(key.name);
     let setting = |key: &Key| Setting {
         name: key.name,
-        value: (key.get)(&config).to_string(),
-        is_override: overrides.contains_key(key.name),
+        // A list keeps the order in which it was set: tools compare it as text.
+        value: match (overrides.get(key.name), key.value_type()) {
+            (Some(text), ValueType::List) => text.clone(),
+            (Some(text), _) if !key.is_honoured() => text.clone(),
+            _ => key.value_in(&config),
+        },
+        is_override: is_set(&key),
         documentation: key.documentation,
     };
-    KEYS.iter().map(setting).collect()
+    let keys = KEYS.iter().chain(KAFKA_ONLY.iter().filter(is_set));
+    let mut settings: Vec<_> = keys.map(setting).collect();
+    settings.sort_by_key(|setting| setting.name);
+    settings
 }
 
 impl Key {
     /// The value in force when a topic does not set it.
     pub fn default_value(&self) -> String {
-        (self.get)(&TopicConfig::default()).to_string()
+        self.value_in(&TopicConfig::default())
+    }
+
+    /// The type of its values.
+    pub fn value_type(&self) -> ValueType {
+        self.kind.value_type()
+    }
+
+    /// Whether it changes what the broker does. Otherwise it is only stored.
+    pub fn is_honoured(&self) -> bool {
+        matches!(self.effect, Effect::Honoured { .. })
+    }
+
+    fn value_in(&self, config: &TopicConfig) -> String {
+        match self.effect {
+            Effect::Honoured { get, .. } => get(config).to_string(),
+            Effect::StoredOnly { default } => default.to_owned(),
+        }
     }
 
     fn parse(&self, text: &str) -> Result<Value, ConfigError> {
         let text = text.trim();
-        match self.kind {
-            Kind::Integer { min, max } => match text.parse() {
-                Ok(number) if (min..=max).contains(&number) => Ok(Value::Integer(number)),
-                _ if max == i64::MAX => {
-                    Err(self.invalid(text, format!("a whole number, at least {min}")))
-                }
-                _ => Err(self.invalid(text, format!("a whole number from {min} to {max}"))),
-            },
-            Kind::Flag => match text {
-                "true" => Ok(Value::Flag(true)),
-                "false" => Ok(Value::Flag(false)),
-                _ => Err(self.invalid(text, "`true` or `false`".to_owned())),
-            },
-            Kind::Choice {
-                supported,
-                unsupported,
-                why,
-            } => {
-                if let Some(word) = supported.iter().find(|word| **word == text) {
-                    return Ok(Value::Word(word));
-                }
-                if unsupported.contains(&text.replace(' ', "").as_str()) {
-                    let what = format!("{}={text}", self.name);
-                    return Err(ConfigError::Unsupported { what, why });
-                }
-                Err(self.invalid(text, format!("one of {}", supported.join(", "))))
-            }
-        }
-    }
-
-    fn invalid(&self, value: &str, expected: String) -> ConfigError {
-        ConfigError::Invalid {
+        self.kind.parse(text).ok_or_else(|| ConfigError::Invalid {
             name: self.name,
-            value: shown(value),
-            expected,
-        }
+            value: shown(text),
+            expected: self.kind.to_string(),
+        })
     }
 }
 
@@ -463,6 +221,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::TimestampType;
 
     fn parse(overrides: &Overrides) -> Result<TopicConfig, ConfigError> {
         check(overrides).map(|checked| resolve(&checked))
@@ -500,7 +259,7 @@ mod tests {
 
     #[test]
     fn every_default_is_a_value_that_its_config_takes() {
-        for key in KEYS {
+        for key in all() {
             let parsed = parse(&one(key.name, &key.default_value()));
             assert_eq!(parsed, Ok(TopicConfig::default()), "{}", key.name);
         }
@@ -509,11 +268,12 @@ mod tests {
     #[test]
     fn the_tables_are_in_order_and_hold_no_name_twice() {
         assert!(KEYS.is_sorted_by(|a, b| a.name < b.name));
+        assert!(KAFKA_ONLY.is_sorted_by(|a, b| a.name < b.name));
         assert!(UNSUPPORTED.is_sorted_by(|a, b| a.0 < b.0));
         assert!(
             UNSUPPORTED
                 .iter()
-                .all(|(name, _)| KEYS.iter().all(|key| key.name != *name))
+                .all(|(name, _)| all().all(|key| key.name != *name))
         );
     }
 
@@ -537,6 +297,7 @@ mod tests {
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
         );
         let expected = TopicConfig {
+            cleanup: CleanupPolicy::default(),
             retention_ms: Some(5),
             retention_bytes: Some(0),
             segment_bytes: 69_632,
@@ -571,7 +332,16 @@ mod tests {
             ("segment.ms", "0"),
             ("segment.bytes", "65535"),
             ("segment.bytes", "2147483648"),
-            ("max.message.bytes", "16777217"),
+            ("max.message.bytes", "2147483648"),
+            ("compression.gzip.level", "0"),
+            ("compression.type", "zip"),
+            ("min.cleanable.dirty.ratio", "NaN"),
+            ("min.cleanable.dirty.ratio", "1.1"),
+            ("leader.replication.throttled.replicas", "0:1,*"),
+            (
+                "leader.replication.throttled.replicas",
+                &"0:1,".repeat(10_000),
+            ),
             ("min.insync.replicas", "0"),
             ("write.caching", "yes"),
             ("message.timestamp.type", "createtime"),
@@ -602,12 +372,9 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_has_and_highwater_has_not_is_unsupported() {
+    fn names_from_kafka_that_are_no_topic_configs_are_unsupported() {
         for (name, value) in [
-            ("cleanup.policy", "compact"),
-            ("cleanup.policy", "compact, delete"),
-            ("compression.type", "zstd"),
-            ("flush.messages", "1"),
+            ("message.format.version", "2.8"),
             ("producer_byte_rate", "1"),
         ] {
             let error = parse(&one(name, value)).unwrap_err();
@@ -645,11 +412,46 @@ mod tests {
         );
     }
 
+    #[test]
+    fn lists_and_stored_only_configs_are_shown_as_set() {
+        for (name, value) in [
+            ("cleanup.policy", "compact"),
+            ("cleanup.policy", "delete,compact"),
+            ("compression.type", "zstd"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+            ("leader.replication.throttled.replicas", "0:1,1:2"),
+        ] {
+            let settings = describe(&check(&one(name, value)).unwrap());
+            let shown = settings.iter().find(|setting| setting.name == name);
+            assert_eq!(shown.unwrap().value, value);
+        }
+    }
+
+    #[test]
+    fn only_values_that_older_brokers_misread_need_a_higher_feature_level() {
+        for (name, value, suits) in [
+            ("cleanup.policy", "delete", true),
+            ("cleanup.policy", " compact", false),
+            ("cleanup.policy", "", false),
+            ("max.message.bytes", "16777216", true),
+            ("max.message.bytes", "16777217 ", false),
+            ("max.message.bytes", "127", false),
+            ("max.message.bytes", "-0", false),
+            ("flush.ms", "1", true),
+        ] {
+            assert_eq!(
+                suits_first_feature_level(&one(name, value)),
+                suits,
+                "{name}={value}"
+            );
+        }
+    }
+
     proptest! {
         #[test]
         fn no_text_makes_the_parser_panic(name in ".{0,40}", value in ".{0,40}", number: i64) {
             let _ = parse(&one(&name, &value));
-            for key in KEYS {
+            for key in all() {
                 let _ = parse(&one(key.name, &value));
                 if let Ok(config) = parse(&one(key.name, &number.to_string())) {
                     prop_assert_eq!(config, resolve(&one(key.name, &number.to_string())));

@@ -5,6 +5,8 @@
 //! asked again, of whoever leads by then; what may have had one is not. The answer is returned once
 //! this broker's own metadata shows the change.
 
+mod features;
+mod leadership;
 mod traces;
 
 use std::collections::BTreeSet;

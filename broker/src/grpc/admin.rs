@@ -38,6 +38,7 @@ impl AdminService for Admin {
             replication_factor: (request.replication_factor > 0)
                 .then_some(request.replication_factor),
             configs: request.configs.into_iter().collect(),
+            assignments: Vec::new(),
             validate_only: request.validate_only,
         };
         let created = self.topics.create(&caller, topic).await?;
@@ -105,6 +106,7 @@ impl AdminService for Admin {
             topic_id: optional_topic_id(&request.topic_id)?,
             total: request.total_partitions,
             avoid: BTreeSet::new(),
+            assignments: Vec::new(),
             validate_only: request.validate_only,
         };
         self.topics.add_partitions(&caller, add).await?;

@@ -22,7 +22,7 @@ use crate::controller::{self, ClusterView, Command, Registration, Start};
 use crate::net::Origin;
 use crate::node::joining::check_feature_level;
 use crate::peer::{Address, Peers, check_member, check_speaker};
-use crate::raft::ReplicaId;
+use crate::raft::{GroupId, ReplicaId};
 
 /// How long a broker that joins may take to confirm what another one says of it.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -108,10 +108,12 @@ impl Controller {
 /// What was told of a broker that says this of itself. Nothing may be left out of it but a number:
 /// what a start has lost counts with the first words of it that the controller hears.
 fn confirmed(
-    told: Registration,
+    mut told: Registration,
     described: &wire::DescribeResponse,
     known_start: u64,
 ) -> Result<Registration, &'static str> {
+    // An older broker drops the level from a registration that it forwards.
+    told.start.feature_level = described.feature_level;
     let is_same = described.broker_id == told.id.0
         && described.incarnation_id == told.incarnation_id.as_bytes()[..]
         && described.run_id == told.start.run_id;
@@ -204,6 +206,28 @@ impl ControllerService for Controller {
         let failure = self.client.examine(topic, index, replica).await;
         let failure = failure.unwrap_or_default();
         Ok(Response::new(wire::ExamineReplicaResponse { failure }))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<wire::TransferLeaderRequest>,
+    ) -> Result<Response<wire::TransferLeaderResponse>, Status> {
+        let (asked, origin) = (request.get_ref(), request.extensions().get::<Origin>());
+        self.check_cluster(&asked.cluster_id)?;
+        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        let (group, to) = (GroupId(asked.group_id), ReplicaId(asked.to_replica_id));
+        self.client.transfer_leader_here(group, to)?;
+        Ok(Response::new(wire::TransferLeaderResponse {}))
+    }
+
+    async fn describe_quorum(
+        &self,
+        request: Request<wire::DescribeQuorumRequest>,
+    ) -> Result<Response<wire::DescribeQuorumResponse>, Status> {
+        let (asked, origin) = (request.get_ref(), request.extensions().get::<Origin>());
+        self.check_cluster(&asked.cluster_id)?;
+        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        Ok(Response::new(self.client.quorum_here().await?))
     }
 
     async fn join(

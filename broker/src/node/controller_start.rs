@@ -33,7 +33,7 @@ use crate::cluster::ControllerClient;
 use crate::config::Config;
 use crate::controller::{
     CONTROLLER_GROUP, ClusterView, Command, ControllerLogs, ControllerReplica, DIRECTORY,
-    FOUNDING_REPLICA, Limits, Registration,
+    FIRST_FEATURE_LEVEL, FOUNDING_REPLICA, Limits, Registration,
 };
 use crate::health::{HealthFinding, Readiness};
 use crate::peer::Peers;
@@ -41,12 +41,6 @@ use crate::raft::machine::Role;
 use crate::raft::{FoundLog, Members, Operation, Origin, ReplicaId, Shards};
 use crate::replica::Replica;
 
-/// The highest feature level that this program understands.
-pub(super) const FEATURE_LEVEL: u32 = 1;
-/// The feature level that a cluster begins with, whatever its brokers understand: a level rises
-/// when something is first used that needs it, so that whoever does not use it can go back to an
-/// older version.
-const FIRST_FEATURE_LEVEL: u32 = 1;
 /// The controller's log is rolled at this size; its snapshot replaces what is older.
 const SEGMENT_BYTES: u64 = 4 << 20;
 /// How long the only voter may take to elect itself, which takes one sync.

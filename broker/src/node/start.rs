@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::balance::Balance;
-use super::controller_start::{self, ControllerStart};
+use super::controller_start::ControllerStart;
 use super::data_directory::Recovered;
 use super::engine::Engine;
 use super::mending::Mending;
@@ -31,7 +31,7 @@ use super::{
 use crate::api_error::REMOVED_BROKER;
 use crate::cluster::{ControllerClient, Coordination, Watermarks};
 use crate::config::Config;
-use crate::controller::{ClusterImage, ClusterView, Registration};
+use crate::controller::{ClusterImage, ClusterView, LATEST_FEATURE_LEVEL, Registration};
 use crate::health::{Health, Readiness};
 use crate::metrics::Metrics;
 use crate::net::Listener;
@@ -303,7 +303,7 @@ fn me(config: &Config, recovered: &Recovered) -> Me {
         broker: BrokerId(config.broker_id),
         incarnation_id: identity.incarnation,
         run_id: rand::rng().random(),
-        feature_level: controller_start::FEATURE_LEVEL,
+        feature_level: LATEST_FEATURE_LEVEL,
         seeds: config.cluster.seeds.clone(),
         was_empty: identity.cluster.is_none()
             && recovered.logs.is_empty()

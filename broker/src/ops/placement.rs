@@ -19,8 +19,8 @@ use crate::controller::{
     self, CancelMoves, Command, Decommission, MoveReplicas, Partition, PartitionMove, PlannedMove,
     SetReplicationFactor,
 };
+use crate::raft::ReplicaId;
 use crate::raft::machine::{Refusal, Role};
-use crate::raft::{Operation, ReplicaId};
 use crate::replica::{HostedPartition, PartitionName, unknown_topic};
 
 /// Moves replicas, leaderships, and whole brokers.
@@ -67,6 +67,7 @@ impl Placement {
         within(moves.len(), "partitions", "admin.max_items", most)?;
         self.change(Command::MoveReplicas(MoveReplicas {
             moves,
+            allow_resize: false,
             validate_only,
         }))
         .await
@@ -301,10 +302,7 @@ impl Placement {
             return Ok(());
         }
         let to = self.successor(here, wanted)?;
-        let group = here.group;
-        here.shards
-            .operate(group, Operation::TransferLeader { group, to })
-            .map_err(|error| ApiError::new(Reason::Throttled, error.to_string()))?;
+        self.controller.transfer_leader_here(here.group, to)?;
         let by = Instant::now() + self.config.requests.timeout();
         let handed_over = here.shared.wait_until(by, |now| now != standing);
         handed_over.await.map(drop).ok_or_else(|| {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::{ApiError, Reason, TopicId};
+use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 use highwater_storage::Offset;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ use crate::api_error;
 use crate::cluster::{ControllerClient, Partitions, unexpected};
 use crate::config::Config;
 use crate::controller::{
-    self, AddPartitions, AlterTopic, ClusterImage, Command, CreateTopic, DeleteTopic,
+    self, AddPartitions, AlterTopic, ClusterImage, Command, CreateTopic, DeleteTopic, Feature,
 };
 use crate::health::Health;
 use crate::partition::{self, TrimTo};
@@ -52,6 +52,8 @@ pub(crate) struct NewTopic {
     pub(crate) partitions: Option<u32>,
     /// `None`: the cluster's default.
     pub(crate) replication_factor: Option<u32>,
+    /// The brokers of each partition. Empty: the controller places the replicas.
+    pub(crate) assignments: Vec<Vec<BrokerId>>,
     pub(crate) configs: Overrides,
     /// Check only.
     pub(crate) validate_only: bool,
@@ -79,21 +81,25 @@ impl Topics {
         let deadline = self.in_force_by(caller);
         caller.may(Permission::Create, Resource::Topic(&topic.name))?;
         self.check_configs(topic.configs.len())?;
-        let name = topic.name.clone();
-        let create = Command::CreateTopic(CreateTopic {
-            topic_id: TopicId(Uuid::new_v4()),
-            name: topic.name,
-            partitions: topic.partitions,
-            replication_factor: topic.replication_factor,
-            configs: topic.configs,
-            avoid: BTreeSet::new(),
-            validate_only: topic.validate_only,
-        });
+        self.check_assignments(&topic.assignments).await?;
+        let create = |validate_only| {
+            Command::CreateTopic(CreateTopic {
+                topic_id: TopicId(Uuid::new_v4()),
+                name: topic.name.clone(),
+                partitions: topic.partitions,
+                replication_factor: topic.replication_factor,
+                assignments: topic.assignments.clone(),
+                configs: topic.configs.clone(),
+                avoid: BTreeSet::new(),
+                validate_only,
+            })
+        };
+        let needed = Feature::needed_by_topic(&topic.name, &topic.configs);
         let controller::Response::TopicCreated {
             topic_id: id,
             partitions,
             replication_factor,
-        } = self.controller.ask(create).await?
+        } = self.change(create, needed, topic.validate_only).await?
         else {
             return Err(unexpected());
         };
@@ -101,7 +107,7 @@ impl Topics {
             self.wait_until(deadline, |image| image.topic(id).is_some())
                 .await;
             self.wait_for_leaders(id, deadline).await;
-            info!(topic = name, %id, partitions, "topic created");
+            info!(topic = topic.name, %id, partitions, "topic created");
         }
         Ok(CreatedTopic {
             id,
@@ -119,13 +125,19 @@ impl Topics {
         caller.may(Permission::Alter, Resource::Topic(&change.name))?;
         self.check_configs(change.set.len())?;
         self.check_configs(change.unset.len())?;
-        let (name, validate_only) = (change.name.clone(), change.validate_only);
-        self.controller.ask(Command::AlterTopic(change)).await?;
-        if !validate_only {
+        let alter = |validate_only| {
+            Command::AlterTopic(AlterTopic {
+                validate_only,
+                ..change.clone()
+            })
+        };
+        let needed = Feature::needed_by_topic(&change.name, &change.set);
+        self.change(alter, needed, change.validate_only).await?;
+        if !change.validate_only {
             let version = self.partitions.cluster.image().version();
             self.wait_until(deadline, |image| image.version() >= version)
                 .await;
-            info!(topic = name, "topic altered");
+            info!(topic = change.name, "topic altered");
         }
         Ok(())
     }
@@ -163,6 +175,7 @@ impl Topics {
     ) -> Result<(), ApiError> {
         let deadline = self.in_force_by(caller);
         caller.may(Permission::Alter, Resource::Topic(&add.name))?;
+        self.check_assignments(&add.assignments).await?;
         let (name, total, validate_only) = (add.name.clone(), add.total, add.validate_only);
         self.controller.ask(Command::AddPartitions(add)).await?;
         if validate_only {
@@ -239,6 +252,34 @@ impl Topics {
                 Err(self.partitions.with_leader_of(partition, error))
             }
         }
+    }
+
+    /// Has the controller carry out `command(validate_only)`. A change that needs a higher feature
+    /// level is validated first, so that a refused one leaves the way back open.
+    async fn change(
+        &self,
+        command: impl Fn(bool) -> Command,
+        needed: Option<Feature>,
+        validate_only: bool,
+    ) -> Result<controller::Response, ApiError> {
+        let is_missing = |feature: &Feature| !self.partitions.cluster.image().has_feature(*feature);
+        if let Some(feature) = needed.filter(is_missing) {
+            self.controller.check_support(feature).await?;
+            if !validate_only {
+                self.controller.ask(command(true)).await?;
+                self.controller.require(feature).await?;
+            }
+        }
+        self.controller.ask(command(validate_only)).await
+    }
+
+    /// An older controller would ignore assignments. It reads the partitions that they result in,
+    /// so the feature level can stay.
+    async fn check_assignments(&self, assignments: &[Vec<BrokerId>]) -> Result<(), ApiError> {
+        if assignments.is_empty() {
+            return Ok(());
+        }
+        self.controller.check_support(Feature::KafkaTopics).await
     }
 
     fn check_configs(&self, count: usize) -> Result<(), ApiError> {

@@ -765,7 +765,7 @@ async fn topics_are_not_created_under_bad_names_or_with_bad_configs() {
         row("a slash", invalid, named("a/b")),
         row("a zero byte", invalid, named("a\0b")),
         row("an umlaut", invalid, named("ä")),
-        row("a reserved name", invalid, named("__offsets")),
+        row("a reserved name", invalid, named("__consumer_offsets")),
         row("a name that exists", exists, named("t")),
         row(
             "too many partitions",
@@ -801,9 +801,9 @@ async fn topics_are_not_created_under_bad_names_or_with_bad_configs() {
             create_with("write.caching", "yes"),
         ),
         row(
-            "compaction",
+            "an old message format",
             unsupported,
-            create_with("cleanup.policy", "compact"),
+            create_with("message.format.version", "2.8"),
         ),
         row(
             "too many configs",

@@ -22,6 +22,7 @@ impl ControllerMachine {
         if view.is_retired(registration.incarnation_id) {
             return Err(Error::DirectoryRetired { id });
         }
+        self.check_feature_level(&registration)?;
         let known = view.broker(id);
         match known {
             None => {}

@@ -5,13 +5,14 @@
 //! as it was meant or was undone. The replicas that are members no more are then deleted where they
 //! are, and not before.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Decision;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 
+use super::assignment::check_brokers;
 use super::cancelling::{cancellation, factor_set, settled_factor};
 use super::{
     ControllerMachine, Decided, check_min_insync_replicas, check_replication_factor, propose,
@@ -22,7 +23,7 @@ use crate::command::{
 use crate::coordinators;
 use crate::error::Error;
 use crate::event::Event;
-use crate::image::{BrokerState, ClusterImage, Topic, is_to_begin_anew};
+use crate::image::{ClusterImage, Topic, is_to_begin_anew};
 use crate::partition::{Partition, Replica};
 use crate::placement::Placement;
 
@@ -77,13 +78,16 @@ impl ControllerMachine {
     pub(super) fn move_replicas(&self, command: &MoveReplicas) -> Decided {
         let view = self.view();
         let mut ids = NewIds::of(view);
-        let mut seen = BTreeSet::new();
+        let mut sizes = BTreeMap::new();
         let mut events = Vec::new();
         let mut planned = Vec::new();
         for wanted in &command.moves {
             let (topic, partition) = self.find_partition(wanted)?;
-            check_move(view, topic, partition, wanted)?;
-            if !seen.insert((topic.id, wanted.partition)) {
+            check_move(view, topic, partition, wanted, command.allow_resize)?;
+            if sizes
+                .insert((topic.id, wanted.partition), wanted.brokers.len())
+                .is_some()
+            {
                 return Err(invalid(wanted, "it stands twice in the request".to_owned()));
             }
             let target = ids.target(partition, &wanted.brokers, None);
@@ -92,6 +96,9 @@ impl ControllerMachine {
             }
             planned.push(plan(topic, wanted.partition, partition, &wanted.brokers));
             start(&mut events, topic.id, wanted.partition, partition, target);
+        }
+        if command.allow_resize {
+            events.extend(factor_changes(view, &sizes));
         }
         Ok(self.begin(&events, planned, command.validate_only))
     }
@@ -346,6 +353,7 @@ fn check_move(
     topic: &Topic,
     partition: &Partition,
     wanted: &PartitionMove,
+    allow_resize: bool,
 ) -> Result<(), Error> {
     let brokers = &wanted.brokers;
     if partition.is_changing() {
@@ -353,6 +361,11 @@ fn check_move(
             topic: topic.name.clone(),
             partition: wanted.partition,
         });
+    }
+    if allow_resize {
+        check_brokers(view, brokers).map_err(|problem| invalid(wanted, problem))?;
+        let count = u32::try_from(brokers.len()).unwrap_or(u32::MAX);
+        return check_min_insync_replicas(&topic.config, count);
     }
     if usize::try_from(topic.replication_factor).is_ok_and(|factor| factor != brokers.len()) {
         return Err(invalid(
@@ -367,20 +380,27 @@ fn check_move(
             ),
         ));
     }
-    let unique: BTreeSet<_> = brokers.iter().collect();
-    if unique.len() < brokers.len() {
-        return Err(invalid(wanted, "a broker is named twice".to_owned()));
+    if let Some(id) = brokers.iter().find(|id| view.broker(**id).is_none()) {
+        return Err(Error::UnknownBroker { id: *id });
     }
-    for id in brokers {
-        let broker = view.broker(*id).ok_or(Error::UnknownBroker { id: *id })?;
-        if broker.state != BrokerState::Active {
-            return Err(invalid(
-                wanted,
-                format!("broker {id} is being decommissioned or replaced and gets no replicas"),
-            ));
-        }
-    }
-    Ok(())
+    check_brokers(view, brokers).map_err(|problem| invalid(wanted, problem))
+}
+
+/// The new replication factors of topics whose partitions get these numbers of replicas.
+fn factor_changes(
+    view: &ClusterImage,
+    sizes: &BTreeMap<(TopicId, PartitionIndex), usize>,
+) -> Vec<Event> {
+    let topics: BTreeSet<_> = sizes.keys().map(|(topic, _)| *topic).collect();
+    let change = |id| {
+        let topic = view.topic(id)?;
+        let factor = settled_factor(topic, |index, partition| {
+            let size = sizes.get(&(id, index)).copied();
+            size.unwrap_or(partition.coming().len())
+        })?;
+        Some(factor_set(topic, factor))
+    };
+    topics.into_iter().filter_map(change).collect()
 }
 
 fn invalid(wanted: &PartitionMove, problem: String) -> Error {

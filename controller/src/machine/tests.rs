@@ -1,15 +1,17 @@
+mod features;
 mod moves;
 mod recovery;
 
 use std::collections::BTreeSet;
 
+use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{PartitionIndex, ProducerId};
 use highwater_storage::{Offset, Term};
 use highwater_topic::config_keys::{ConfigError, Overrides};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{CancelMoves, Delta, FIRST_PARTITION_GROUP, Listener, Start};
+use crate::{CancelMoves, Delta, FIRST_PARTITION_GROUP, Listener, Partition, Replica, Start};
 
 const LIMITS: Limits = Limits {
     max_partitions_per_topic: 8,
@@ -143,6 +145,7 @@ fn new_topic(name: &str, id: u128) -> CreateTopic {
         name: name.to_owned(),
         partitions: None,
         replication_factor: None,
+        assignments: Vec::new(),
         configs: Overrides::new(),
         avoid: BTreeSet::new(),
         validate_only: false,
@@ -165,6 +168,7 @@ fn add(name: &str, total: u32) -> AddPartitions {
         name: name.to_owned(),
         topic_id: None,
         total,
+        assignments: Vec::new(),
         avoid: BTreeSet::new(),
         validate_only: false,
     }
@@ -465,7 +469,7 @@ fn bad_topics_are_refused() {
     let mut controller = Controller::of(2);
     let new = || new_topic("a", 1);
     let mut refusal = |command: CreateTopic| controller.refusal_of(Command::CreateTopic(command));
-    for name in ["", ".", "..", "__offsets", "a/b"] {
+    for name in ["", ".", "..", "__consumer_offsets", "a/b"] {
         let command = CreateTopic {
             name: name.to_owned(),
             ..new()
@@ -502,7 +506,7 @@ fn bad_topics_are_refused() {
         })
     ));
     assert!(matches!(
-        refusal(with(&[("cleanup.policy", "compact")])),
+        refusal(with(&[("message.format.version", "2.8")])),
         Error::Config(ConfigError::Unsupported { .. })
     ));
     assert!(matches!(
@@ -837,7 +841,7 @@ fn an_unlawful_entry_is_refused() {
             "a lower level",
             event::encode(&[Event::FeatureLevelSet { level: 0 }]),
         ),
-        ("version 2", Bytes::from_static(&[0x08, 2])),
+        ("version 99", Bytes::from_static(&[0x08, 99])),
         ("no version", Bytes::new()),
         (
             "an event of kind 99",
@@ -871,7 +875,7 @@ fn an_unlawful_entry_is_refused() {
 fn a_snapshot_of_another_version_is_refused() {
     let mut snapshot = Controller::of(1).machine.snapshot().to_vec();
     assert_eq!(snapshot[..2], [0x08, 1]);
-    snapshot[1] = 2;
+    snapshot[1] = 99;
     assert!(ControllerMachine::new(&snapshot, LIMITS).is_err());
 }
 

@@ -348,7 +348,6 @@ fn topic_config(segment_bytes: u64, retention_ms: Option<u64>) -> TopicConfig {
         timestamp_type: TimestampType::CreateTime,
         timestamp_before_max_ms: u64::MAX,
         timestamp_after_max_ms: u64::MAX,
-        min_insync_replicas: 1,
-        write_caching: false,
+        ..TopicConfig::default()
     }
 }

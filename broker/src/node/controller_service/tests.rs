@@ -89,6 +89,7 @@ fn told(id: u32) -> Registration {
         start: Start {
             number: 1,
             run_id: 7,
+            feature_level: 2,
         },
         lost_controller_replica: None,
         is_set_back: false,
@@ -195,6 +196,7 @@ fn what_a_start_has_lost_is_confirmed_or_refused_and_never_left_out() {
         broker_id: 3,
         incarnation_id: plain.incarnation_id.as_bytes().to_vec().into(),
         run_id: plain.start.run_id,
+        feature_level: 2,
         registration: registration.map(encode_registration),
         ..wire::DescribeResponse::default()
     };
@@ -203,6 +205,12 @@ fn what_a_start_has_lost_is_confirmed_or_refused_and_never_left_out() {
         assert_eq!(confirmed(told.clone(), &so, 0).as_ref(), Ok(told));
     }
     let other = described(Some(&plain));
+    let mut forwarded_by_older_broker = plain.clone();
+    forwarded_by_older_broker.start.feature_level = 0;
+    assert_eq!(
+        confirmed(forwarded_by_older_broker, &other, 0).as_ref(),
+        Ok(&plain)
+    );
     assert!(confirmed(set_back.clone(), &other, 0).is_err());
     let older_version = described(None);
     assert!(confirmed(set_back, &older_version, 0).is_err());

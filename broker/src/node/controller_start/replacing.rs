@@ -48,6 +48,7 @@ impl ControllerStart<'_> {
         self.me.start = Start {
             number: starts.number,
             run_id: self.peers.me().run_id,
+            feature_level: self.peers.me().feature_level,
         };
         self.me.is_set_back = starts.is_set_back;
         Ok(())

@@ -330,6 +330,7 @@ fn commands(brokers: &[&TestBroker]) -> Vec<Command> {
     }];
     commands.extend(registrations.map(Command::RegisterBroker));
     commands.push(Command::CreateTopic(CreateTopic {
+        assignments: Vec::new(),
         topic_id: TOPIC,
         name: "t".to_owned(),
         partitions: Some(PARTITIONS),

@@ -12,6 +12,7 @@ const FIRST: PartitionIndex = PartitionIndex(0);
 
 pub(super) fn move_to(topic: &str, partition: u32, brokers: &[u32]) -> Command {
     Command::MoveReplicas(MoveReplicas {
+        allow_resize: false,
         moves: vec![PartitionMove {
             topic: topic.to_owned(),
             topic_id: None,
@@ -566,7 +567,11 @@ fn a_deleted_topic_is_deleted_wherever_it_was_moving_to() {
 
 fn started(id: u32, number: u64, run_id: u64) -> Registration {
     Registration {
-        start: Start { number, run_id },
+        start: Start {
+            number,
+            run_id,
+            feature_level: 1,
+        },
         ..broker(id)
     }
 }

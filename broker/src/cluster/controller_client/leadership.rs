@@ -1,0 +1,65 @@
+//! Requests that only the leader of a Raft group can serve, and that any broker may be sent: the
+//! state of the controller group, and handing over partitions.
+
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, Reason};
+
+use super::{ControllerClient, not_controller};
+use crate::controller::{CONTROLLER_GROUP, Replica};
+use crate::raft::machine::Role;
+use crate::raft::{GroupId, Operation, ReplicaId};
+
+impl ControllerClient {
+    /// The state of the controller group, if this broker leads it.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER` if it does not.
+    pub(crate) async fn quorum_here(&self) -> Result<wire::DescribeQuorumResponse, ApiError> {
+        let status = self.shards.status(CONTROLLER_GROUP).await.ok().flatten();
+        let status = status.filter(|status| matches!(status.role, Role::Leader { .. }));
+        let status = status.ok_or_else(|| not_controller("another one was elected"))?;
+        let member = |replica: Replica| {
+            let (matched, silence_ms) = if replica.id == status.replica {
+                (status.commit.0, 0)
+            } else {
+                let follower = status
+                    .followers
+                    .iter()
+                    .find(|one| one.replica == replica.id);
+                let silence = self.peers.silence(replica.broker);
+                (follower.map_or(0, |one| one.matched.0), silence.as_millis())
+            };
+            wire::QuorumMember {
+                broker_id: replica.broker.0,
+                is_voter: status.members.votes(replica.id),
+                matched_index: matched.min(status.commit.0),
+                silence_ms: u64::try_from(silence_ms).unwrap_or(u64::MAX),
+            }
+        };
+        Ok(wire::DescribeQuorumResponse {
+            leader_broker_id: self.peers.me().broker.0,
+            term: status.term.0,
+            commit_index: status.commit.0,
+            members: self
+                .cluster
+                .image()
+                .controller_replicas()
+                .map(member)
+                .collect(),
+        })
+    }
+
+    /// Starts to hand a group over to the replica `to`, if this broker leads it.
+    ///
+    /// # Errors
+    /// `THROTTLED` if its shard is too busy.
+    pub(crate) fn transfer_leader_here(
+        &self,
+        group: GroupId,
+        to: ReplicaId,
+    ) -> Result<(), ApiError> {
+        self.shards
+            .operate(group, Operation::TransferLeader { group, to })
+            .map_err(|error| ApiError::new(Reason::Throttled, error.to_string()))
+    }
+}

@@ -1,0 +1,59 @@
+//! Feature levels: which stored forms the brokers of a cluster may use.
+//!
+//! A cluster starts at [`FIRST_FEATURE_LEVEL`]. The level rises when a feature is first used and
+//! every broker understands it. It never rises by itself and never falls, so a cluster that uses
+//! nothing new can go back to an older version.
+//!
+//! Two things keep an older program out afterwards. The controller refuses its registration. And
+//! the entry that raises the level, like every later snapshot, has the new level as its version, so
+//! the older program cannot follow or lead the controller group.
+
+use std::fmt;
+
+use highwater_topic::config_keys::{Overrides, suits_first_feature_level};
+
+/// The level of a new cluster, which every version understands.
+pub const FIRST_FEATURE_LEVEL: u32 = 1;
+/// The highest level that this program understands.
+pub const LATEST_FEATURE_LEVEL: u32 = 2;
+
+/// Something that older brokers would misread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Topics with a name that begins with `__`, a cleanup policy other than `delete`, or a
+    /// `max.message.bytes` outside 128 bytes to 16 MiB.
+    KafkaTopics,
+    /// Consumer groups with state that only Kafka's protocols have.
+    KafkaGroups,
+}
+
+impl Feature {
+    /// The feature that a topic with this name and these configs needs, if any. Brokers of level 1
+    /// take every topic that begins with `__` for the group coordinators.
+    #[must_use]
+    pub fn needed_by_topic(name: &str, configs: &Overrides) -> Option<Self> {
+        (name.starts_with("__") || !suits_first_feature_level(configs)).then_some(Self::KafkaTopics)
+    }
+
+    /// The lowest level that has the feature.
+    #[must_use]
+    pub fn level(self) -> u32 {
+        match self {
+            Self::KafkaTopics | Self::KafkaGroups => 2,
+        }
+    }
+}
+
+impl fmt::Display for Feature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::KafkaTopics => "a topic with this name or these settings",
+            Self::KafkaGroups => "a consumer group over Kafka's protocol",
+        })
+    }
+}
+
+/// Whether this program reads entries and snapshots of this version.
+pub(super) fn is_known_version(version: u32) -> bool {
+    (FIRST_FEATURE_LEVEL..=LATEST_FEATURE_LEVEL).contains(&version)
+}

@@ -1,0 +1,127 @@
+use highwater_proto::internal::v1 as wire;
+use prost::Message;
+
+use super::*;
+
+fn start(id: u32, run_id: u64, feature_level: u32) -> Command {
+    let start = Start {
+        number: run_id,
+        run_id,
+        feature_level,
+    };
+    Command::RegisterBroker(Registration {
+        start,
+        ..broker(id)
+    })
+}
+
+fn raise(level: u32, capable_runs: &[u64]) -> Command {
+    let capable_runs = capable_runs.to_vec();
+    Command::RaiseFeatureLevel {
+        level,
+        capable_runs,
+    }
+}
+
+fn outdated(id: u32) -> Error {
+    Error::BrokerOutdated {
+        id: BrokerId(id),
+        level: 2,
+    }
+}
+
+/// Broker 1 reports level 2. Broker 2 reports none, in its run 20.
+fn mixed() -> Controller {
+    let mut controller = Controller::of(2);
+    controller.done(start(1, 10, 2));
+    controller.done(start(2, 20, 0));
+    controller
+}
+
+#[test]
+fn the_level_rises_on_request_once_every_broker_understands_it() {
+    let mut controller = mixed();
+    assert_eq!(controller.refusal_of(raise(2, &[])), outdated(2));
+    controller.done(start(2, 21, 2));
+    assert_eq!(controller.image().feature_level(), 1);
+    controller.done(raise(2, &[]));
+    for level in [1, 2] {
+        let again = controller.handle(raise(level, &[]));
+        assert!(matches!(again, Ok(Decision::Answer { .. })));
+    }
+    assert_eq!(controller.image().feature_level(), 2);
+    let unknown = Error::UnknownFeatureLevel { level: 99 };
+    assert_eq!(controller.refusal_of(raise(99, &[10, 21])), unknown);
+}
+
+#[test]
+fn a_run_id_stands_in_for_a_dropped_level_until_the_broker_restarts() {
+    let mut controller = mixed();
+    controller.handle(start(2, 21, 0)).unwrap();
+    assert_eq!(controller.refusal_of(raise(2, &[20])), outdated(2));
+    controller.done(raise(2, &[21]));
+}
+
+#[test]
+fn a_downgraded_broker_holds_the_level_back() {
+    let mut controller = mixed();
+    controller.done(start(1, 11, 0));
+    assert_eq!(controller.refusal_of(raise(2, &[10, 20])), outdated(1));
+}
+
+#[test]
+fn a_lost_broker_does_not_hold_the_level_back() {
+    let mut controller = mixed();
+    controller.done(Command::AllowReplacement {
+        broker: BrokerId(2),
+        avoid: [BrokerId(2)].into(),
+        validate_only: false,
+    });
+    controller.done(raise(2, &[]));
+    assert_eq!(controller.image().feature_level(), 2);
+}
+
+#[test]
+fn an_older_program_is_refused_as_soon_as_the_level_is_proposed() {
+    let mut controller = mixed();
+    controller.handle(raise(2, &[20])).unwrap();
+    assert_eq!(controller.refusal_of(start(2, 21, 0)), outdated(2));
+    assert_eq!(controller.refusal_of(start(3, 30, 0)), outdated(3));
+    controller.done(start(2, 22, 2));
+}
+
+#[test]
+fn log_and_snapshot_keep_version_1_until_the_level_rises() {
+    let versions = |controller: &Controller| {
+        let entry = controller.log.last().unwrap().data.clone();
+        let entry = wire::ControllerEvents::decode(entry).unwrap();
+        let snapshot = wire::ControllerSnapshot::decode(controller.machine.snapshot()).unwrap();
+        (entry.version, snapshot.version)
+    };
+    let mut controller = mixed();
+    assert_eq!(versions(&controller), (1, 1));
+    controller.done(raise(2, &[20]));
+    assert_eq!(versions(&controller), (2, 2));
+    let restored = snapshot::decode(&controller.machine.snapshot()).unwrap();
+    assert_eq!(&restored, controller.image());
+}
+
+#[test]
+fn topics_that_older_brokers_misread_wait_for_the_level() {
+    let mut controller = mixed();
+    controller.done(create("a", 1));
+    let compact = Command::AlterTopic(alter("a", &[("cleanup.policy", "compact")], &[]));
+    let commands = [compact, create("__b", 2)];
+    for command in commands.clone() {
+        let feature = Feature::KafkaTopics;
+        assert_eq!(
+            controller.refusal_of(command),
+            Error::FeatureNotEnabled { feature }
+        );
+    }
+    controller.done(raise(2, &[20]));
+    for command in commands {
+        controller.done(command);
+    }
+    assert_eq!(controller.image().client_topics().count(), 2);
+}

@@ -1,0 +1,351 @@
+//! Every topic config. Names, types, ranges and defaults are those of Kafka 4.3, except that
+//! segments may be smaller and that Kafka has no `write.caching`.
+
+use std::ops::RangeInclusive;
+
+use super::value::{Kind, Value};
+use super::{Effect, Key};
+use crate::{CleanupPolicy, TimestampType};
+
+/// Segments are made of whole pages.
+const PAGE_BYTES: u64 = 4096;
+/// The largest batch that a topic takes.
+const MAX_BATCH_BYTES: u64 = 16 << 20;
+/// The values of `max.message.bytes` that brokers of feature level 1 know.
+pub(super) const FIRST_LEVEL_MESSAGE_BYTES: RangeInclusive<i64> = 128..=16 << 20;
+/// Kafka's default for a limit that is never reached: `i64::MAX`.
+const NEVER: &str = "9223372036854775807";
+
+const COMPACTION: &str = "Stored only: this version does not compact.";
+const COMPRESSION: &str = "Stored only: batches are kept as their producer compressed them.";
+const ELECTION: &str = "Stored only: a leader always has every acknowledged record.";
+const FILES: &str = "Stored only: the broker manages segment files and indexes by itself.";
+const FLUSH: &str = "Stored only: acknowledged records are on disk, unless `write.caching` is set.";
+const THROTTLE: &str = "Stored only: replication is not throttled by topic.";
+const TIERED: &str = "Stored only: there is no tiered storage, all records stay on the brokers.";
+
+/// The configs that every description of a topic lists, by name.
+pub static KEYS: &[Key] = &[
+    Key {
+        name: "cleanup.policy",
+        broker_name: Some("log.cleanup.policy"),
+        documentation: "With `delete`, whole segments leave by `retention.ms` and \
+                        `retention.bytes`. Without it every record is kept: `compact` is \
+                        accepted, but this version does not compact.",
+        kind: Kind::ListOf(&["compact", "delete"]),
+        effect: Effect::Honoured {
+            get: |config| Value::Text(config.cleanup.to_string()),
+            set: |config, value| {
+                config.cleanup = CleanupPolicy {
+                    compact: value.has("compact"),
+                    delete: value.has("delete"),
+                };
+            },
+        },
+    },
+    stored_only(
+        "compression.type",
+        Some("compression.type"),
+        Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+        "producer",
+        COMPRESSION,
+    ),
+    Key {
+        name: "max.message.bytes",
+        broker_name: Some("message.max.bytes"),
+        documentation: "Largest batch in bytes, as sent (after compression). A value above 16 \
+                        MiB acts as 16 MiB.",
+        kind: Kind::Int(0, i32::MAX),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.max_message_bytes),
+            set: |config, value| config.max_message_bytes = value.natural().min(MAX_BATCH_BYTES),
+        },
+    },
+    Key {
+        name: "message.timestamp.after.max.ms",
+        broker_name: Some("log.message.timestamp.after.max.ms"),
+        documentation: "How far in the future, in milliseconds, a producer may date a record.",
+        kind: Kind::Long(0),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.timestamp_after_max_ms),
+            set: |config, value| config.timestamp_after_max_ms = value.natural(),
+        },
+    },
+    Key {
+        name: "message.timestamp.before.max.ms",
+        broker_name: Some("log.message.timestamp.before.max.ms"),
+        documentation: "How far in the past, in milliseconds, a producer may date a record.",
+        kind: Kind::Long(0),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.timestamp_before_max_ms),
+            set: |config, value| config.timestamp_before_max_ms = value.natural(),
+        },
+    },
+    Key {
+        name: "message.timestamp.type",
+        broker_name: Some("log.message.timestamp.type"),
+        documentation: "Who dates records: `CreateTime` the producer, `LogAppendTime` the \
+                        partition's leader.",
+        kind: Kind::OneOf(&["CreateTime", "LogAppendTime"]),
+        effect: Effect::Honoured {
+            get: |config| match config.timestamp_type {
+                TimestampType::CreateTime => Value::text("CreateTime"),
+                TimestampType::LogAppendTime => Value::text("LogAppendTime"),
+            },
+            set: |config, value| {
+                config.timestamp_type = match value.has("LogAppendTime") {
+                    true => TimestampType::LogAppendTime,
+                    false => TimestampType::CreateTime,
+                };
+            },
+        },
+    },
+    Key {
+        name: "min.insync.replicas",
+        broker_name: Some("min.insync.replicas"),
+        documentation: "Replicas that must be able to take part in a write. A majority is always \
+                        needed.",
+        kind: Kind::Int(1, i32::MAX),
+        effect: Effect::Honoured {
+            get: |config| Value::of(u64::from(config.min_insync_replicas)),
+            set: |config, value| {
+                config.min_insync_replicas =
+                    u32::try_from(value.natural()).expect("the table bounds it by i32::MAX");
+            },
+        },
+    },
+    Key {
+        name: "retention.bytes",
+        broker_name: Some("log.retention.bytes"),
+        documentation: "The oldest segments of a partition leave while the rest holds this many \
+                        bytes; -1: never.",
+        kind: Kind::Long(i64::MIN),
+        effect: Effect::Honoured {
+            get: |config| Value::of_optional(config.retention_bytes),
+            set: |config, value| config.retention_bytes = value.optional(),
+        },
+    },
+    Key {
+        name: "retention.ms",
+        broker_name: Some("log.retention.ms"),
+        documentation: "Segments whose records were all appended longer than this many \
+                        milliseconds ago leave; -1: never.",
+        kind: Kind::Long(-1),
+        effect: Effect::Honoured {
+            get: |config| Value::of_optional(config.retention_ms),
+            set: |config, value| config.retention_ms = value.optional(),
+        },
+    },
+    Key {
+        name: "segment.bytes",
+        broker_name: Some("log.segment.bytes"),
+        documentation: "Largest size of a segment in bytes, taken down to whole 4 KiB pages. \
+                        Records leave by whole segments.",
+        kind: Kind::Int(64 << 10, i32::MAX),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.segment_bytes),
+            set: |config, value| config.segment_bytes = value.natural() / PAGE_BYTES * PAGE_BYTES,
+        },
+    },
+    Key {
+        name: "segment.ms",
+        broker_name: Some("log.roll.ms"),
+        documentation: "A segment with records is closed after this many milliseconds, so that \
+                        retention can reach it.",
+        kind: Kind::Long(1),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.segment_ms),
+            set: |config, value| config.segment_ms = value.natural(),
+        },
+    },
+    Key {
+        name: "write.caching",
+        broker_name: None,
+        documentation: "Acknowledge when a majority holds a batch in memory (Kafka's default \
+                        promise) instead of on disk.",
+        kind: Kind::Flag,
+        effect: Effect::Honoured {
+            get: |config| Value::Flag(config.write_caching),
+            set: |config, value| config.write_caching = *value == Value::Flag(true),
+        },
+    },
+];
+
+/// The configs that exist only so that programs written for Kafka can set them, by name.
+pub(super) static KAFKA_ONLY: &[Key] = &[
+    stored_only(
+        "compression.gzip.level",
+        Some("compression.gzip.level"),
+        Kind::GzipLevel,
+        "-1",
+        COMPRESSION,
+    ),
+    stored_only(
+        "compression.lz4.level",
+        Some("compression.lz4.level"),
+        Kind::Int(1, 17),
+        "9",
+        COMPRESSION,
+    ),
+    stored_only(
+        "compression.zstd.level",
+        Some("compression.zstd.level"),
+        Kind::Int(-131_072, 22),
+        "3",
+        COMPRESSION,
+    ),
+    stored_only(
+        "delete.retention.ms",
+        Some("log.cleaner.delete.retention.ms"),
+        Kind::Long(0),
+        "86400000",
+        COMPACTION,
+    ),
+    stored_only(
+        "file.delete.delay.ms",
+        Some("log.segment.delete.delay.ms"),
+        Kind::Long(0),
+        "60000",
+        FILES,
+    ),
+    stored_only(
+        "flush.messages",
+        Some("log.flush.interval.messages"),
+        Kind::Long(1),
+        NEVER,
+        FLUSH,
+    ),
+    stored_only(
+        "flush.ms",
+        Some("log.flush.interval.ms"),
+        Kind::Long(0),
+        NEVER,
+        FLUSH,
+    ),
+    stored_only(
+        "follower.replication.throttled.replicas",
+        None,
+        Kind::Replicas,
+        "",
+        THROTTLE,
+    ),
+    stored_only(
+        "index.interval.bytes",
+        Some("log.index.interval.bytes"),
+        Kind::Int(0, i32::MAX),
+        "4096",
+        FILES,
+    ),
+    stored_only(
+        "leader.replication.throttled.replicas",
+        None,
+        Kind::Replicas,
+        "",
+        THROTTLE,
+    ),
+    stored_only(
+        "local.retention.bytes",
+        Some("log.local.retention.bytes"),
+        Kind::Long(-2),
+        "-2",
+        TIERED,
+    ),
+    stored_only(
+        "local.retention.ms",
+        Some("log.local.retention.ms"),
+        Kind::Long(-2),
+        "-2",
+        TIERED,
+    ),
+    stored_only(
+        "max.compaction.lag.ms",
+        Some("log.cleaner.max.compaction.lag.ms"),
+        Kind::Long(1),
+        NEVER,
+        COMPACTION,
+    ),
+    stored_only(
+        "min.cleanable.dirty.ratio",
+        Some("log.cleaner.min.cleanable.ratio"),
+        Kind::Ratio,
+        "0.5",
+        COMPACTION,
+    ),
+    stored_only(
+        "min.compaction.lag.ms",
+        Some("log.cleaner.min.compaction.lag.ms"),
+        Kind::Long(0),
+        "0",
+        COMPACTION,
+    ),
+    stored_only(
+        "preallocate",
+        Some("log.preallocate"),
+        Kind::Flag,
+        "false",
+        FILES,
+    ),
+    stored_only("remote.log.copy.disable", None, Kind::Flag, "false", TIERED),
+    stored_only(
+        "remote.log.delete.on.disable",
+        None,
+        Kind::Flag,
+        "false",
+        TIERED,
+    ),
+    stored_only("remote.storage.enable", None, Kind::Flag, "false", TIERED),
+    stored_only(
+        "segment.index.bytes",
+        Some("log.index.size.max.bytes"),
+        Kind::Int(4, i32::MAX),
+        "10485760",
+        FILES,
+    ),
+    stored_only(
+        "segment.jitter.ms",
+        Some("log.roll.jitter.ms"),
+        Kind::Long(0),
+        "0",
+        FILES,
+    ),
+    stored_only(
+        "unclean.leader.election.enable",
+        Some("unclean.leader.election.enable"),
+        Kind::Flag,
+        "false",
+        ELECTION,
+    ),
+];
+
+/// Names from Kafka that are no topic configs in Kafka 4, with the reason.
+pub(super) static UNSUPPORTED: &[(&str, &str)] = &[
+    ("consumer_byte_rate", "there are no quotas"),
+    ("controller_mutation_rate", "there are no quotas"),
+    (
+        "message.downconversion.enable",
+        "there is one message format",
+    ),
+    ("message.format.version", "there is one message format"),
+    (
+        "message.timestamp.difference.max.ms",
+        "use message.timestamp.before.max.ms and message.timestamp.after.max.ms",
+    ),
+    ("producer_byte_rate", "there are no quotas"),
+    ("request_percentage", "there are no quotas"),
+];
+
+const fn stored_only(
+    name: &'static str,
+    broker_name: Option<&'static str>,
+    kind: Kind,
+    default: &'static str,
+    documentation: &'static str,
+) -> Key {
+    Key {
+        name,
+        broker_name,
+        documentation,
+        kind,
+        effect: Effect::StoredOnly { default },
+    }
+}
