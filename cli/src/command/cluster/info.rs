@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_broker::controller::FIRST_FEATURE_LEVEL;
 use highwater_terminal::{Summary, human_bytes};
 use serde::Serialize;
 use uuid::Uuid;
@@ -16,6 +17,7 @@ struct Info {
     cluster_id: String,
     version: String,
     feature_level: u32,
+    can_downgrade: bool,
     health: &'static str,
     controller: Option<u32>,
     brokers: usize,
@@ -32,16 +34,15 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
     let metadata = &cluster.metadata;
     let versions: BTreeSet<&str> = cluster.answers().map(|one| one.version.as_str()).collect();
     let partitions = metadata.topics.iter().map(|topic| topic.partitions.len());
+    let levels = cluster.answers().map(|one| one.feature_level);
+    let feature_level = levels.max().unwrap_or(0);
     let info = Info {
         cluster_id: Uuid::from_slice(&metadata.cluster_id)
             .unwrap_or_default()
             .to_string(),
         version: versions.into_iter().collect::<Vec<_>>().join(", "),
-        feature_level: cluster
-            .answers()
-            .map(|one| one.feature_level)
-            .max()
-            .unwrap_or(0),
+        feature_level,
+        can_downgrade: feature_level == FIRST_FEATURE_LEVEL,
         health: health::state_name(health::state(&cluster)),
         controller: cluster.controller(),
         brokers: cluster.brokers.len(),
@@ -69,11 +70,17 @@ fn text(info: &Info) -> String {
         true => info.brokers.to_string(),
         false => format!("{}, {} of them up", info.brokers, info.brokers_up),
     };
+    let downgrade = match info.feature_level {
+        0 => "unknown: no broker answered".to_owned(),
+        FIRST_FEATURE_LEVEL => "possible, to any earlier version".to_owned(),
+        level => format!("not to a version without feature level {level}"),
+    };
     summary
         .line("CLUSTER", &info.cluster_id)
         .line("HEALTH", info.health)
         .line("VERSION", &info.version)
         .line("FEATURE LEVEL", info.feature_level)
+        .line("DOWNGRADE", downgrade)
         .line(
             "CONTROLLER",
             info.controller
