@@ -16,6 +16,8 @@ use crate::topic::config_keys::ConfigError;
 /// Key of the fact that says which broker the data directory was that of, where it is refused
 /// because that broker was removed.
 pub(crate) const REMOVED_BROKER: &str = "removed_broker_id";
+/// Key of the fact that names an existing topic from which a new one differs in `.` and `_` only.
+pub(crate) const COLLIDING_TOPIC: &str = "colliding_topic";
 /// Advice for what clears by itself within a moment: an election, a full queue.
 const RETRY_SOON: Duration = Duration::from_millis(50);
 /// Advice for what needs somebody's doing: a full disk.
@@ -142,6 +144,9 @@ pub(crate) fn of_controller(error: &controller::Error) -> ApiError {
         Error::Refused(refusal) => of_raft_to_controller(refusal),
         Error::TooManyPartitions { limit, .. } => api.with("limit", limit),
         Error::InvalidReplicationFactor { brokers, .. } => api.with("brokers", brokers),
+        Error::TopicAlreadyExists { name, existing } if name != existing => {
+            api.with(COLLIDING_TOPIC, existing)
+        }
         Error::OtherTopicId { actual, .. } => api.with("topic_id", actual),
         Error::DirectoryRetired { id } => api.with(REMOVED_BROKER, id),
         Error::Config(ConfigError::Unknown {

@@ -44,7 +44,9 @@ pub use image::{
     FOUNDING_REPLICA, Listener, Start, Topic,
 };
 pub use logs::{ControllerLogs, DIRECTORY, is_controller_log};
-pub use machine::{AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK};
+pub use machine::{
+    AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK, default_replication_factor,
+};
 pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, Replica};
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};

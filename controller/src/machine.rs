@@ -227,9 +227,12 @@ impl ControllerMachine {
         }
         let count = command.partitions.unwrap_or(self.limits.default_partitions);
         self.check_partitions(0, count)?;
-        let replication_factor = command
-            .replication_factor
-            .unwrap_or_else(|| self.default_replication_factor());
+        let replication_factor = command.replication_factor.unwrap_or_else(|| {
+            default_replication_factor(
+                self.limits.default_replication_factor,
+                staying(view).count(),
+            )
+        });
         let assigned = assigned_partitions(view, count, replication_factor, &command.assignments)?;
         check_replication_factor(view, replication_factor)?;
         let overrides = config_keys::check(&command.configs)?;
@@ -352,17 +355,6 @@ impl ControllerMachine {
         check_found(self.view().any_topic_named(name), name, id)
     }
 
-    /// Replicas of a partition whose topic does not say.
-    fn default_replication_factor(&self) -> u32 {
-        match self.limits.default_replication_factor {
-            0 => {
-                let brokers = u32::try_from(staying(self.view()).count()).unwrap_or(u32::MAX);
-                brokers.min(USUAL_REPLICATION_FACTOR)
-            }
-            configured => configured,
-        }
-    }
-
     /// Whether a topic of `now` partitions may have `total`.
     pub(super) fn check_partitions(&self, now: u32, total: u32) -> Result<(), Error> {
         let invalid = |problem| {
@@ -476,6 +468,16 @@ pub(super) fn propose(events: &[Event], response: Response) -> Decision<Response
     Decision::Propose {
         entries: vec![entry],
         response,
+    }
+}
+
+/// Replicas of a partition whose topic does not say, given [`Limits::default_replication_factor`]
+/// and the number of active brokers.
+#[must_use]
+pub fn default_replication_factor(configured: u32, brokers: usize) -> u32 {
+    match configured {
+        0 => USUAL_REPLICATION_FACTOR.min(u32::try_from(brokers).unwrap_or(u32::MAX)),
+        configured => configured,
     }
 }
 

@@ -27,7 +27,7 @@ pub use error::Error;
 pub use leaderships::Leaderships;
 pub use machine::{Command, FirstSequence, Limits, PartitionMachine, Response, TrimTo};
 pub use marks::TimeMarks;
-pub use producers::ProducerTable;
+pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;
 pub use shared::{PartitionShared, Standing, Watch};
 pub use state::{BadSnapshot, State};

@@ -10,7 +10,7 @@ use highwater_topic::{TimestampType, TopicConfig};
 
 use super::error::Error;
 use super::pending::Pending;
-use super::producers::{Place, Progress};
+use super::producers::{Place, ProducerSummary, Progress};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 
 /// A batch without a timestamp carries this instead.
@@ -67,6 +67,8 @@ pub enum Command {
         /// When the clock was found to be right.
         trusted: Timestamp,
     },
+    /// List the producers that are remembered.
+    ListProducers,
 }
 
 /// The sequence with which a producer may begin in a partition that does not remember it.
@@ -88,7 +90,7 @@ pub enum TrimTo {
 }
 
 /// The answer to a command that was carried out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
     /// The batch is stored.
     Produced {
@@ -111,6 +113,8 @@ pub enum Response {
     },
     /// The time is noted, or need not be.
     TimeNoted,
+    /// The producers of committed batches, by id.
+    Producers(Vec<ProducerSummary>),
 }
 
 /// A partition: applied state, this term's proposals, and the rules.
@@ -183,6 +187,9 @@ impl PartitionMachine {
             Command::Trim { to } => self.decide_trim(to),
             Command::ExpireProducers { trusted } => Ok(self.decide_expiry(trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),
+            Command::ListProducers => Ok(answer_now(Response::Producers(
+                self.state.producers.summaries(now),
+            ))),
         }
     }
 

@@ -141,6 +141,19 @@ struct Producer {
     last_seen: Option<Timestamp>,
 }
 
+/// A producer as administrators see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerSummary {
+    /// Its id.
+    pub id: ProducerId,
+    /// Its newest epoch.
+    pub epoch: ProducerEpoch,
+    /// The sequence of its last record.
+    pub last_sequence: Sequence,
+    /// It has written nothing since this time.
+    pub last_seen: Timestamp,
+}
+
 /// The producers of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
@@ -156,6 +169,22 @@ impl ProducerTable {
     /// Whether no producer is remembered.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
+    }
+
+    /// All producers, by id. One that wrote since the last noted time counts as seen `now`.
+    pub(super) fn summaries(&self, now: Timestamp) -> Vec<ProducerSummary> {
+        let summary = |(id, producer): (&ProducerId, &Producer)| ProducerSummary {
+            id: *id,
+            epoch: producer.progress.epoch,
+            last_sequence: match producer.progress.next {
+                Sequence(0) => Sequence(i32::MAX),
+                Sequence(next) => Sequence(next - 1),
+            },
+            last_seen: producer.last_seen.unwrap_or(now),
+        };
+        let mut summaries: Vec<_> = self.producers.iter().map(summary).collect();
+        summaries.sort_by_key(|producer| producer.id);
+        summaries
     }
 
     pub(super) fn contains(&self, id: ProducerId) -> bool {

@@ -150,6 +150,12 @@ pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
         (Api::Produce, Reason::UnknownProducerId) => OutOfOrderSequenceNumber,
         // The only refusal of transactions that all clients report instead of retrying.
         (Api::InitProducerId, Reason::Unsupported) => TransactionalIdAuthorizationFailed,
+        // Clients take UNSUPPORTED_VERSION to mean that the whole API is missing.
+        (
+            Api::CreateTopics | Api::AlterConfigs | Api::IncrementalAlterConfigs,
+            Reason::Unsupported,
+        ) => InvalidConfig,
+        (Api::CreateTopics | Api::CreatePartitions, Reason::LimitExceeded) => PolicyViolation,
         _ => match counterpart(reason) {
             Some(code) if row.expected.contains(&code) => code,
             _ if reason.is_retriable() => row.retriable,

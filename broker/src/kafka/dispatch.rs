@@ -74,6 +74,29 @@ handlers! {
     // Groups.
 
     // Administration.
+    CreateTopics => topics::create(topics);
+    CreatePartitions => topics::add_partitions(topics);
+    DeleteTopics => topics::delete(cluster, topics);
+    DeleteRecords => topics::delete_records(topics);
+    DescribeConfigs => configs::describe(cluster, topics);
+    AlterConfigs => configs::replace(topics);
+    IncrementalAlterConfigs => configs::edit(topics);
+    ListConfigResources => configs::list_resources(cluster, topics);
+    DescribeTopicPartitions => partitions::describe(cluster, topics);
+    DescribeLogDirs => partitions::log_dirs(topics);
+    DescribeProducers => partitions::producers(topics);
+    AlterPartitionReassignments => reassignments::alter(placement);
+    ListPartitionReassignments => reassignments::list(placement);
+    ElectLeaders => reassignments::elect_leaders(cluster, placement);
+    DescribeCluster => cluster::describe(cluster);
+    DescribeQuorum => cluster::describe_quorum(cluster);
+    DescribeAcls => not_enabled::describe_acls();
+    CreateAcls => not_enabled::create_acls();
+    DeleteAcls => not_enabled::delete_acls();
+    DescribeClientQuotas => not_enabled::describe_quotas();
+    AlterClientQuotas => not_enabled::alter_quotas();
+    DescribeUserScramCredentials => not_enabled::describe_credentials();
+    AlterUserScramCredentials => not_enabled::alter_credentials();
 }
 
 /// Answers any request but Produce, which its connection begins without waiting for earlier ones.

@@ -7,15 +7,23 @@
 
 mod api_versions;
 mod call;
+mod cluster;
 mod codes;
+mod config_entries;
+mod configs;
 mod connection;
 mod dispatch;
 mod fetch;
 mod frames;
 mod ids;
+mod items;
 mod list_offsets;
 mod metadata;
+mod not_enabled;
+mod partitions;
 mod produce;
+mod reassignments;
+mod topics;
 
 pub(crate) use connection::serve;
 pub(crate) use dispatch::{Operations, method_names};

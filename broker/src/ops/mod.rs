@@ -19,6 +19,7 @@ mod offsets;
 mod placement;
 mod position;
 mod produce;
+mod quorum;
 mod read_pool;
 mod reader;
 mod records;
@@ -28,7 +29,7 @@ mod topics;
 
 pub(crate) use crate::controller::{
     AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,
-    RecoverPartition, SetReplicationFactor,
+    RecoverPartition, SetReplicationFactor, default_replication_factor,
 };
 pub(crate) use crate::coordinator::{
     CommittedOffset, Expiry, GroupState, GroupSummary, GroupView, MemberClock, MemberState,
@@ -45,13 +46,15 @@ pub(crate) use long_poll::{PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use named::Named;
 pub(crate) use offsets::{FoundOffset, OffsetAt};
-pub(crate) use placement::{CopyProgress, Move, Placement};
+pub(crate) use placement::{CopyProgress, Election, Move, Placement};
 pub(crate) use produce::{
     Acks, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written, not_in_time,
 };
+pub(crate) use quorum::{Quorum, QuorumMember};
 pub(crate) use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};
 pub(crate) use recovery::{LeaderlessPartition, Recovery, RemainingReplica};
 pub(crate) use screening::Lanes;
 pub(crate) use topics::{
-    LocalReplica, NewTopic, PartitionDescription, ReplicaStanding, TopicDescription, Topics,
+    ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, ReplicaStanding,
+    TopicDescription, Topics,
 };

@@ -1,6 +1,8 @@
 //! Which brokers hold the replicas of partitions, and which brokers there are: the controller
 //! decides, leaders carry it out.
 
+mod partition;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -22,6 +24,8 @@ use crate::controller::{
 use crate::raft::ReplicaId;
 use crate::raft::machine::{Refusal, Role};
 use crate::replica::{HostedPartition, PartitionName, unknown_topic};
+
+pub(crate) use partition::Election;
 
 /// Moves replicas, leaderships, and whole brokers.
 #[derive(Clone)]

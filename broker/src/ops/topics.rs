@@ -1,6 +1,7 @@
 //! Topics: the controller decides about them, and this broker answers once what was decided is in
 //! force here.
 
+mod configs;
 mod describe;
 
 use std::collections::{BTreeSet, HashSet};
@@ -29,6 +30,7 @@ use crate::partition::{self, TrimTo};
 use crate::replica::{HostedPartition, unknown_topic};
 use crate::topic::config_keys::Overrides;
 
+pub(crate) use configs::{ConfigEdit, ConfigEdits};
 pub(crate) use describe::{LocalReplica, PartitionDescription, ReplicaStanding, TopicDescription};
 
 /// Memory of a trim command, for the mailbox.

@@ -2,14 +2,35 @@
 //! state of the controller group, and handing over partitions.
 
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason};
+use wire::controller_service_client::ControllerServiceClient;
 
-use super::{ControllerClient, not_controller};
+use super::{ControllerClient, Place, not_controller};
+use crate::controller::wire::encode_cluster_id;
 use crate::controller::{CONTROLLER_GROUP, Replica};
 use crate::raft::machine::Role;
 use crate::raft::{GroupId, Operation, ReplicaId};
 
 impl ControllerClient {
+    /// The state of the controller group, from its leader.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER` if no leader answers.
+    pub(crate) async fn quorum(&self) -> Result<wire::DescribeQuorumResponse, ApiError> {
+        // This waits for an election, and for this broker to know all members.
+        self.read_barrier().await?;
+        let Place::At(broker) = self.place() else {
+            return self.quorum_here().await;
+        };
+        let mut request = tonic::Request::new(wire::DescribeQuorumRequest {
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: self.peers.me().broker.0,
+        });
+        request.set_timeout(self.timeout);
+        let mut client = ControllerServiceClient::new(self.peers.channel(broker)?);
+        Ok(client.describe_quorum(request).await?.into_inner())
+    }
+
     /// The state of the controller group, if this broker leads it.
     ///
     /// # Errors
@@ -47,6 +68,31 @@ impl ControllerClient {
                 .map(member)
                 .collect(),
         })
+    }
+
+    /// Has the broker `leader` start to hand a group over to the replica `to`.
+    ///
+    /// # Errors
+    /// Why that broker was not reached, or what it refuses.
+    pub(crate) async fn transfer_leader(
+        &self,
+        leader: BrokerId,
+        group: GroupId,
+        to: ReplicaId,
+    ) -> Result<(), ApiError> {
+        let me = self.peers.me().broker;
+        if leader == me {
+            return self.transfer_leader_here(group, to);
+        }
+        let request = wire::TransferLeaderRequest {
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: me.0,
+            group_id: group.0,
+            to_replica_id: to.0,
+        };
+        let mut client = ControllerServiceClient::new(self.peers.channel(leader)?);
+        client.transfer_leader(request).await?;
+        Ok(())
     }
 
     /// Starts to hand a group over to the replica `to`, if this broker leads it.

@@ -1,20 +1,31 @@
 //! A topic as it stands, and the replicas of it that are on this broker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason};
 use highwater_storage::{LogId, Offset};
+use tokio::time::Instant;
+use tracing::debug;
 
 use super::Topics;
 use crate::access::{Caller, Permission, Resource};
+use crate::api_error;
+use crate::cluster::unexpected;
 use crate::controller::{Partition, Topic};
 use crate::health::{Health, HealthFinding};
 use crate::ops::metadata::{Sources, replica_brokers, with_sources};
-use crate::partition::Standing;
+use crate::ops::named;
+use crate::partition::{Command, ProducerSummary, Response, Standing};
 use crate::raft::ReplicaId;
-use crate::replica::{HostedPartition, unknown_topic};
+use crate::replica::{HostedPartition, PartitionName, unknown_topic};
 use crate::topic::config_keys::{self, Setting};
+
+/// How long a description waits for the controller before it goes by what this broker knows.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+/// Memory of a question to a partition, for the mailbox.
+const QUESTION_BYTES: usize = 64;
 
 /// A topic with all that can be said of it.
 #[derive(Clone, Debug)]
@@ -64,6 +75,72 @@ pub(crate) struct LocalReplica {
 }
 
 impl Topics {
+    /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
+    /// what it wrote through another broker. Without a controller, reads go on with what is known.
+    pub(crate) async fn catch_up(&self) {
+        let controller = self.controller.with_timeout(CATCH_UP_WAIT);
+        if let Err(error) = controller.read_barrier().await {
+            debug!(%error, "answering from metadata that may be stale");
+        }
+    }
+
+    /// A topic as this broker knows it.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, also for a topic that the caller may not describe.
+    pub(crate) fn find(&self, caller: &Caller, name: &str) -> Result<Arc<Topic>, ApiError> {
+        let is_visible = caller.may(Permission::Describe, Resource::Topic(name));
+        is_visible.map_err(|_| unknown_topic(name))?;
+        let topic = self.partitions.cluster.image().topic_named(name).cloned();
+        topic.ok_or_else(|| unknown_topic(name))
+    }
+
+    /// The size in bytes of each log on this broker, by topic name and partition.
+    ///
+    /// # Errors
+    /// What the caller may not do.
+    pub(crate) fn log_sizes(
+        &self,
+        caller: &Caller,
+    ) -> Result<BTreeMap<String, BTreeMap<PartitionIndex, u64>>, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for here in self.partitions.hosted.load().iter() {
+            let bytes = here
+                .reader
+                .segments()
+                .iter()
+                .map(|segment| segment.bytes)
+                .sum();
+            topics
+                .entry(here.topic.name.clone())
+                .or_default()
+                .insert(here.index, bytes);
+        }
+        Ok(topics)
+    }
+
+    /// The idempotent producers that a partition remembers, by id.
+    ///
+    /// # Errors
+    /// Those of [`named::partition`]; `NOT_LEADER_OR_FOLLOWER`.
+    pub(crate) async fn producers(
+        &self,
+        caller: &Caller,
+        partition: PartitionName<'_>,
+    ) -> Result<Vec<ProducerSummary>, ApiError> {
+        let here = named::partition(&self.partitions, caller, Permission::Read, partition)?;
+        let by = Instant::now() + self.config.requests.timeout();
+        match here
+            .execute(Command::ListProducers, QUESTION_BYTES, by)
+            .await
+        {
+            Ok(Response::Producers(producers)) => Ok(producers),
+            Ok(_) => Err(unexpected()),
+            Err(error) => Err(api_error::of_replica(error)),
+        }
+    }
+
     /// Describes a topic. With `as_known_here` it may be older than what was acknowledged
     /// elsewhere. Where the brokers keep what groups committed is described as well, though nobody
     /// lists or changes it.
