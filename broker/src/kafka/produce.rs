@@ -26,6 +26,8 @@ use crate::ops::{Acks, Appender, FirstSequence, Lanes, Outcome, PartitionName, P
 const ITEM_BYTES: usize = 512;
 /// Pairs of producer and partition whose oldest open batch a connection remembers.
 const MAX_OPEN: usize = 16_384;
+/// A refused batch that has not come again after this time went to another broker.
+const RETRIED_WITHIN: Duration = Duration::from_secs(120);
 
 /// A producer that asks again gets a new id instead of a new epoch, as from Kafka.
 pub(super) async fn init_producer_id(
@@ -57,8 +59,8 @@ pub(super) async fn init_producer_id(
 #[derive(Default)]
 pub(super) struct Pipeline {
     lanes: Lanes,
-    /// That oldest batch, by a hash of producer and partition.
-    oldest_open: Mutex<HashMap<u64, ProducerStamp>>,
+    /// That oldest batch and when it came, by a hash of producer and partition.
+    oldest_open: Mutex<HashMap<u64, (ProducerStamp, Instant)>>,
 }
 
 /// A batch that its partition has been given.
@@ -81,14 +83,19 @@ impl Pipeline {
             .decoded_bytes
             .min(config.produce.max_items * ITEM_BYTES);
         let mut body: ProduceRequest = request.decode()?;
+        let frame_bytes = request.body.len();
         let Request { header, call, .. } = request;
         let items: usize = body
             .topic_data
             .iter()
             .map(|topic| 1 + topic.partition_data.len())
             .sum();
-        memory
-            .merge(frames::charge(&operations.budget, &config.requests, items * ITEM_BYTES).await?);
+        // Only a request of many tiny items pays for them. If all did, those that hold the whole
+        // budget would wait for each other.
+        let unpaid = (items * ITEM_BYTES).saturating_sub(frame_bytes.max(4 * ITEM_BYTES));
+        if unpaid > 0 {
+            memory.merge(frames::charge(&operations.budget, &config.requests, unpaid).await?);
+        }
         let (memory, arrived) = (Arc::new(memory), Instant::now());
         let mut sent = Vec::with_capacity(items);
         for topic in &mut body.topic_data {
@@ -145,7 +152,10 @@ impl Pipeline {
             let key = open
                 .hasher()
                 .hash_one((stamp.id, stamp.epoch, to.topic, to.partition));
-            if *open.entry(key).or_insert(stamp) == stamp {
+            let this = (stamp, Instant::now());
+            let oldest = open.entry(key).or_insert(this);
+            if oldest.0 == stamp || this.1 - oldest.1 > RETRIED_WITHIN {
+                *oldest = this;
                 batch.first_sequence = FirstSequence::Any;
             }
             key
@@ -169,7 +179,7 @@ impl Pipeline {
         Ok(appended)
     }
 
-    fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, ProducerStamp>> {
+    fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, (ProducerStamp, Instant)>> {
         self.oldest_open
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

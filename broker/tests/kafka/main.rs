@@ -3,4 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic")]
 
 mod administration;
+mod bad_input;
 mod connection;
+mod fetch;
+mod metadata;
+mod produce;
+mod records;
+mod replicas;

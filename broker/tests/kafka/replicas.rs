@@ -1,0 +1,72 @@
+//! Kafka's clients and a partition on several brokers.
+
+use std::net::TcpListener;
+
+use futures::future::try_join_all;
+use highwater_broker::Broker;
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::*;
+
+use crate::connection::Connection;
+use crate::records::*;
+
+/// Three brokers, each in the rack of its number.
+async fn cluster() -> Vec<Broker> {
+    let peers = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
+    let seeds = peers
+        .each_ref()
+        .map(|(id, peer)| format!("{id}@{}", peer.local_addr().unwrap()));
+    let starting = peers.map(|(id, peer)| {
+        let broker = builder()
+            .broker_id(id)
+            .peer_listener(peer)
+            .seeds(seeds.join(","));
+        broker
+            .configure(|config| config.rack = id.to_string())
+            .start()
+    });
+    let brokers = try_join_all(starting).await.unwrap();
+    for broker in &brokers {
+        let mut client = Connection::to(broker).await;
+        eventually(async || (client.all_metadata().await.brokers.len() == 3).then_some(())).await;
+    }
+    create(&brokers[0], &[]).await;
+    brokers
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_send_clients_to_the_leader_and_the_leader_to_the_replica_in_their_rack() {
+    let brokers = cluster().await;
+    let broker = |id: i32| &brokers[usize::try_from(id - 1).unwrap()];
+    // An election in between spoils a round.
+    eventually(async || {
+        let metadata = Connection::to(broker(1)).await.all_metadata().await;
+        let leader = Some(metadata.topics[0].partitions[0].leader_id).filter(|id| *id > 0)?;
+        let follower = leader % 3 + 1;
+        let mut at_leader = Connection::to(broker(leader)).await;
+        let mut at_follower = Connection::to(broker(follower)).await;
+        let offset = at_leader.append(batch(&[1])).await.ok()?;
+
+        let refused = at_follower.ask(12, produce(batch(&[1]))).await;
+        let hint = refused
+            .node_endpoints
+            .first()
+            .filter(|hint| hint.node_id == leader)?;
+        assert_eq!(produced(&refused), Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(hint.port, i32::from(broker(leader).kafka_address()?.port()));
+
+        let near = FetchRequest {
+            rack_id: follower.to_string(),
+            ..long_poll(offset, 1)
+        };
+        let redirected = fetched(at_leader.ask(12, near.clone()).await);
+        let read = fetched(at_follower.ask(12, near).await);
+        let without_rack = fetched(at_follower.ask(12, fetch(offset)).await);
+        (redirected.preferred_read_replica == follower
+            && redirected.records.0.concat().is_empty()
+            && !read.records.0.concat().is_empty()
+            && without_rack.error_code == ErrorCode::NotLeaderOrFollower)
+            .then_some(())
+    })
+    .await;
+}
