@@ -174,14 +174,6 @@ impl Reader {
         self.frame.slice(self.at..self.end)
     }
 
-    /// Fails if something was not read.
-    pub(crate) fn finish(&self, what: &'static str) -> Result<(), DecodeError> {
-        match self.remaining() {
-            0 => Ok(()),
-            rest => Err(DecodeError::new(what, Problem::Trailing(rest))),
-        }
-    }
-
     /// Reads the field into `value` if this version has it, and says whether it has.
     #[inline(never)]
     pub(crate) fn field<T: Decode>(

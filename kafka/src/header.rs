@@ -72,7 +72,7 @@ impl RequestHeader {
     /// well-formed one takes a few times the size of its body, without the records.
     ///
     /// # Errors
-    /// If the version is not supported, or if the body is malformed or longer than the request.
+    /// If the version is not supported, or if the body is malformed.
     ///
     /// # Panics
     /// If `R` belongs to another API.
@@ -112,7 +112,8 @@ impl RequestHeader {
     }
 }
 
-/// The whole of `body` as a message.
+/// The message at the start of `body`. Kafka ignores bytes behind it, and librdkafka sends some
+/// when it asks for all topics.
 pub(crate) fn decode_body<T: Decode>(
     api: ApiKey,
     version: i16,
@@ -120,7 +121,5 @@ pub(crate) fn decode_body<T: Decode>(
     budget: usize,
 ) -> Result<T, DecodeError> {
     let mut reader = Reader::new(body, version, api.is_flexible(version), budget);
-    let message = T::decode(&mut reader).map_err(|error| error.within(api.name()))?;
-    reader.finish(api.name())?;
-    Ok(message)
+    T::decode(&mut reader).map_err(|error| error.within(api.name()))
 }

@@ -315,8 +315,6 @@ fn malformed_fields_are_named() {
     assert_eq!(cut, ("HeartbeatRequest.generation_id", Problem::Ends));
     let endless = problem(request(4, &[&[0xff; 8]]));
     assert_eq!(endless, ("HeartbeatRequest.group_id", Problem::Varint));
-    let longer = problem(request(0, &[&[0, 0], &[0; 4], &[0, 0], b"more"]));
-    assert_eq!(longer, ("Heartbeat", Problem::Trailing(4)));
     let version = problem(request(5, &[]));
     assert_eq!(version.1, Problem::UnsupportedVersion(ApiKey::Heartbeat, 5));
 }

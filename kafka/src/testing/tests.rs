@@ -1,5 +1,4 @@
 use super::*;
-use crate::Problem;
 
 const BUDGET: usize = 1 << 20;
 
@@ -126,17 +125,14 @@ impl Visitor for Truncation {
                 assert!(cut.is_err(), "{:?} {version} cut at {end}", R::API);
             }
             let longer = [&body[..], b"\0"].concat();
-            let error = decode_body::<R>(R::API, version, longer.into(), BUDGET);
-            assert_eq!(
-                error.map_err(|error| error.problem),
-                Err(Problem::Trailing(1))
-            );
+            let decoded = decode_body::<R>(R::API, version, longer.into(), BUDGET);
+            assert_eq!(decoded, decode_body(R::API, version, body, BUDGET));
         }
     }
 }
 
 #[test]
-fn a_request_that_is_too_short_or_too_long_is_refused() {
+fn a_cut_request_is_refused_and_bytes_behind_one_are_ignored() {
     visit_all(&mut Truncation(Chance::new(4)));
 }
 
