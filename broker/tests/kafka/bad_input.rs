@@ -13,7 +13,7 @@ fn small() -> BrokerBuilder {
     builder().configure(|config| {
         let (requests, produce, fetch) =
             (&mut config.requests, &mut config.produce, &mut config.fetch);
-        requests.memory_bytes = 4 << 20;
+        (requests.memory_bytes, requests.memory_wait_ms) = (4 << 20, 120_000);
         (requests.max_produce_bytes, requests.max_control_bytes) = (2 << 20, 64 << 10);
         (produce.max_stream_bytes, produce.max_partition_bytes) = (4 << 20, 4 << 20);
         (fetch.max_bytes, fetch.max_decompressed_bytes) = (1 << 20, 1 << 20);
