@@ -9,6 +9,8 @@ use highwater_proto::TopicIdPartition;
 
 use super::assignor::Assignor;
 use super::catalog::Catalog;
+use super::classic;
+use super::dialect::Dialect;
 use super::member::Epoch;
 use super::offsets::CommittedOffset;
 use super::subscription::Subscription;
@@ -21,6 +23,10 @@ pub enum Command {
     Heartbeat(Box<Heartbeat>),
     /// Keep offsets.
     Commit(Commit),
+    /// Keep offsets, by Kafka's rules.
+    KafkaCommit(KafkaCommit),
+    /// A request of the classic protocol.
+    Classic(Box<classic::Request>),
     /// Answer committed offsets.
     FetchOffsets(FetchOffsets),
     /// Forget committed offsets.
@@ -31,6 +37,8 @@ pub enum Command {
         group: Arc<str>,
         /// The leader's clock.
         at: Duration,
+        /// The topics as the broker knows them.
+        catalog: Arc<Catalog>,
     },
     /// Tell something of all groups.
     List,
@@ -49,8 +57,13 @@ pub enum Command {
         /// Whether the time of day can be trusted.
         trusts_clock: bool,
     },
-    /// These members' time is over. What is no longer so is left out.
-    Expire(Vec<ExpiredMember>),
+    /// Timeouts have ended. Those that do not apply any more are ignored.
+    Expire {
+        /// Members whose time is over.
+        members: Vec<ExpiredMember>,
+        /// Classic groups that have waited long enough for joins or syncs.
+        rebalances: Vec<Arc<str>>,
+    },
     /// The topics may have changed.
     Refresh {
         /// The topics now.
@@ -62,6 +75,8 @@ pub enum Command {
         retention_ms: u64,
         /// When the clock was found to be right.
         trusted: Timestamp,
+        /// The topics as the broker knows them.
+        catalog: Arc<Catalog>,
     },
 }
 
@@ -93,6 +108,10 @@ pub struct Heartbeat {
     pub rack: Option<String>,
     /// The name of its client.
     pub client_id: String,
+    /// The IP address of its client; empty if it is not known.
+    pub client_host: String,
+    /// The kind of its client.
+    pub dialect: Dialect,
     /// How long it may take to let partitions go.
     pub rebalance_timeout_ms: u32,
     /// How long to wait for its next heartbeat.
@@ -136,6 +155,24 @@ pub struct Commit {
     pub items: Vec<CommitItem>,
 }
 
+/// Offsets that a Kafka client commits. All are kept or none, and a member that knows the current
+/// generation or epoch may commit any partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaCommit {
+    /// The group.
+    pub group: Arc<str>,
+    /// The member that commits; its id is empty for a client outside the group.
+    pub identity: classic::Identity,
+    /// The member's generation or epoch; negative for a client outside the group.
+    pub generation: i32,
+    /// The offsets. Of several for one partition, the last counts.
+    pub items: Vec<CommitItem>,
+    /// Partitions that are to have no committed offset.
+    pub cleared: Vec<TopicIdPartition>,
+    /// When it came, by the leader's monotonic clock.
+    pub at: Duration,
+}
+
 /// Asks for committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchOffsets {
@@ -154,6 +191,8 @@ pub struct DeleteOffsets {
     pub group: Arc<str>,
     /// Of which partitions.
     pub partitions: Vec<TopicIdPartition>,
+    /// The topics as the broker knows them.
+    pub catalog: Arc<Catalog>,
 }
 
 /// What time a member has let pass.
@@ -193,7 +232,11 @@ pub enum Response {
         session_timeout_ms: u32,
         /// How long it may take to let go what it is to let go, where there is something.
         revoke_within_ms: Option<u32>,
+        /// Whether it has exactly its target.
+        is_settled: bool,
     },
+    /// The answer to a request of the classic protocol.
+    Classic(classic::Answer),
     /// Of each item, in order, why it was not done.
     Items(Vec<Option<super::Error>>),
     /// Committed offsets, in the order of the question.

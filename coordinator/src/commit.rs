@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use highwater_proto::TopicIdPartition;
 
-use super::command::{Commit, DeleteOffsets, FetchOffsets};
+use super::classic::{Phase, consumer};
+use super::command::{Commit, CommitItem, DeleteOffsets, FetchOffsets, KafkaCommit};
 use super::error::Error;
 use super::event::Change;
 use super::group::Group;
@@ -22,7 +23,7 @@ pub(super) fn decide(
 ) -> Result<(Option<Change>, Vec<Option<Error>>), Error> {
     let refusals: Vec<_> = match &commit.member {
         None => {
-            let members = group.map_or(0, |group| group.seats.len());
+            let members = group.map_or(0, Group::member_count);
             if members > 0 {
                 return Err(Error::NotEmpty { members });
             }
@@ -61,35 +62,83 @@ pub(super) fn decide(
         .into_iter()
         .zip(&refusals)
         .filter(|(_, refusal)| refusal.is_none());
-    let offsets: Vec<_> = lawful
-        .map(|(item, _)| PartitionOffset {
-            partition: item.partition,
-            offset: item.offset,
-            leader_epoch: item.leader_epoch,
-            metadata: item.metadata,
-        })
-        .collect();
-    let change = (!offsets.is_empty()).then_some(Change::OffsetsCommitted {
-        at_ms: now_ms,
-        offsets,
-    });
+    let change = committed(lawful.map(|(item, _)| item), now_ms);
     Ok((change, refusals))
+}
+
+/// The changes that a Kafka client's commit makes.
+///
+/// # Errors
+/// Why the client may not commit.
+pub(super) fn decide_for_kafka(
+    group: Option<&Group>,
+    commit: KafkaCommit,
+    now_ms: i64,
+) -> Result<Vec<Change>, Error> {
+    if commit.generation >= 0 || group.is_some_and(|group| !group.is_empty()) {
+        check_kafka_member(group.ok_or(Error::UnknownGroup)?, &commit)?;
+    }
+    let mut changes = Vec::from_iter(committed(commit.items.into_iter(), now_ms));
+    if group.is_some() && !commit.cleared.is_empty() {
+        changes.push(Change::OffsetsRemoved(commit.cleared));
+    }
+    Ok(changes)
+}
+
+fn check_kafka_member(group: &Group, commit: &KafkaCommit) -> Result<(), Error> {
+    if let Some(classic) = &group.classic {
+        classic.member_in(&commit.identity, commit.generation)?;
+        return match classic.phase() {
+            Phase::Completing => Err(Error::Rebalancing),
+            _ => Ok(()),
+        };
+    }
+    let seat = group.seat(&commit.identity.member);
+    let held = &seat.ok_or(Error::UnknownMember)?.held;
+    if held.is_away {
+        return Err(Error::Away);
+    }
+    let asked = Epoch(u64::try_from(commit.generation).unwrap_or(0));
+    let partitions = commit.items.iter().map(|item| &item.partition);
+    let has_held_all = partitions
+        .chain(&commit.cleared)
+        .all(|partition| held.since(*partition).is_some_and(|since| since <= asked));
+    if asked == held.epoch || (asked < held.epoch && has_held_all) {
+        return Ok(());
+    }
+    let since = held.epoch;
+    Err(Error::StaleEpoch { asked, since })
+}
+
+fn committed(items: impl Iterator<Item = CommitItem>, at_ms: i64) -> Option<Change> {
+    let offsets = items.map(|item| PartitionOffset {
+        partition: item.partition,
+        offset: item.offset,
+        leader_epoch: item.leader_epoch,
+        metadata: item.metadata,
+    });
+    let offsets: Vec<_> = offsets.collect();
+    (!offsets.is_empty()).then_some(Change::OffsetsCommitted { at_ms, offsets })
 }
 
 /// Which offsets can be forgotten.
 ///
 /// # Errors
-/// There is no such group.
+/// There is no such group, or it has members whose subscriptions are opaque.
 pub(super) fn delete(
     group: Option<&Group>,
     delete: DeleteOffsets,
 ) -> Result<(Option<Change>, Vec<Option<Error>>), Error> {
     let group = group.ok_or(Error::UnknownGroup)?;
-    let read: BTreeSet<_> = group
-        .seats
-        .values()
-        .flat_map(|seat| &seat.member.topics)
-        .collect();
+    let read: BTreeSet<_> = match &group.classic {
+        Some(classic) => consumer::subscribed(classic, &delete.catalog).ok_or(Error::NotEmpty {
+            members: group.member_count(),
+        })?,
+        None => {
+            let topics = group.seats.values().flat_map(|seat| &seat.member.topics);
+            topics.copied().collect()
+        }
+    };
     let is_read = |partition: &TopicIdPartition| {
         read.contains(&partition.topic) || group.owners.contains_key(partition)
     };
@@ -107,7 +156,7 @@ pub(super) fn delete(
     Ok((change, refusals))
 }
 
-/// Whether a member may ask for offsets in the epoch that it knows.
+/// Whether a member may ask for offsets in the epoch that it knows. Classic groups do not check.
 ///
 /// # Errors
 /// It is none, or none in this epoch.
@@ -115,6 +164,9 @@ pub(super) fn check_asker(group: Option<&Group>, fetch: &FetchOffsets) -> Result
     let Some((member, epoch)) = &fetch.member else {
         return Ok(());
     };
+    if group.is_some_and(|group| group.classic.is_some()) {
+        return Ok(());
+    }
     let seat = group
         .and_then(|group| group.seat(member))
         .ok_or(Error::UnknownMember)?;

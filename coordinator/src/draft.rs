@@ -33,6 +33,10 @@ impl Draft {
         &self.group
     }
 
+    pub(super) fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     pub(super) fn into_events(self) -> Vec<Event> {
         self.events
     }

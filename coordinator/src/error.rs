@@ -56,6 +56,23 @@ pub enum Error {
         "the instance id is in use: the member that has it must leave, or its session must end"
     )]
     UnreleasedInstance,
+    /// The member and the group have no protocol in common.
+    #[error("{problem}: configure all members alike, or choose another group")]
+    InconsistentProtocol {
+        /// What differs.
+        problem: &'static str,
+    },
+    /// A classic member names another generation than the group's.
+    #[error("the group is in generation {current} and the request says {asked}: join again")]
+    IllegalGeneration {
+        /// The request's.
+        asked: i32,
+        /// The group's.
+        current: i32,
+    },
+    /// A classic group is between two assignments.
+    #[error("the group is rebalancing: try again after joining and syncing")]
+    Rebalancing,
     /// The group is full.
     #[error("the group has {limit} members, which is as many as it may have (groups.max_members)")]
     GroupFull {
@@ -114,6 +131,9 @@ impl Error {
             Self::StaleEpoch { .. } => Reason::StaleMemberEpoch,
             Self::FencedInstance => Reason::FencedInstanceId,
             Self::UnreleasedInstance => Reason::UnreleasedInstanceId,
+            Self::InconsistentProtocol { .. } => Reason::InconsistentGroupProtocol,
+            Self::IllegalGeneration { .. } => Reason::IllegalGeneration,
+            Self::Rebalancing => Reason::RebalanceInProgress,
             Self::GroupFull { .. } => Reason::GroupMaxSizeReached,
             Self::TooManyGroups { .. } | Self::NoRoom { .. } => Reason::LimitExceeded,
             Self::NotEmpty { .. } => Reason::NonEmptyGroup,

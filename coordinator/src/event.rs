@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_proto::{TopicId, TopicIdPartition};
 
+use super::classic::group::Change as ClassicChange;
 use super::member::{Epoch, Held, Member};
 use super::offsets::{CommittedOffset, PartitionOffset};
 
@@ -48,16 +49,32 @@ pub(super) enum Change {
     OffsetsExpired { committed_until_ms: i64 },
     /// The group and its offsets are gone.
     Removed,
+    /// A classic group changes at this time.
+    Classic { at_ms: i64, change: ClassicChange },
 }
 
 impl Change {
     /// When somebody committed or left, where it says so.
     pub(super) fn dated_ms(&self) -> Option<i64> {
         match self {
-            Self::OffsetsCommitted { at_ms, .. } | Self::MemberRemoved { at_ms, .. } => {
-                Some(*at_ms)
-            }
+            Self::OffsetsCommitted { at_ms, .. }
+            | Self::MemberRemoved { at_ms, .. }
+            | Self::Classic { at_ms, .. } => Some(*at_ms),
             _ => None,
+        }
+    }
+
+    /// Whether it can be news for a waiting request. The changes that every member makes during a
+    /// rebalance are not: waking all members for each would take quadratic time.
+    pub(super) fn ends_waits(&self) -> bool {
+        match self {
+            Self::Classic { change, .. } => {
+                matches!(
+                    change,
+                    ClassicChange::GenerationSet(_) | ClassicChange::Removed(_)
+                )
+            }
+            change => change.is_of_members(),
         }
     }
 
@@ -70,6 +87,7 @@ impl Change {
             | Self::TargetSet { .. }
             | Self::HeldSet { .. }
             | Self::OffsetsExpired { .. }
+            | Self::Classic { .. }
             | Self::Removed => true,
             Self::OffsetsCommitted { .. } | Self::OffsetsRemoved(_) => false,
         }

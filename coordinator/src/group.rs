@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_proto::{TopicId, TopicIdPartition};
 
+use super::classic::group::ClassicGroup;
 use super::event::Change;
 use super::member::{Epoch, Held, Seat};
 
@@ -12,7 +13,7 @@ use super::member::{Epoch, Held, Seat};
 ///
 /// Invariants: `owners` says exactly who holds what; `instances` names exactly the members that
 /// have an instance id; `empty_since_ms` is there exactly when there are no members; no epoch in it
-/// is above `epoch`.
+/// is above `epoch`; a group with `classic` has no seats.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Group {
     pub(super) epoch: Epoch,
@@ -24,6 +25,8 @@ pub(super) struct Group {
     pub(super) instances: BTreeMap<Arc<str>, Arc<str>>,
     pub(super) owners: BTreeMap<TopicIdPartition, Arc<str>>,
     pub(super) empty_since_ms: Option<i64>,
+    /// Present if the last member that asked to join used the classic protocol.
+    pub(super) classic: Option<ClassicGroup>,
 }
 
 impl Group {
@@ -37,11 +40,17 @@ impl Group {
             instances: BTreeMap::new(),
             owners: BTreeMap::new(),
             empty_since_ms: Some(at_ms),
+            classic: None,
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.seats.is_empty()
+        self.member_count() == 0
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        let classic = self.classic.as_ref();
+        classic.map_or(self.seats.len(), |classic| classic.members.len())
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -64,6 +73,13 @@ impl Group {
                 self.topics = Arc::new(topics.clone());
             }
             Change::MemberSet(member) => {
+                if self
+                    .classic
+                    .take()
+                    .is_some_and(|old| !old.members.is_empty())
+                {
+                    return Err("a KIP-848 member joins classic members".to_owned());
+                }
                 self.empty_since_ms = None;
                 let seat = self
                     .seats
@@ -88,6 +104,14 @@ impl Group {
                 self.seat_mut(member)?.target = Arc::clone(target);
             }
             Change::HeldSet { member, held } => self.set_held(member, held)?,
+            Change::Classic { at_ms, change } => {
+                if !self.seats.is_empty() {
+                    return Err("a group of KIP-848 members has a classic event".to_owned());
+                }
+                self.classic.get_or_insert_default().apply(change)?;
+                let since_ms = self.empty_since_ms.unwrap_or(*at_ms);
+                self.empty_since_ms = self.is_empty().then_some(since_ms);
+            }
             Change::OffsetsCommitted { .. }
             | Change::OffsetsRemoved(_)
             | Change::OffsetsExpired { .. }

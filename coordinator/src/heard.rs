@@ -15,6 +15,8 @@ pub struct Heard(Vec<News>);
 /// One thing that a leader learnt. Times are of its own clock, which only grows.
 #[derive(Debug)]
 pub(super) enum News {
+    /// A command came at this time.
+    Time(Duration),
     /// Every member has its whole session from now on.
     ClocksRestart(Duration),
     /// Whether the time of day can be trusted.
@@ -32,6 +34,8 @@ pub(super) enum News {
     },
     /// Those whose time is over were looked for.
     LookedAt(Duration),
+    /// The deadline of a classic group has passed.
+    TimedOut(Arc<str>),
     /// There is no such member any more.
     Gone { group: Arc<str>, member: Arc<str> },
     /// A member is being removed because its time is over.

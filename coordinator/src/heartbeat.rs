@@ -1,11 +1,11 @@
 //! Joining, staying and leaving: what a heartbeat, or the end of a member's time, does to a group.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_proto::TopicIdPartition;
 
 use super::command::{Expiry, Heartbeat, Presence, Response};
+use super::dialect::Dialect;
 use super::draft::Draft;
 use super::error::Error;
 use super::event::Change;
@@ -25,6 +25,10 @@ pub(super) fn decide(
     now_ms: i64,
 ) -> Result<Response, Error> {
     match heartbeat.presence {
+        Presence::Join if draft.group().classic.is_some() && !draft.group().is_empty() => {
+            let problem = "the members use Kafka's classic protocol";
+            return Err(Error::InconsistentProtocol { problem });
+        }
         Presence::Join => join(draft, heartbeat, limits, now_ms)?,
         Presence::Stay(epoch) => stay(draft, heartbeat, epoch)?,
         Presence::Leave => {
@@ -51,8 +55,9 @@ pub(super) fn decide(
         Presence::Stay(epoch) => epoch,
         _ => Epoch(0),
     };
-    reconcile(draft, &heartbeat.member, known, &heartbeat.owned);
-    Ok(answer(draft.group(), heartbeat, known))
+    let before = Arc::clone(&find(draft.group(), heartbeat)?.held);
+    reconcile(draft, heartbeat, known);
+    Ok(answer(draft.group(), heartbeat, known, &before))
 }
 
 /// Removes members whose time is over, unless that is no longer so. The target follows once.
@@ -111,7 +116,7 @@ fn join(
     let Some(subscription) = heartbeat
         .subscription
         .as_ref()
-        .filter(|wanted| !wanted.is_empty())
+        .filter(|wanted| !wanted.is_empty() || heartbeat.dialect != Dialect::Native)
     else {
         let problem = "`subscription` is missing: a member that joins must name its topics";
         return Err(Error::Invalid { problem });
@@ -139,6 +144,7 @@ fn join(
         instance: heartbeat.instance.clone(),
         rack: heartbeat.rack.clone(),
         client_id: heartbeat.client_id.clone(),
+        client_host: heartbeat.client_host.clone(),
         rebalance_timeout_ms: heartbeat.rebalance_timeout_ms,
         session_timeout_ms: heartbeat.session_timeout_ms,
         topics: Resolver::new(&heartbeat.catalog).topics(subscription),
@@ -230,7 +236,7 @@ fn stay(draft: &mut Draft, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Er
     let Some(subscription) = &heartbeat.subscription else {
         return Ok(());
     };
-    if subscription.is_empty() {
+    if subscription.is_empty() && heartbeat.dialect == Dialect::Native {
         let problem = "`subscription` is empty: leave the group instead";
         return Err(Error::Invalid { problem });
     }
@@ -256,24 +262,21 @@ fn stay(draft: &mut Draft, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Er
     Ok(())
 }
 
-/// Brings a member a step nearer to its target. It knows the epoch `known` and owns exactly
-/// `owned`.
+/// Brings a member a step nearer to its target. It knows the epoch `known`.
 ///
 /// What it does not own counts as let go only if it knows of an epoch that is not older than the
 /// grant: it may otherwise not have heard of that yet, and take the partition up when it does.
-fn reconcile(
-    draft: &mut Draft,
-    member: &Arc<str>,
-    known: Epoch,
-    owned: &BTreeSet<TopicIdPartition>,
-) {
+/// That cannot happen to Kafka's clients, whose heartbeats do not overlap.
+fn reconcile(draft: &mut Draft, heartbeat: &Heartbeat, known: Epoch) {
+    let (member, owned) = (&heartbeat.member, &heartbeat.owned);
     let group = draft.group();
     let Some(seat) = group.seat(member) else {
         return;
     };
     let mut held = seat.held.as_ref().clone();
-    let has_let_go =
-        |partition: &TopicIdPartition, since: &Epoch| !owned.contains(partition) && known >= *since;
+    let has_let_go = |partition: &TopicIdPartition, since: &Epoch| {
+        !owned.contains(partition) && (known >= *since || heartbeat.dialect != Dialect::Native)
+    };
     if held.revoking.is_empty() {
         let leaving = held
             .assigned
@@ -300,16 +303,25 @@ fn reconcile(
     set_held(draft, member, held);
 }
 
-fn answer(group: &Group, heartbeat: &Heartbeat, known: Epoch) -> Response {
+fn answer(group: &Group, heartbeat: &Heartbeat, known: Epoch, before: &Held) -> Response {
     let seat = group
         .seat(&heartbeat.member)
         .expect("whoever joins or stays has a seat");
     let held = &seat.held;
-    let is_as_it_knows = known == held.epoch && held.assigned.keys().eq(heartbeat.owned.iter());
+    let is_as_it_knows = known == held.epoch
+        && match heartbeat.dialect {
+            Dialect::Native => held.assigned.keys().eq(heartbeat.owned.iter()),
+            // After a lost answer, Kafka's clients send their subscription and partitions again.
+            Dialect::Kafka(omitted) => {
+                held.assigned == before.assigned
+                    && (omitted.owned || heartbeat.subscription.is_none())
+            }
+        };
     Response::Member {
         epoch: held.epoch,
         assignment: (!is_as_it_knows).then(|| held.assigned.keys().copied().collect()),
         session_timeout_ms: seat.member.session_timeout_ms,
         revoke_within_ms: (!held.revoking.is_empty()).then_some(seat.member.rebalance_timeout_ms),
+        is_settled: seat.is_settled(),
     }
 }

@@ -31,12 +31,16 @@
 //! without any. They outlive the members; only those of a group that has been without members for
 //! the retention time are forgotten.
 //!
-//! Left out: assignors that run in clients, transactions.
+//! Kafka's clients speak the same protocol in another [`Dialect`], or the older [`classic`] one.
+//!
+//! Left out: transactions.
 
 mod assignor;
 mod catalog;
+pub mod classic;
 mod command;
 mod commit;
+mod dialect;
 mod draft;
 mod error;
 mod event;
@@ -47,6 +51,7 @@ mod machine;
 mod member;
 mod observed;
 mod offsets;
+mod published;
 mod replica;
 mod sessions;
 mod size;
@@ -63,17 +68,20 @@ pub use assignor::Assignor;
 pub use catalog::{Catalog, CatalogTopic};
 pub use command::{
     Command, Commit, CommitItem, DeleteOffsets, ExpiredMember, Expiry, FetchOffsets, Heartbeat,
-    Presence, Response,
+    KafkaCommit, Presence, Response,
 };
+pub use dialect::{Dialect, Omitted};
 pub use error::Error;
 pub use heard::Heard;
 pub use machine::{CoordinatorMachine, Limits};
 pub use member::Epoch;
 pub use observed::RemovedMember;
 pub use offsets::CommittedOffset;
-pub use replica::{CoordinatorReplica, CoordinatorView};
+pub use published::CoordinatorView;
+pub use replica::CoordinatorReplica;
 pub use snapshot::BadSnapshot;
 pub use subscription::Subscription;
 pub use view::{
-    GroupState, GroupSummary, GroupView, MemberClock, MemberState, MemberView, PausedPartition,
+    ClassicBytes, GroupKind, GroupState, GroupSummary, GroupView, MemberClock, MemberState,
+    MemberView, PausedPartition,
 };

@@ -1,6 +1,9 @@
 //! The rules of a coordinator.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+mod kafka;
+mod retention;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,8 +13,9 @@ use highwater_consensus::machine::{
 use highwater_storage::RaftIndex;
 
 use super::catalog::Catalog;
+use super::classic::rebalance::Rebalance;
 use super::command::{
-    Command, Commit, ExpiredMember, Expiry, FetchOffsets, Heartbeat, Presence, Response,
+    Command, CommitItem, ExpiredMember, Expiry, FetchOffsets, Heartbeat, Presence, Response,
 };
 use super::draft::Draft;
 use super::error::Error;
@@ -21,7 +25,7 @@ use super::member::Seat;
 use super::offsets::Offsets;
 use super::snapshot::{self, BadSnapshot};
 use super::state::State;
-use super::{commit, heartbeat, view, wire};
+use super::{commit, dialect, heartbeat, view, wire};
 
 /// Groups whose change one entry holds at most, where all groups are looked at: entries stay small
 /// enough to replicate fast.
@@ -30,7 +34,7 @@ const GROUPS_PER_ENTRY: usize = 256;
 /// The version that stands in a snapshot beside the groups, with its tag.
 const VERSION_BYTES: usize = 8;
 
-/// What a coordinator holds at most.
+/// What a coordinator holds and waits at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// `groups.max_groups`: groups of one coordinator.
@@ -41,6 +45,8 @@ pub struct Limits {
     /// Less than what the Raft layer carries: what members are given, and what follows from changes
     /// of topics, cannot be refused and still finds room.
     pub max_bytes: usize,
+    /// `groups.initial_rebalance_delay_ms`: how long a new classic group waits for more members.
+    pub initial_rebalance_delay_ms: u32,
 }
 
 impl Default for Limits {
@@ -49,6 +55,7 @@ impl Default for Limits {
             max_groups: 100_000,
             max_members: 5_000,
             max_bytes: highwater_consensus::Config::default().snapshot_bytes / 4 * 3,
+            initial_rebalance_delay_ms: 3_000,
         }
     }
 }
@@ -125,6 +132,12 @@ impl CoordinatorMachine {
                 ));
             }
         }
+        for (id, group) in self.classic_groups() {
+            for member in group.members.keys().chain(group.pending.keys()) {
+                let timeout_ms = group.session_timeout_ms(member);
+                sessions.extend(timeout_ms.map(|ms| (Arc::clone(id), Arc::clone(member), ms)));
+            }
+        }
         sessions
     }
 
@@ -160,17 +173,16 @@ impl CoordinatorMachine {
     /// Why the command is refused; nothing was written.
     pub fn decide(&self, command: Command, now: Timestamp) -> Decided {
         match command {
-            Command::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, now),
+            Command::Heartbeat(heartbeat) => self.heartbeat(*heartbeat, now),
+            Command::Classic(request) => self.classic_request(*request, now),
+            Command::KafkaCommit(command) => self.kafka_commit(command, now),
             Command::Commit(command) => {
                 let group = Arc::clone(&command.group);
-                if self.view(&group).is_none() {
-                    self.check_room()?;
-                }
-                let grows = self.grows_with(&command);
+                let grows = self.grows_with(&group, &command.items);
                 let (change, refusals) = commit::decide(self.view(&group), command, now.0)?;
                 let decision = self.change(&group, change, Response::Items(refusals));
                 if grows {
-                    self.check_bytes(&decision)?;
+                    self.check_growth(&group, &decision)?;
                 }
                 Ok(decision)
             }
@@ -180,9 +192,9 @@ impl CoordinatorMachine {
                 Ok(self.change(&group, change, Response::Items(refusals)))
             }
             Command::FetchOffsets(fetch) => self.fetch_offsets(fetch),
-            Command::Describe { group, .. } => {
+            Command::Describe { group, catalog, .. } => {
                 let entry = self.applied.get(&group).ok_or(Error::UnknownGroup)?;
-                let described = view::describe(&group, &entry.group);
+                let described = view::describe(&group, &entry.group, &catalog);
                 Ok(answer_now(Response::Group(Box::new(described))))
             }
             Command::List => {
@@ -201,15 +213,20 @@ impl CoordinatorMachine {
                 Ok(answer_now(Response::AllOffsets(offsets.collect())))
             }
             Command::DeleteGroup { group } => self.delete_group(&group),
-            Command::Expire(members) => Ok(self.expire(members, now)),
+            Command::Expire {
+                members,
+                rebalances,
+            } => Ok(self.expire(members, &rebalances, now)),
             Command::Refresh { catalog } => Ok(self.refresh(&catalog)),
             // The clock was set since it was trusted: nothing is known to be old.
             Command::ExpireOffsets { trusted, .. } if !now.is_soon_after(trusted) => {
                 Ok(answer_now(Response::More))
             }
-            Command::ExpireOffsets { retention_ms, .. } => {
-                Ok(self.expire_offsets(retention_ms, now))
-            }
+            Command::ExpireOffsets {
+                retention_ms,
+                catalog,
+                ..
+            } => Ok(self.expire_offsets(retention_ms, &catalog, now)),
             // Only the leader's clocks know what a tick means; without them nobody's time is over.
             Command::Tick { .. } => Ok(answer_now(Response::Done)),
         }
@@ -275,13 +292,14 @@ impl CoordinatorMachine {
         })
     }
 
-    fn heartbeat(&self, heartbeat: &Heartbeat, now: Timestamp) -> Decided {
+    fn heartbeat(&self, mut heartbeat: Heartbeat, now: Timestamp) -> Decided {
         let group = self.shared(&heartbeat.group);
         if group.is_none() && heartbeat.presence == Presence::Join {
             self.check_room()?;
         }
         let mut draft = Draft::new(&heartbeat.group, group);
-        let response = heartbeat::decide(&mut draft, heartbeat, &self.limits, now.0)?;
+        dialect::complete(draft.group(), &mut heartbeat)?;
+        let response = heartbeat::decide(&mut draft, &heartbeat, &self.limits, now.0)?;
         let decision = self.propose(draft.into_events(), response);
         if heartbeat.presence == Presence::Join {
             self.check_bytes(&decision)?;
@@ -290,12 +308,20 @@ impl CoordinatorMachine {
     }
 
     /// Whether a commit takes more room than what it replaces.
-    fn grows_with(&self, commit: &Commit) -> bool {
-        let Some(entry) = self.applied.get(&commit.group) else {
+    fn grows_with(&self, group: &str, items: &[CommitItem]) -> bool {
+        let Some(entry) = self.applied.get(group) else {
             return true;
         };
-        let mut items = commit.items.iter();
+        let mut items = items.iter();
         items.any(|item| entry.offsets.grow_with(item.partition, &item.metadata))
+    }
+
+    /// Whether there is room for a decision that enlarges or creates a group.
+    fn check_growth(&self, group: &str, decision: &Decision<Response>) -> Result<(), Error> {
+        if self.view(group).is_none() {
+            self.check_room()?;
+        }
+        self.check_bytes(decision)
     }
 
     /// Whether there is room in a snapshot for what was decided.
@@ -314,14 +340,19 @@ impl CoordinatorMachine {
     }
 
     fn delete_group(&self, group: &Arc<str>) -> Decided {
-        let members = self.view(group).ok_or(Error::UnknownGroup)?.seats.len();
+        let members = self.view(group).ok_or(Error::UnknownGroup)?.member_count();
         if members > 0 {
             return Err(Error::NotEmpty { members });
         }
         Ok(self.change(group, Some(Change::Removed), Response::Done))
     }
 
-    fn expire(&self, members: Vec<ExpiredMember>, now: Timestamp) -> Decision<Response> {
+    fn expire(
+        &self,
+        members: Vec<ExpiredMember>,
+        rebalances: &[Arc<str>],
+        now: Timestamp,
+    ) -> Decision<Response> {
         let mut by_group: BTreeMap<Arc<str>, Vec<(Arc<str>, Expiry)>> = BTreeMap::new();
         for ExpiredMember {
             group,
@@ -331,11 +362,19 @@ impl CoordinatorMachine {
         {
             by_group.entry(group).or_default().push((member, expiry));
         }
+        for group in rebalances {
+            by_group.entry(Arc::clone(group)).or_default();
+        }
         let mut events = Vec::new();
         for (id, expired) in by_group {
             if let Some(group) = self.shared(&id) {
                 let mut draft = Draft::new(&id, Some(group));
-                heartbeat::expire(&mut draft, &expired, now.0);
+                if group.classic.is_some() {
+                    let silent = expired.iter().map(|(member, _)| member);
+                    Rebalance::new(&mut draft, now.0).expire(silent, rebalances.contains(&id));
+                } else {
+                    heartbeat::expire(&mut draft, &expired, now.0);
+                }
                 events.extend(draft.into_events());
             }
         }
@@ -347,7 +386,7 @@ impl CoordinatorMachine {
         let mut events = Vec::new();
         let mut changed = 0;
         for (id, group) in self.groups() {
-            if group.is_empty() || group.catalog_version >= catalog.version() {
+            if group.seats.is_empty() || group.catalog_version >= catalog.version() {
                 continue;
             }
             let mut draft = Draft::new(id, Some(group));
@@ -362,34 +401,6 @@ impl CoordinatorMachine {
             }
         }
         self.propose(events, Response::Done)
-    }
-
-    fn expire_offsets(&self, retention_ms: u64, now: Timestamp) -> Decision<Response> {
-        let retention_ms = i64::try_from(retention_ms).unwrap_or(i64::MAX);
-        let committed_until_ms = now.0.saturating_sub(retention_ms);
-        let is_over = |(id, entry): &(&Arc<str>, &super::state::Entry)| {
-            let empty_since_ms = self.view(id).and_then(|group| group.empty_since_ms);
-            empty_since_ms.is_some_and(|since| since <= committed_until_ms)
-                && (entry.offsets.is_empty() || entry.offsets.has_any_until(committed_until_ms))
-        };
-        let expired = self
-            .applied
-            .groups
-            .iter()
-            .filter(is_over)
-            .take(GROUPS_PER_ENTRY);
-        let events: Vec<_> = expired
-            .map(|(id, _)| Event {
-                group: Arc::clone(id),
-                change: Change::OffsetsExpired { committed_until_ms },
-            })
-            .collect();
-        let response = if events.len() == GROUPS_PER_ENTRY {
-            Response::More
-        } else {
-            Response::Done
-        };
-        self.propose(events, response)
     }
 
     fn change(
@@ -435,6 +446,17 @@ impl CoordinatorMachine {
         });
     }
 
+    /// The groups whose members the last proposal changes.
+    pub(super) fn last_proposed_groups(&self) -> BTreeSet<&Arc<str>> {
+        let events = self
+            .proposals
+            .back()
+            .into_iter()
+            .flat_map(|last| &last.events);
+        let events = events.filter(|event| event.change.is_of_members());
+        events.map(|event| &event.group).collect()
+    }
+
     fn project(&mut self, index: RaftIndex, events: &[Event]) {
         for event in events {
             let is_new = self.shared(&event.group).is_none();
@@ -461,9 +483,10 @@ impl CoordinatorMachine {
                 // it is one without members.
                 Change::OffsetsExpired { .. } | Change::OffsetsRemoved(_) => {}
                 change => {
+                    let at_ms = change.dated_ms().unwrap_or(0);
                     let group = projected
                         .group
-                        .get_or_insert_with(|| Arc::new(Group::new(0)));
+                        .get_or_insert_with(|| Arc::new(Group::new(at_ms)));
                     Arc::make_mut(group)
                         .apply(change)
                         .expect("decide proposes lawful events");
@@ -491,12 +514,12 @@ impl CoordinatorMachine {
         self.proposals = proposals;
     }
 
-    /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply). The groups that changed.
+    /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply). Returns the events.
     ///
     /// # Errors
     /// [`Unlawful`] when no correct coordinator of a known version wrote the entry; the state is
     /// then good for nothing.
-    pub fn apply(&mut self, entry: &CommittedEntry) -> Result<Vec<Arc<str>>, Unlawful> {
+    pub(super) fn apply(&mut self, entry: &CommittedEntry) -> Result<Vec<Event>, Unlawful> {
         let unlawful = |reason| Unlawful {
             index: entry.index,
             reason,
@@ -515,9 +538,7 @@ impl CoordinatorMachine {
             .pop_front_if(|proposal| proposal.index <= entry.index)
             .is_some()
         {}
-        let mut changed: Vec<_> = events.into_iter().map(|event| event.group).collect();
-        changed.dedup();
-        for group in &changed {
+        for Event { group, .. } in &events {
             let is_through = |projected: &Projected| projected.last <= entry.index;
             if self.projected.get(group).is_some_and(is_through) {
                 let projected = self.projected.remove(group);
@@ -527,7 +548,7 @@ impl CoordinatorMachine {
                 );
             }
         }
-        Ok(changed)
+        Ok(events)
     }
 
     /// Whether the members that the log gave a group are those that were decided on. A group
@@ -536,6 +557,9 @@ impl CoordinatorMachine {
         let decided = projected.and_then(|projected| projected.group);
         let applied = self.applied.get(group).map(|entry| &entry.group);
         match (decided, applied) {
+            (Some(decided), Some(applied)) if decided.classic.is_some() => {
+                decided.is_empty() || decided.classic == applied.classic
+            }
             (Some(decided), Some(applied)) => decided.is_empty() || decided == *applied,
             (decided, applied) => {
                 decided.is_none_or(|group| group.is_empty())

@@ -36,6 +36,7 @@ pub(super) struct Member {
     pub(super) instance: Option<Arc<str>>,
     pub(super) rack: Option<String>,
     pub(super) client_id: String,
+    pub(super) client_host: String,
     pub(super) rebalance_timeout_ms: u32,
     pub(super) session_timeout_ms: u32,
     pub(super) subscription: Subscription,

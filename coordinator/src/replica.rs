@@ -1,9 +1,8 @@
 //! The shell around a coordinator's rules that a shard runs: the clocks that a leader has, and
 //! waking who waits for a group.
 
-use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,129 +10,25 @@ use highwater_consensus::machine::{
     CommittedEntry, Decision, Machine, NewEntry, Role, Timestamp, Unlawful,
 };
 use highwater_storage::RaftIndex;
-use tokio::sync::Notify;
 
-use super::command::{Command, ExpiredMember, Heartbeat, Presence, Response};
+use super::catalog::Catalog;
+use super::classic::deadlines::Deadlines;
+use super::classic::group::{Change as ClassicChange, ClassicGroup};
+use super::classic::{self, Action, Profile};
+use super::command::{Command, ExpiredMember, Expiry, Heartbeat, KafkaCommit, Presence, Response};
 use super::error::Error;
+use super::event::{Change, Event};
 use super::heard::{Heard, News};
 use super::machine::{CoordinatorMachine, Limits};
 use super::member::Seat;
 use super::observed::{Observed, RemovedMember};
+use super::published::CoordinatorView;
 use super::sessions::Sessions;
 use super::snapshot::BadSnapshot;
+use super::view::MemberState;
 
 /// Removed members that a description of their group holds.
 const MAX_REMOVED_SHOWN: usize = 20;
-
-/// Who waits for which group, each under a number of its own.
-type Watchers = HashMap<Arc<str>, Vec<(u64, Arc<Notify>)>>;
-
-/// What others see of a coordinator's replica without asking its shard.
-#[derive(Debug, Default)]
-pub struct CoordinatorView {
-    groups: AtomicUsize,
-    members: AtomicUsize,
-    next_watch: AtomicU64,
-    watchers: Mutex<Watchers>,
-    /// The groups, for who asks while nobody leads.
-    ids: Mutex<BTreeSet<Arc<str>>>,
-}
-
-impl CoordinatorView {
-    /// Number of groups.
-    pub fn groups(&self) -> usize {
-        self.groups.load(Ordering::Relaxed)
-    }
-
-    /// Number of members of all groups.
-    pub fn members(&self) -> usize {
-        self.members.load(Ordering::Relaxed)
-    }
-
-    /// The groups that are known here, also while nobody leads: what was decided last may be
-    /// missing.
-    pub fn ids(&self) -> Vec<String> {
-        let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
-        ids.iter().map(ToString::to_string).collect()
-    }
-
-    /// Takes over whether each of these groups is there.
-    fn show_groups<'a>(&self, groups: impl Iterator<Item = (&'a Arc<str>, bool)>) {
-        let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
-        for (group, is_there) in groups {
-            if !is_there {
-                ids.remove(group);
-            } else if !ids.contains(group) {
-                ids.insert(Arc::clone(group));
-            }
-        }
-    }
-
-    /// Wakes who waits on the answer after each change of the group or of who coordinates it. What
-    /// changed before the call does not wake.
-    pub fn watch(self: &Arc<Self>, group: &Arc<str>) -> GroupWatch {
-        let id = self.next_watch.fetch_add(1, Ordering::Relaxed);
-        let changed = Arc::new(Notify::new());
-        let mut watchers = self.watchers();
-        let of_group = watchers.entry(Arc::clone(group)).or_default();
-        of_group.push((id, Arc::clone(&changed)));
-        drop(watchers);
-        GroupWatch {
-            id,
-            group: Arc::clone(group),
-            changed,
-            view: Arc::clone(self),
-        }
-    }
-
-    fn wake(&self, groups: &[Arc<str>]) {
-        let watchers = self.watchers();
-        for group in groups {
-            for (_, watcher) in watchers.get(group).into_iter().flatten() {
-                watcher.notify_one();
-            }
-        }
-    }
-
-    fn wake_all(&self) {
-        for (_, watcher) in self.watchers().values().flatten() {
-            watcher.notify_one();
-        }
-    }
-
-    fn watchers(&self) -> MutexGuard<'_, Watchers> {
-        // Nobody leaves the map half changed.
-        self.watchers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Somebody who waits for a change of a group.
-#[derive(Debug)]
-pub struct GroupWatch {
-    id: u64,
-    group: Arc<str>,
-    changed: Arc<Notify>,
-    view: Arc<CoordinatorView>,
-}
-
-impl GroupWatch {
-    /// Waits until something changed since the last time, or since the watch began.
-    pub async fn changed(&self) {
-        self.changed.notified().await;
-    }
-}
-
-impl Drop for GroupWatch {
-    fn drop(&mut self) {
-        let mut watchers = self.view.watchers();
-        if let Some(of_group) = watchers.get_mut(&self.group) {
-            of_group.retain(|(id, _)| *id != self.id);
-            if of_group.is_empty() {
-                watchers.remove(&self.group);
-            }
-        }
-    }
-}
 
 /// A coordinator's machine, the clocks of its leader, and the view that it publishes.
 #[derive(Debug)]
@@ -141,13 +36,20 @@ pub struct CoordinatorReplica {
     machine: CoordinatorMachine,
     /// Soft state of a leader: whatever happens to it, no more than a member's time is at stake.
     sessions: Sessions,
+    /// Likewise, for the rebalances of classic groups.
+    deadlines: Deadlines,
+    /// The latest time that a command brought.
+    time: Duration,
     /// Likewise; nothing at all is at stake here.
     observed: Observed,
     /// The clocks begin again with the next command that brings a time.
     must_restart: bool,
     /// Whether the time of day can be trusted, as the last tick said.
     trusts_clock: bool,
+    /// Groups that changed since the last publication.
     changed: Vec<Arc<str>>,
+    /// Those of them that may have news for a waiting request.
+    to_wake: Vec<Arc<str>>,
     view: Arc<CoordinatorView>,
 }
 
@@ -164,10 +66,13 @@ impl CoordinatorReplica {
         let replica = Self {
             machine: CoordinatorMachine::new(snapshot, limits)?,
             sessions: Sessions::default(),
+            deadlines: Deadlines::new(limits.initial_rebalance_delay_ms),
+            time: Duration::ZERO,
             observed: Observed::default(),
             must_restart: true,
             trusts_clock: false,
             changed: Vec::new(),
+            to_wake: Vec::new(),
             view,
         };
         replica.show_all();
@@ -176,15 +81,16 @@ impl CoordinatorReplica {
 
     /// Shows what a snapshot holds.
     fn show_all(&self) {
-        self.show_counts();
-        let ids = self.machine.applied_groups().cloned().collect();
-        *self.view.ids.lock().unwrap_or_else(PoisonError::into_inner) = ids;
+        self.view.show_counts(self.machine.counts());
+        self.view
+            .show_ids(self.machine.applied_groups().cloned().collect());
     }
 
-    fn show_counts(&self) {
-        let (groups, members) = self.machine.counts();
-        self.view.groups.store(groups, Ordering::Relaxed);
-        self.view.members.store(members, Ordering::Relaxed);
+    /// Brings the deadlines in line with all classic groups.
+    fn follow_rebalances(&mut self) {
+        for (id, group) in self.machine.classic_groups() {
+            self.deadlines.follow(id, Some(group), self.time);
+        }
     }
 
     /// Clocks by which every member has its whole session from `at` on.
@@ -197,8 +103,9 @@ impl CoordinatorReplica {
         sessions
     }
 
-    /// Has the clocks begin again with a command that came at `at`, if that is due.
-    fn restart_clocks(&self, at: Duration, heard: &mut Heard) {
+    /// Notes when a command came. The clocks begin again with it, if that is due.
+    fn note_time(&self, at: Duration, heard: &mut Heard) {
+        heard.note(News::Time(at));
         if self.must_restart {
             heard.note(News::ClocksRestart(at));
         }
@@ -210,7 +117,7 @@ impl CoordinatorReplica {
         now: Timestamp,
         heard: &mut Heard,
     ) -> Result<Decision<Response>, Error> {
-        self.restart_clocks(heartbeat.at, heard);
+        self.note_time(heartbeat.at, heard);
         let (group, member) = (Arc::clone(&heartbeat.group), Arc::clone(&heartbeat.member));
         let (presence, at) = (heartbeat.presence, heartbeat.at);
         let paused = heartbeat.paused.clone();
@@ -239,6 +146,56 @@ impl CoordinatorReplica {
         Ok(decision)
     }
 
+    fn classic_request(
+        &self,
+        request: Box<classic::Request>,
+        now: Timestamp,
+        heard: &mut Heard,
+    ) -> Result<Decision<Response>, Error> {
+        self.note_time(request.at, heard);
+        let (group, at) = (&request.group, request.at);
+        let renewal = match &request.action {
+            Action::Join(join) => {
+                let profile = &join.profile;
+                Some(renewal(group, &profile.id, at, profile.session_timeout_ms))
+            }
+            action => action
+                .sender()
+                .and_then(|id| self.renewal_of(group, id, at)),
+        };
+        let decision = self.machine.decide(Command::Classic(request), now)?;
+        if let Some(renewal) = renewal {
+            heard.note(renewal);
+        }
+        Ok(decision)
+    }
+
+    fn kafka_commit(
+        &self,
+        commit: KafkaCommit,
+        now: Timestamp,
+        heard: &mut Heard,
+    ) -> Result<Decision<Response>, Error> {
+        self.note_time(commit.at, heard);
+        let renewal = self.renewal_of(&commit.group, &commit.identity.member, commit.at);
+        let decision = self.machine.decide(Command::KafkaCommit(commit), now)?;
+        if let Some(renewal) = renewal {
+            heard.note(renewal);
+        }
+        Ok(decision)
+    }
+
+    /// The renewal of a member's session, if it belongs to a classic group.
+    fn renewal_of(&self, group: &Arc<str>, member: &Arc<str>, at: Duration) -> Option<News> {
+        let classic = self.machine.classic_group(group)?;
+        Some(renewal(
+            group,
+            member,
+            at,
+            classic.session_timeout_ms(member)?,
+        ))
+    }
+
     /// The time by which commits and departures are dated. What a clock in doubt dates is not older
     /// than what is dated already: a clock that is behind for a while must not have it expire once
     /// it is set right.
@@ -255,28 +212,56 @@ impl CoordinatorReplica {
         now: Timestamp,
         heard: &mut Heard,
     ) -> Result<Decision<Response>, Error> {
-        self.restart_clocks(at, heard);
-        let mut expired = Vec::new();
+        self.note_time(at, heard);
+        let (mut members, mut rebalances) = (Vec::new(), Vec::new());
         if !self.must_restart {
-            expired = self.sessions.expired(at);
+            members = self.sessions.expired(at);
+            rebalances = self.deadlines.due(at);
             heard.note(News::LookedAt(at));
         }
-        expired.retain(|expired| {
-            let seat = self.machine.seat(&expired.group, &expired.member);
-            let group = Arc::clone(&expired.group);
-            heard.note(match seat {
-                Some(seat) => News::Removed {
-                    group,
-                    member: removed(expired, seat, now),
-                },
-                None => News::Gone {
-                    group,
-                    member: Arc::clone(&expired.member),
-                },
-            });
-            seat.is_some()
+        for id in &rebalances {
+            heard.note(News::TimedOut(Arc::clone(id)));
+            let group = self.machine.classic_group(id);
+            for profile in group.into_iter().flat_map(ClassicGroup::overdue) {
+                heard.note(News::Removed {
+                    group: Arc::clone(id),
+                    member: removed_classic(profile, Expiry::Rebalance, now),
+                });
+            }
+        }
+        members.retain(|expired| self.note_expiry(expired, now, heard));
+        self.machine.decide(
+            Command::Expire {
+                members,
+                rebalances,
+            },
+            now,
+        )
+    }
+
+    /// Notes that a member's time is over. Returns whether its group still has it.
+    fn note_expiry(&self, expired: &ExpiredMember, now: Timestamp, heard: &mut Heard) -> bool {
+        let (group, id) = (Arc::clone(&expired.group), &expired.member);
+        let member = match self.machine.classic_group(&group) {
+            Some(classic) if classic.pending.contains_key(id) => return true,
+            Some(classic) => {
+                let member = classic.members.get(id);
+                member.map(|member| removed_classic(&member.profile, expired.expiry, now))
+            }
+            None => {
+                let seat = self.machine.seat(&group, id);
+                seat.map(|seat| removed(expired, seat, now))
+            }
+        };
+        let is_known = member.is_some();
+        heard.note(match member {
+            Some(member) => News::Removed { group, member },
+            None => News::Gone {
+                group,
+                member: Arc::clone(id),
+            },
         });
-        self.machine.decide(Command::Expire(expired), now)
+        is_known
     }
 
     /// A group with what only its coordinator's leader knows.
@@ -284,11 +269,14 @@ impl CoordinatorReplica {
         &self,
         group: Arc<str>,
         at: Duration,
+        catalog: Arc<Catalog>,
         now: Timestamp,
         heard: &mut Heard,
     ) -> Result<Decision<Response>, Error> {
-        self.restart_clocks(at, heard);
-        let mut decision = self.machine.decide(Command::Describe { group, at }, now)?;
+        self.note_time(at, heard);
+        let mut decision = self
+            .machine
+            .decide(Command::Describe { group, at, catalog }, now)?;
         let (Decision::Answer { response, .. } | Decision::Propose { response, .. }) =
             &mut decision;
         if let Response::Group(group) = response {
@@ -296,6 +284,12 @@ impl CoordinatorReplica {
             let sessions = begun.as_ref().unwrap_or(&self.sessions);
             for member in &mut group.members {
                 member.clock = sessions.clock(&group.id, &member.id, at);
+                if let Some(clock) = &mut member.clock
+                    && member.state == MemberState::Revoking
+                {
+                    let left = self.deadlines.left(&group.id, at);
+                    clock.revoke_ends_in = clock.revoke_ends_in.or(left);
+                }
                 if !self.must_restart {
                     let assigned = &member.assigned;
                     member.paused = self.observed.paused(&group.id, &member.id, at, assigned);
@@ -322,6 +316,28 @@ fn removed(expired: &ExpiredMember, seat: &Seat, now: Timestamp) -> RemovedMembe
     }
 }
 
+fn removed_classic(profile: &Profile, expiry: Expiry, now: Timestamp) -> RemovedMember {
+    RemovedMember {
+        id: Arc::clone(&profile.id),
+        instance: profile.instance.clone(),
+        client_id: profile.client_id.clone(),
+        expiry,
+        at_ms: now.0,
+        had: Vec::new(),
+    }
+}
+
+fn renewal(group: &Arc<str>, member: &Arc<str>, at: Duration, session_timeout_ms: u32) -> News {
+    News::Heard {
+        group: Arc::clone(group),
+        member: Arc::clone(member),
+        at,
+        session: Duration::from_millis(u64::from(session_timeout_ms)),
+        revoke_within: None,
+        paused: BTreeSet::new(),
+    }
+}
+
 impl Machine for CoordinatorReplica {
     type Command = Command;
     type Response = Response;
@@ -342,7 +358,11 @@ impl Machine for CoordinatorReplica {
                 heard.note(News::ClockIsTrusted(trusts_clock));
                 self.tick(at, self.dating(now, trusts_clock), heard)
             }
-            Command::Describe { group, at } => self.describe(group, at, now, heard),
+            Command::Describe { group, at, catalog } => {
+                self.describe(group, at, catalog, now, heard)
+            }
+            Command::Classic(request) => self.classic_request(request, dated, heard),
+            Command::KafkaCommit(commit) => self.kafka_commit(commit, dated, heard),
             Command::ExpireOffsets { .. } => self.machine.decide(command, now),
             command => self.machine.decide(command, dated),
         }
@@ -355,6 +375,13 @@ impl Machine for CoordinatorReplica {
                     self.must_restart = false;
                     self.sessions = self.new_clocks(at);
                     self.observed.forget_paused();
+                    self.follow_rebalances();
+                }
+                News::Time(at) => self.time = self.time.max(at),
+                // If no member has joined, the group stays as it is and waits once more.
+                News::TimedOut(id) => {
+                    let group = self.machine.classic_group(&id);
+                    self.deadlines.restart(&id, group, self.time);
                 }
                 News::ClockIsTrusted(is_trusted) => self.trusts_clock = is_trusted,
                 News::Heard {
@@ -381,15 +408,33 @@ impl Machine for CoordinatorReplica {
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         self.machine.proposed(index, entry);
+        for id in self.machine.last_proposed_groups() {
+            let group = self.machine.classic_group(id);
+            self.deadlines.follow(id, group, self.time);
+        }
     }
 
     fn retract(&mut self, from: RaftIndex) {
         self.machine.retract(from);
+        if !self.must_restart {
+            self.follow_rebalances();
+        }
     }
 
     fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
-        let changed = self.machine.apply(entry)?;
-        self.changed.extend(changed);
+        for Event { group, change } in self.machine.apply(entry)? {
+            if let Change::Classic { change, .. } = &change
+                && let ClassicChange::Removed(member) = change
+            {
+                self.sessions.forget(&group, member);
+            }
+            if change.ends_waits() && self.to_wake.last() != Some(&group) {
+                self.to_wake.push(Arc::clone(&group));
+            }
+            if self.changed.last() != Some(&group) {
+                self.changed.push(group);
+            }
+        }
         Ok(())
     }
 
@@ -413,6 +458,7 @@ impl Machine for CoordinatorReplica {
         let serves = matches!(role, Role::Leader { serving: true, .. });
         self.must_restart = true;
         self.trusts_clock = false;
+        self.deadlines.clear();
         if !serves {
             self.sessions = Sessions::default();
             self.observed = Observed::default();
@@ -424,13 +470,13 @@ impl Machine for CoordinatorReplica {
         if self.changed.is_empty() {
             return;
         }
-        self.show_counts();
+        self.view.show_counts(self.machine.counts());
         let changed = std::mem::take(&mut self.changed);
         let machine = &self.machine;
         let groups = changed
             .iter()
             .map(|group| (group, machine.has_applied(group)));
         self.view.show_groups(groups);
-        self.view.wake(&changed);
+        self.view.wake(&std::mem::take(&mut self.to_wake));
     }
 }

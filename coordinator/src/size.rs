@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use highwater_proto::TopicIdPartition;
 
+use super::classic::group::{Change, ClassicGroup};
 use super::group::Group;
 use super::member::{Held, Member, Seat};
 
@@ -31,6 +32,50 @@ pub(super) fn of_offset(metadata_bytes: usize) -> usize {
     SMALL + TOPIC_ID + SMALL + 3 * NUMBER + SMALL + metadata_bytes
 }
 
+/// A classic group with its members.
+pub(super) fn of_classic(group: &ClassicGroup) -> usize {
+    of_generation(group) + of_classic_members(group)
+}
+
+/// The members and pending ids of a classic group.
+pub(super) fn of_classic_members(group: &ClassicGroup) -> usize {
+    let ids = group.members.keys().chain(group.pending.keys());
+    ids.map(|id| of_classic_member(group, id)).sum()
+}
+
+/// The part of a classic group that a change can make or resize.
+pub(super) fn of_classic_part(group: &ClassicGroup, change: &Change) -> usize {
+    let members = match change {
+        Change::GenerationSet(_) | Change::Arrived(_) => 0,
+        Change::PendingAdded(id, _) | Change::Removed(id) => of_classic_member(group, id),
+        Change::MemberSet(member) => of_classic_member(group, &member.profile.id),
+        Change::Assigned(_) => of_classic_members(group),
+    };
+    of_generation(group) + members
+}
+
+fn of_generation(group: &ClassicGroup) -> usize {
+    let generation = &group.generation;
+    let names = text(&generation.protocol_type) + text(&generation.protocol);
+    5 * SMALL + NUMBER + names + text(&generation.leader)
+}
+
+fn of_classic_member(group: &ClassicGroup, id: &str) -> usize {
+    let Some(member) = group.members.get(id) else {
+        return group.pending.get(id).map_or(0, |_| 2 * SMALL + text(id));
+    };
+    let profile = &member.profile;
+    let protocols = profile.protocols.iter();
+    let protocols = protocols.map(|one| 2 * SMALL + text(&one.name) + one.metadata.len());
+    5 * SMALL
+        + text(id)
+        + text(profile.instance.as_deref().unwrap_or_default())
+        + text(&profile.client_id)
+        + text(&profile.client_host)
+        + protocols.sum::<usize>()
+        + member.assignment.len()
+}
+
 fn of_member(member: &Member) -> usize {
     let option = |value: Option<&str>| text(value.unwrap_or_default());
     let names = member.subscription.names.iter();
@@ -41,6 +86,7 @@ fn of_member(member: &Member) -> usize {
         + option(member.instance.as_deref())
         + option(member.rack.as_deref())
         + text(&member.client_id)
+        + text(&member.client_host)
         + 2 * SMALL
         + names
         + option(member.subscription.regex.as_deref())

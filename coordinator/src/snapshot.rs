@@ -7,11 +7,15 @@ use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
 use prost::Message;
 
+use super::classic;
 use super::group::Group;
 use super::member::{Held, Member, Seat};
 use super::offsets::Offsets;
 use super::state::{Entry, State};
 use super::wire as codec;
+
+/// Version of a snapshot with a classic group, which older brokers would silently drop.
+pub(super) const CLASSIC_VERSION: u32 = 2;
 
 /// A snapshot that no known version wrote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,10 +44,17 @@ pub(super) fn encode(state: &State) -> Bytes {
             empty_since_ms: group.empty_since_ms,
             members: group.seats.values().map(encode_seat).collect(),
             offsets: entry.offsets.iter().map(codec::encode_committed).collect(),
+            classic: group.classic.as_ref().map(classic::wire::encode_group),
         }
     };
+    let mut entries = state.groups.values();
+    let has_classic = entries.any(|entry| entry.group.classic.is_some());
     let snapshot = wire::CoordinatorSnapshot {
-        version: codec::VERSION,
+        version: if has_classic {
+            CLASSIC_VERSION
+        } else {
+            codec::VERSION
+        },
         groups: state.groups.iter().map(encode_group).collect(),
     };
     snapshot.encode_to_vec().into()
@@ -60,14 +71,14 @@ pub(super) fn decode(snapshot: &[u8]) -> Result<State, BadSnapshot> {
 fn state_of(snapshot: &[u8]) -> Result<State, String> {
     let snapshot =
         wire::CoordinatorSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
-    if snapshot.version != codec::VERSION {
+    if ![codec::VERSION, CLASSIC_VERSION].contains(&snapshot.version) {
         return Err(format!("version {} is not known", snapshot.version));
     }
     let mut state = State::default();
     for group in snapshot.groups {
         let id: Arc<str> = group.group_id.as_str().into();
         let entry = decode_group(group).map_err(|reason| format!("group {id}: {reason}"))?;
-        state.members += entry.group.seats.len();
+        state.members += entry.group.member_count();
         state.bytes += entry.bytes(&id);
         if state.groups.insert(Arc::clone(&id), entry).is_some() {
             return Err(format!("group {id} stands twice"));
@@ -84,6 +95,7 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
         catalog_version,
         topics: Arc::new(topics),
         empty_since_ms: wire.empty_since_ms,
+        classic: wire.classic.map(classic::wire::decode_group).transpose()?,
         ..Group::new(0)
     };
     for member in wire.members {

@@ -20,7 +20,8 @@ impl Entry {
     /// What it takes in a snapshot at most.
     pub(super) fn bytes(&self, id: &str) -> usize {
         let seats = self.group.seats.values().map(size::of_seat);
-        size::of_group(id, &self.group) + seats.sum::<usize>() + self.offsets.bytes()
+        let classic = self.group.classic.as_ref().map_or(0, size::of_classic);
+        size::of_group(id, &self.group) + classic + seats.sum::<usize>() + self.offsets.bytes()
     }
 }
 
@@ -58,7 +59,7 @@ impl State {
             Change::Removed => {
                 // Its offsets may have expired, and it with them, after this was decided.
                 if let Some(removed) = self.groups.remove(&event.group) {
-                    self.members -= removed.group.seats.len();
+                    self.members -= removed.group.member_count();
                     self.bytes -= removed.bytes(&event.group);
                 }
                 Ok(())
@@ -85,10 +86,10 @@ impl State {
             }
             change => {
                 // A group that begins with a member was never without one.
-                let entry = self.entry(&event.group, 0);
-                let before = (entry.group.seats.len(), touched(event, &entry.group));
+                let entry = self.entry(&event.group, change.dated_ms().unwrap_or(0));
+                let before = (entry.group.member_count(), touched(event, &entry.group));
                 let applied = Arc::make_mut(&mut entry.group).apply(change);
-                let after = (entry.group.seats.len(), touched(event, &entry.group));
+                let after = (entry.group.member_count(), touched(event, &entry.group));
                 self.members = self.members + after.0 - before.0;
                 self.bytes = self.bytes + after.1 - before.1;
                 applied.map_err(|problem| format!("group {}: {problem}", event.group))
@@ -128,9 +129,13 @@ impl State {
 /// What the part of a group that an event changes takes in a snapshot at most.
 fn touched(event: &Event, group: &Group) -> usize {
     let of_seat = |member: &str| group.seat(member).map_or(0, size::of_seat);
+    let classic = group.classic.as_ref();
     match &event.change {
         Change::EpochSet { .. } => size::of_group(&event.group, group),
-        Change::MemberSet(member) => of_seat(&member.id),
+        Change::MemberSet(member) => of_seat(&member.id) + classic.map_or(0, size::of_classic),
+        Change::Classic { change, .. } => {
+            classic.map_or(0, |group| size::of_classic_part(group, change))
+        }
         Change::MemberRemoved { member, .. }
         | Change::TargetSet { member, .. }
         | Change::HeldSet { member, .. } => of_seat(member),

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_proto::TopicIdPartition;
 
 use super::assignor::Assignor;
+use super::catalog::Catalog;
+use super::classic::{self, Generation, Phase};
 use super::draft::assignor_of;
 use super::group::Group;
 use super::member::{Epoch, Seat};
@@ -22,6 +25,26 @@ pub enum GroupState {
     Reconciling,
     /// Every member has what it is to have.
     Stable,
+}
+
+/// The protocol of a group's current or last members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    /// It never had members, and only stores offsets.
+    Simple,
+    /// KIP-848, over either API.
+    Consumer,
+    /// Kafka's classic protocol.
+    Classic(Generation),
+}
+
+/// What a member of a stable classic group exchanged with its leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClassicBytes {
+    /// The member's metadata for the chosen protocol.
+    pub metadata: Bytes,
+    /// The member's assignment.
+    pub assignment: Bytes,
 }
 
 /// Where a member stands.
@@ -46,6 +69,8 @@ pub struct MemberView {
     pub instance: Option<Arc<str>>,
     /// The name of its client.
     pub client_id: String,
+    /// The IP address of its client; empty if it is not known.
+    pub client_host: String,
     /// Its rack.
     pub rack: Option<String>,
     /// Its epoch.
@@ -70,6 +95,8 @@ pub struct MemberView {
     pub clock: Option<MemberClock>,
     /// Of what it has, what it told the leader to have paused.
     pub paused: Vec<PausedPartition>,
+    /// Present in a stable classic group.
+    pub classic: Option<ClassicBytes>,
 }
 
 /// A partition that a member has paused.
@@ -97,10 +124,12 @@ pub struct GroupView {
     pub id: Arc<str>,
     /// Where it stands.
     pub state: GroupState,
+    /// Its protocol.
+    pub kind: GroupKind,
     /// Its epoch.
     pub epoch: Epoch,
     /// How partitions are shared out.
-    pub assignor: Assignor,
+    pub assignor: String,
     /// Its members, by id.
     pub members: Vec<MemberView>,
     /// Since when it has none, in milliseconds since the Unix epoch.
@@ -117,6 +146,8 @@ pub struct GroupSummary {
     pub id: Arc<str>,
     /// Where it stands.
     pub state: GroupState,
+    /// Its protocol.
+    pub kind: GroupKind,
     /// Number of members.
     pub members: usize,
     /// Number of partitions with a committed offset.
@@ -126,20 +157,41 @@ pub struct GroupSummary {
 fn state_of(group: &Group) -> GroupState {
     if group.is_empty() {
         GroupState::Empty
-    } else if group.is_settled() {
+    } else if group.is_settled() && group.classic.iter().all(|it| it.phase() == Phase::Stable) {
         GroupState::Stable
     } else {
         GroupState::Reconciling
     }
 }
 
-pub(super) fn describe(id: &Arc<str>, group: &Group) -> GroupView {
+fn kind_of(group: &Group) -> GroupKind {
+    match &group.classic {
+        Some(classic) => GroupKind::Classic(classic.generation.clone()),
+        None if group.epoch == Epoch(0) => GroupKind::Simple,
+        None => GroupKind::Consumer,
+    }
+}
+
+pub(super) fn describe(id: &Arc<str>, group: &Group, catalog: &Catalog) -> GroupView {
+    let (epoch, assignor, members) = match &group.classic {
+        Some(group) => (
+            classic::view::epoch(group),
+            group.generation.protocol.clone(),
+            classic::view::members(group, catalog),
+        ),
+        None => (
+            group.epoch,
+            assignor_of(group).name().to_owned(),
+            group.seats.values().map(describe_member).collect(),
+        ),
+    };
     GroupView {
         id: Arc::clone(id),
         state: state_of(group),
-        epoch: group.epoch,
-        assignor: assignor_of(group),
-        members: group.seats.values().map(describe_member).collect(),
+        kind: kind_of(group),
+        epoch,
+        assignor,
+        members,
         empty_since_ms: group.empty_since_ms,
         removed: Vec::new(),
     }
@@ -162,6 +214,7 @@ fn describe_member(seat: &Seat) -> MemberView {
         id: Arc::clone(&member.id),
         instance: member.instance.clone(),
         client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
         rack: member.rack.clone(),
         epoch: held.epoch,
         state,
@@ -174,6 +227,7 @@ fn describe_member(seat: &Seat) -> MemberView {
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         clock: None,
         paused: Vec::new(),
+        classic: None,
     }
 }
 
@@ -181,7 +235,8 @@ pub(super) fn summarize(id: &Arc<str>, entry: &Entry) -> GroupSummary {
     GroupSummary {
         id: Arc::clone(id),
         state: state_of(&entry.group),
-        members: entry.group.seats.len(),
+        kind: kind_of(&entry.group),
+        members: entry.group.member_count(),
         committed_partitions: entry.offsets.len(),
     }
 }

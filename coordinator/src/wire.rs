@@ -11,6 +11,7 @@ use prost::Message;
 use wire::coordinator_event::Event as WireEvent;
 
 use super::assignor::Assignor;
+use super::classic;
 use super::event::{Change, Event};
 use super::member::{Epoch, Held, Member};
 use super::offsets::{CommittedOffset, PartitionOffset};
@@ -71,6 +72,10 @@ fn encode_event(event: &Event) -> wire::CoordinatorEvent {
             })
         }
         Change::Removed => WireEvent::GroupRemoved(wire::GroupRemoved {}),
+        Change::Classic { at_ms, change } => WireEvent::Classic(wire::ClassicEvent {
+            at_ms: *at_ms,
+            change: Some(classic::wire::encode_change(change)),
+        }),
     };
     wire::CoordinatorEvent {
         group_id: event.group.to_string(),
@@ -116,6 +121,10 @@ fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, String> {
             committed_until_ms: expired.committed_until_ms,
         },
         WireEvent::GroupRemoved(_) => Change::Removed,
+        WireEvent::Classic(event) => Change::Classic {
+            at_ms: event.at_ms,
+            change: classic::wire::decode_change(event.change)?,
+        },
     };
     Ok(Event {
         group: event.group_id.into(),
@@ -158,6 +167,7 @@ pub(super) fn encode_member(member: &Member) -> wire::CoordinatedMember {
         instance_id: member.instance.as_deref().unwrap_or_default().to_owned(),
         rack: text(&member.rack),
         client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         session_timeout_ms: member.session_timeout_ms,
         topic_names: member.subscription.names.iter().cloned().collect(),
@@ -181,6 +191,7 @@ pub(super) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, S
         instance: text(member.instance_id).map(Arc::from),
         rack: text(member.rack),
         client_id: member.client_id,
+        client_host: member.client_host,
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         session_timeout_ms: member.session_timeout_ms,
         subscription: Subscription {
@@ -356,6 +367,7 @@ mod tests {
             instance: Some("i".into()),
             rack: Some("r".to_owned()),
             client_id: "c".to_owned(),
+            client_host: "::1".to_owned(),
             rebalance_timeout_ms: 60_000,
             session_timeout_ms: 30_000,
             subscription: Subscription {
@@ -441,7 +453,7 @@ mod tests {
         };
         decode(&message.encode_to_vec()).unwrap_err();
         let message = wire::CoordinatorSnapshot {
-            version: VERSION + 1,
+            version: snapshot::CLASSIC_VERSION + 1,
             groups: Vec::new(),
         };
         snapshot::decode(&message.encode_to_vec()).unwrap_err();

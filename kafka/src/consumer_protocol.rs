@@ -7,8 +7,13 @@
 use bytes::Bytes;
 
 use crate::decode::{Decode, DecodeError, Reader};
+use crate::encode::{Encode, EncodeError, Writer};
 
-requests! {
+/// The protocol type of groups of consumers.
+pub const PROTOCOL_TYPE: &str = "consumer";
+
+structs! {
+    [all()] [all()]
     /// The metadata of a member that joins.
     ConsumerProtocolSubscription {
         /// Of this struct, beginning with 0.
@@ -33,6 +38,14 @@ requests! {
 }
 
 impl ConsumerProtocolSubscription {
+    /// The bytes of version 0 with these topics and without user data.
+    ///
+    /// # Errors
+    /// If a name is too long for the protocol.
+    pub fn bytes_of(topics: Vec<String>) -> Result<Bytes, EncodeError> {
+        without_user_data(&Self { version: 0, topics })
+    }
+
     /// Reads the beginning of a member's metadata, with `budget` bytes of memory.
     ///
     /// # Errors
@@ -43,6 +56,17 @@ impl ConsumerProtocolSubscription {
 }
 
 impl ConsumerProtocolAssignment {
+    /// The bytes of version 0 with these topics and without user data.
+    ///
+    /// # Errors
+    /// If a name is too long for the protocol.
+    pub fn bytes_of(topics: Vec<ConsumerProtocolTopicPartitions>) -> Result<Bytes, EncodeError> {
+        without_user_data(&Self {
+            version: 0,
+            assigned_partitions: topics,
+        })
+    }
+
     /// Reads the beginning of a member's assignment, with `budget` bytes of memory.
     ///
     /// # Errors
@@ -50,4 +74,12 @@ impl ConsumerProtocolAssignment {
     pub fn decode_prefix(assignment: Bytes, budget: usize) -> Result<Self, DecodeError> {
         Self::decode(&mut Reader::new(assignment, 0, false, budget))
     }
+}
+
+fn without_user_data(prefix: &impl Encode) -> Result<Bytes, EncodeError> {
+    let mut writer = Writer::new(0, false);
+    prefix.encode(&mut writer);
+    Bytes::new().encode(&mut writer);
+    // The writer makes a frame, which starts with its size.
+    Ok(Bytes::from(writer.finish()?.concat()).slice(size_of::<i32>()..))
 }

@@ -195,6 +195,12 @@ reasons! {
         "The session timeout is outside the bounds of the broker."
     OffsetMetadataTooLarge "OFFSET_METADATA_TOO_LARGE" ResourceExhausted No None
         "The text kept with a committed offset is longer than allowed."
+    InconsistentGroupProtocol "INCONSISTENT_GROUP_PROTOCOL" FailedPrecondition No None
+        "The group's members use another protocol; use theirs, stop them, or choose another group."
+    IllegalGeneration "ILLEGAL_GENERATION" FailedPrecondition No None
+        "The classic group is in another generation than the member; join again."
+    RebalanceInProgress "REBALANCE_IN_PROGRESS" FailedPrecondition No None
+        "The classic group is rebalancing; join again."
 }
 
 impl Reason {

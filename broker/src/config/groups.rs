@@ -35,6 +35,15 @@ settings! {
         pub rebalance_timeout_ms: u32 = 60_000;
         /// The longest such time that a member may ask for: so long others wait for what it holds.
         pub max_rebalance_timeout_ms: u32 = 3_600_000, in 10..=86_400_000;
+        /// How long a classic Kafka group that was empty waits for more members after each new
+        /// one, so that starting many consumers costs one rebalance.
+        pub initial_rebalance_delay_ms: u32 = 3_000, in 0..=3_600_000;
+        /// Bytes of the metadata, and of the assignment, of one member of a classic Kafka group.
+        /// Both stay in memory and in every snapshot.
+        pub max_member_bytes: usize = 1 << 20, in 1..=4 << 20;
+        /// The longest heartbeat interval of Kafka clients with `group.protocol=consumer`. They
+        /// learn of a new assignment only with their next heartbeat.
+        pub kafka_heartbeat_interval_ms: u32 = 3_000, in 10..=3_600_000;
         /// How long committed offsets are kept of a group that has no members.
         pub offsets_retention_ms: u64 = 7 * 86_400_000, in 1..=3_650 * 86_400_000;
         /// Time between two looks for offsets that were kept long enough.

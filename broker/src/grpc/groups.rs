@@ -12,7 +12,7 @@ use v1::groups_service_server::GroupsService;
 use super::decode::{caller, partition, partitions, topic_id};
 use super::encode::item_error;
 use crate::metrics::Metrics;
-use crate::ops::{self, Asker, Heartbeat, OffsetToCommit, Subscription, within};
+use crate::ops::{self, Asker, Dialect, Heartbeat, OffsetToCommit, Subscription, within};
 
 /// The groups service.
 #[derive(Clone)]
@@ -83,6 +83,8 @@ impl GroupsService for Groups {
             epoch: request.member_epoch,
             instance: &request.instance_id,
             client_id: &request.client_id,
+            client_host: "",
+            dialect: Dialect::Native,
             rack: &request.rack,
             session_timeout_ms: request.session_timeout_ms,
             rebalance_timeout_ms: request.rebalance_timeout_ms,

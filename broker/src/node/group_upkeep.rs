@@ -63,7 +63,7 @@ pub(super) async fn run(
             let (config, coordination, clock) = (&config, &coordination, &clock);
             async move {
                 look(&coordinator, &mut told, coordination, clock).await;
-                forget_offsets(&coordinator, &mut told, config, clock).await;
+                forget_offsets(&coordinator, &mut told, config, coordination, clock).await;
                 (coordinator.partition.group, told)
             }
         });
@@ -96,6 +96,7 @@ async fn forget_offsets(
     coordinator: &HostedCoordinator,
     told: &mut Told,
     config: &GroupsConfig,
+    coordination: &Coordination,
     clock: &TrustedClock,
 ) {
     if told.offsets_at.elapsed() >= Duration::from_millis(u64::from(config.offsets_check_ms)) {
@@ -105,6 +106,7 @@ async fn forget_offsets(
         let expire = Command::ExpireOffsets {
             retention_ms: config.offsets_retention_ms,
             trusted,
+            catalog: coordination.catalog(),
         };
         if let Some(Response::Done) = tell(coordinator, expire).await {
             told.offsets_at = Instant::now();

@@ -62,7 +62,7 @@ pub(crate) fn unexpected() -> ApiError {
     )
 }
 
-fn not_available(detail: &str) -> ApiError {
+pub(crate) fn not_available(detail: &str) -> ApiError {
     ApiError::new(
         Reason::CoordinatorNotAvailable,
         format!("the group has no coordinator at the moment: {detail}"),

@@ -5,7 +5,9 @@
 //! after a majority has confirmed that it still does, so that nobody is told of an older offset
 //! than one that was committed.
 
+mod classic;
 mod intake;
+mod unchecked_commit;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +16,20 @@ use highwater_proto::{ApiError, PartitionIndex, TopicId, TopicIdPartition};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::coordinators::{Coordinators, Items, Place, hint_of, unexpected};
+use super::coordinators::{Coordinators, Items, Place, hint_of, not_available, unexpected};
+use super::metadata::{BrokerMetadata, with_sources};
 use super::named::{self, Named};
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::cluster::Coordination;
+use crate::config::GroupsConfig;
 use crate::coordinator::{
-    self, Command, CommittedOffset, DeleteOffsets, FetchOffsets, GroupSummary, GroupView, Presence,
-    Subscription,
+    self, Command, CommittedOffset, DeleteOffsets, Dialect, FetchOffsets, GroupSummary, GroupView,
+    Presence, Subscription,
 };
+
+pub(crate) use intake::is_about_regex;
+pub(crate) use unchecked_commit::OffsetChange;
 
 /// Time kept back from a call's deadline, so that the answer still gets out.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
@@ -45,6 +52,8 @@ pub(crate) struct Heartbeat<'a> {
     /// The name under which it comes back with another id; may be empty, as the others below.
     pub(crate) instance: &'a str,
     pub(crate) client_id: &'a str,
+    pub(crate) client_host: &'a str,
+    pub(crate) dialect: Dialect,
     pub(crate) rack: &'a str,
     /// 0: as the broker is set.
     pub(crate) session_timeout_ms: u32,
@@ -72,6 +81,8 @@ pub(crate) struct Membership {
     pub(crate) assignment: Option<Vec<TopicIdPartition>>,
     /// How long the coordinator waits for the next heartbeat; 0 where it left.
     pub(crate) session_timeout_ms: u32,
+    /// Whether it has exactly the partitions that it is to have in the end.
+    pub(crate) is_settled: bool,
 }
 
 /// Who asks about the offsets of a group.
@@ -107,6 +118,36 @@ pub(crate) struct GroupList {
 }
 
 impl Groups {
+    pub(crate) fn config(&self) -> &GroupsConfig {
+        &self.coordinators.config.groups
+    }
+
+    /// Refuses a request about more partitions than `groups.max_items`.
+    pub(crate) fn check_partition_count(&self, count: usize) -> Result<(), ApiError> {
+        intake::check_items(count, self.config())
+    }
+
+    /// The broker that coordinates a group, whether or not the group exists.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` while there is none that the caller can reach.
+    pub(crate) async fn coordinator(
+        &self,
+        caller: &Caller,
+        group: &str,
+    ) -> Result<BrokerMetadata, ApiError> {
+        caller.may(Permission::Describe, Resource::Group(group))?;
+        let partitions = &self.coordinators.partitions;
+        let id = match self.coordinators.place_of(group).await {
+            Ok(_) => partitions.me().0,
+            Err(error) => hint_of(&error).ok_or(error)?,
+        };
+        let brokers = with_sources(partitions, |sources| sources.brokers(caller.listener()));
+        let mut reachable = brokers.into_iter().filter(|broker| broker.port != 0);
+        let found = reachable.find(|broker| broker.id.0 == id);
+        found.ok_or_else(|| not_available(&format!("broker {id} lacks this client's listener")))
+    }
+
     /// Takes a member's heartbeat, and answers when there is news for it or its wait is over.
     ///
     /// # Errors
@@ -148,6 +189,7 @@ impl Groups {
                 epoch,
                 assignment,
                 session_timeout_ms,
+                is_settled,
                 ..
             } = response
             else {
@@ -156,12 +198,14 @@ impl Groups {
                     heartbeat_interval_ms: 0,
                     assignment: None,
                     session_timeout_ms: 0,
+                    is_settled: true,
                 });
             };
             let is_news = assignment.is_some() || !matches!(heartbeat.presence, Presence::Stay(_));
             // What it said to want is known by now.
             heartbeat.subscription = None;
             let is_over = is_news
+                || wait == 0
                 || tokio::select! {
                     () = watch.changed() => false,
                     () = tokio::time::sleep_until(answer_by) => true,
@@ -173,6 +217,7 @@ impl Groups {
                     heartbeat_interval_ms,
                     assignment,
                     session_timeout_ms,
+                    is_settled,
                 });
             }
         }
@@ -287,6 +332,7 @@ impl Groups {
         let command = Command::DeleteOffsets(DeleteOffsets {
             group,
             partitions: identified.iter().flatten().copied().collect(),
+            catalog: self.coordination.catalog(),
         });
         let response = coordinators.ask(&place, command, asker.bytes).await?;
         let coordinator::Response::Items(refusals) = response else {
@@ -316,8 +362,8 @@ impl Groups {
         let place = self.coordinators.place_of(&group).await?;
         self.coordinators.confirm_leadership(&place).await?;
         let bytes = group.len();
-        let at = self.coordination.now();
-        let command = Command::Describe { group, at };
+        let (at, catalog) = (self.coordination.now(), self.coordination.catalog());
+        let command = Command::Describe { group, at, catalog };
         match self.coordinators.ask(&place, command, bytes).await? {
             coordinator::Response::Group(group) => Ok(*group),
             _ => Err(unexpected()),

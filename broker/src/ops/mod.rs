@@ -32,15 +32,16 @@ pub(crate) use crate::controller::{
     RecoverPartition, SetReplicationFactor, default_replication_factor,
 };
 pub(crate) use crate::coordinator::{
-    CommittedOffset, Expiry, GroupState, GroupSummary, GroupView, MemberClock, MemberState,
-    MemberView, PausedPartition, RemovedMember, Subscription,
+    ClassicBytes, CommittedOffset, Dialect, Expiry, GroupKind, GroupState, GroupSummary, GroupView,
+    MemberClock, MemberState, MemberView, Omitted, PausedPartition, RemovedMember, Subscription,
+    classic,
 };
 pub(crate) use crate::partition::{FirstSequence, Watch};
 pub(crate) use crate::replica::PartitionName;
 pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::partition_findings;
-pub(crate) use groups::{Asker, Groups, Heartbeat, OffsetToCommit};
+pub(crate) use groups::{Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, is_about_regex};
 pub(crate) use limits::within;
 pub(crate) use long_poll::{PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};

@@ -290,6 +290,7 @@ impl World {
         match self.coordinator.decide(Command::Describe {
             group: GROUP.into(),
             at: self.coordinator.clock(),
+            catalog: self.coordinator.catalog(),
         }) {
             Ok(Response::Group(group)) => group.members,
             _ => Vec::new(),
@@ -311,6 +312,7 @@ impl World {
         let Ok(Response::Group(group)) = self.coordinator.decide(Command::Describe {
             group: GROUP.into(),
             at: self.coordinator.clock(),
+            catalog: self.coordinator.catalog(),
         }) else {
             panic!("there is no group");
         };

@@ -1,6 +1,7 @@
 //! Golden scripts of a coordinator, and runs of chance.
 
 mod chance;
+mod classic;
 mod room;
 mod stage;
 
@@ -12,4 +13,10 @@ use self::stage::Coordinator;
 fn every_script_ends_as_written() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/testscripts");
     highwater_testscript::run_all::<Coordinator>(&folder);
+}
+
+#[test]
+fn every_script_of_classic_groups_ends_as_written() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/classic/testscripts");
+    highwater_testscript::run_all::<classic::ClassicStage>(&folder);
 }

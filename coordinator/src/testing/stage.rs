@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use crate::{
     Catalog, CatalogTopic, Command, Commit, CommitItem, CoordinatorReplica, CoordinatorView,
-    DeleteOffsets, Epoch, Error, FetchOffsets, Heard, Heartbeat, Limits, Presence, Response,
-    Subscription,
+    DeleteOffsets, Dialect, Epoch, Error, FetchOffsets, Heard, Heartbeat, Limits, Presence,
+    Response, Subscription,
 };
 
 /// A member as its own process sees it.
@@ -77,7 +77,11 @@ impl script::Stage for Coordinator {
             "forget" => {
                 let group = command.argument(0)?.into();
                 let partitions = self.partitions(command.argument(1)?)?.into_iter().collect();
-                self.say_or_fail(Command::DeleteOffsets(DeleteOffsets { group, partitions }))
+                self.say_or_fail(Command::DeleteOffsets(DeleteOffsets {
+                    group,
+                    partitions,
+                    catalog: self.catalog(),
+                }))
             }
             "expire-offsets" => {
                 let retention_ms = command.number(0)?;
@@ -85,6 +89,7 @@ impl script::Stage for Coordinator {
                 self.say_or_fail(Command::ExpireOffsets {
                     retention_ms,
                     trusted,
+                    catalog: self.catalog(),
                 })
             }
             "delete" => {
@@ -103,6 +108,13 @@ impl script::Stage for Coordinator {
             }
             "snapshot" => {
                 self.snapshot = (self.replica.snapshot(), self.log.len());
+                Ok(Vec::new())
+            }
+            "retract" => {
+                self.log
+                    .truncate(self.log.len() - std::mem::take(&mut self.pending));
+                self.holds = false;
+                self.replica.retract(RaftIndex(self.log.len() as u64 + 1));
                 Ok(Vec::new())
             }
             "failover" => self.fail_over(),
@@ -200,6 +212,11 @@ impl Coordinator {
         })
     }
 
+    /// Takes a snapshot, which asserts that it holds the whole state and was counted in full.
+    pub(crate) fn check_snapshot(&self) {
+        self.replica.snapshot();
+    }
+
     /// Lets time pass, and what it ends.
     pub(crate) fn pass(&mut self, ms: u64) {
         self.clock += Duration::from_millis(ms);
@@ -257,7 +274,7 @@ impl Coordinator {
     }
 
     /// `orders:0,1+bills:2` as partitions.
-    fn partitions(&self, text: &str) -> Result<BTreeSet<TopicIdPartition>, String> {
+    pub(crate) fn partitions(&self, text: &str) -> Result<BTreeSet<TopicIdPartition>, String> {
         let mut partitions = BTreeSet::new();
         for of_topic in text.split('+').filter(|text| !text.is_empty()) {
             let (name, indexes) = of_topic
@@ -291,6 +308,8 @@ impl Coordinator {
             instance: None,
             rack: None,
             client_id: "test".to_owned(),
+            client_host: String::new(),
+            dialect: Dialect::Native,
             rebalance_timeout_ms: 200,
             session_timeout_ms: 100,
             subscription: None,
@@ -480,6 +499,7 @@ impl Coordinator {
         self.say_or_fail(Command::Describe {
             group: group.into(),
             at: self.clock,
+            catalog: self.catalog(),
         })
     }
 
@@ -493,6 +513,7 @@ impl Coordinator {
     fn say(&self, response: &Response) -> Vec<String> {
         match response {
             Response::Done => Vec::new(),
+            Response::Classic(answer) => vec![format!("{answer:?}")],
             Response::More => vec!["more".to_owned()],
             Response::Member {
                 epoch,

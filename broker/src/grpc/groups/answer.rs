@@ -5,8 +5,8 @@ use highwater_proto::{TopicIdPartition, v1};
 use super::Groups;
 use crate::grpc::encode::{count, millis, topic_id};
 use crate::ops::{
-    CommittedOffset, Expiry, GroupState, GroupSummary, GroupView, MemberClock, MemberState,
-    MemberView, PausedPartition, RemovedMember,
+    CommittedOffset, Expiry, GroupKind, GroupState, GroupSummary, GroupView, MemberClock,
+    MemberState, MemberView, PausedPartition, RemovedMember,
 };
 
 fn epoch(epoch: u64) -> i64 {
@@ -46,6 +46,13 @@ fn state(state: GroupState) -> i32 {
     .into()
 }
 
+fn classic_protocol_type(kind: GroupKind) -> Option<String> {
+    match kind {
+        GroupKind::Classic(generation) => Some(generation.protocol_type),
+        GroupKind::Simple | GroupKind::Consumer => None,
+    }
+}
+
 /// A group in a list.
 pub(super) fn listed(group: GroupSummary) -> v1::ListedGroup {
     v1::ListedGroup {
@@ -53,6 +60,7 @@ pub(super) fn listed(group: GroupSummary) -> v1::ListedGroup {
         state: state(group.state),
         members: count(group.members),
         committed_partitions: count(group.committed_partitions),
+        classic_protocol_type: classic_protocol_type(group.kind),
     }
 }
 
@@ -85,7 +93,8 @@ impl Groups {
             error: None,
             state: state(group.state),
             epoch: epoch(group.epoch.0),
-            assignor: group.assignor.name().to_owned(),
+            assignor: group.assignor,
+            classic_protocol_type: classic_protocol_type(group.kind),
             members: group
                 .members
                 .into_iter()

@@ -8,6 +8,7 @@ use highwater_proto::{ApiError, Reason, TopicIdPartition};
 
 use super::{Heartbeat, OffsetToCommit};
 use crate::config::GroupsConfig;
+use crate::coordinator::classic::Join;
 use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, Presence, Subscription};
 use crate::ops::limits::within;
 
@@ -18,6 +19,10 @@ const MAX_NAME_BYTES: usize = 249;
 const MAX_LABEL_BYTES: usize = 256;
 /// Bytes of a regular expression. What a person writes is shorter.
 const MAX_REGEX_BYTES: usize = 1_024;
+/// Protocols of one classic member. Clients offer up to a handful, and votes compare all of them.
+const MAX_PROTOCOLS: usize = 32;
+/// The fact by which an error names the regular expression as its cause.
+const ABOUT_REGEX: (&str, &str) = ("field", "topic_regex");
 
 fn invalid(problem: impl Into<String>) -> ApiError {
     ApiError::new(Reason::InvalidRequest, problem)
@@ -108,8 +113,13 @@ pub(super) fn heartbeat(
         instance,
         rack: (!beat.rack.is_empty()).then(|| beat.rack.to_owned()),
         client_id: beat.client_id.to_owned(),
+        client_host: beat.client_host.to_owned(),
+        dialect: beat.dialect,
         rebalance_timeout_ms: rebalance_timeout_ms(beat.rebalance_timeout_ms, config)?,
-        session_timeout_ms: session_timeout_ms(beat.session_timeout_ms, config)?,
+        session_timeout_ms: match beat.session_timeout_ms {
+            0 => config.session_timeout_ms,
+            asked => session_timeout_ms(asked, config)?,
+        },
         subscription: beat.subscription.clone(),
         assignor,
         owned: partitions("owned", &beat.owned, config)?,
@@ -119,10 +129,31 @@ pub(super) fn heartbeat(
     })
 }
 
+/// Checks the properties of a classic member.
+pub(super) fn check_join(join: &Join, config: &GroupsConfig) -> Result<(), ApiError> {
+    let profile = &join.profile;
+    session_timeout_ms(profile.session_timeout_ms, config)?;
+    if profile.protocols.len() > MAX_PROTOCOLS {
+        return Err(invalid(format!(
+            "a member may offer at most {MAX_PROTOCOLS} protocols"
+        )));
+    }
+    let protocols = profile.protocols.iter().map(|protocol| &*protocol.name);
+    let mut names = protocols
+        .chain([&*join.protocol_type])
+        .chain(profile.instance.as_deref());
+    if names.any(|name| !name.is_empty() && !is_name(name)) {
+        return Err(invalid(format!(
+            "instance ids, protocol types and protocol names must have at most {MAX_NAME_BYTES} \
+             bytes and no control characters"
+        )));
+    }
+    Ok(())
+}
+
 fn session_timeout_ms(asked: u32, config: &GroupsConfig) -> Result<u32, ApiError> {
     let (least, most) = (config.min_session_timeout_ms, config.max_session_timeout_ms);
     match asked {
-        0 => Ok(config.session_timeout_ms),
         asked if (least..=most).contains(&asked) => Ok(asked),
         asked => Err(ApiError::new(
             Reason::InvalidSessionTimeout,
@@ -155,14 +186,23 @@ fn check_subscription(wanted: &Subscription, config: &GroupsConfig) -> Result<()
             "a topic of `subscription` has a name that no topic can have",
         ));
     }
+    let unusable = |problem: String| {
+        let (key, value) = ABOUT_REGEX;
+        invalid(format!("`topic_regex` cannot be used: {problem}")).with(key, value)
+    };
     let regex = wanted.regex.as_ref();
     if regex.is_some_and(|regex| regex.len() > MAX_REGEX_BYTES) {
-        return Err(invalid(format!(
-            "`topic_regex` has more than {MAX_REGEX_BYTES} bytes"
+        return Err(unusable(format!(
+            "it has more than {MAX_REGEX_BYTES} bytes"
         )));
     }
-    let unusable = |problem| invalid(format!("`topic_regex` cannot be used: {problem}"));
     wanted.check().map_err(unusable)
+}
+
+/// Whether a heartbeat was refused because of its regular expression.
+pub(crate) fn is_about_regex(error: &ApiError) -> bool {
+    let (key, value) = ABOUT_REGEX;
+    error.metadata.get(key).is_some_and(|field| field == value)
 }
 
 /// What a member says to own, or to have paused.

@@ -1,0 +1,68 @@
+//! Commits as Kafka's clients expect them: any offset is stored, without asking the partition.
+
+use highwater_proto::ApiError;
+
+use super::{Groups, OffsetToCommit, allowed, intake};
+use crate::access::{Caller, Permission};
+use crate::coordinator::classic::Identity;
+use crate::coordinator::{Command, CommitItem, KafkaCommit};
+use crate::ops::named::Named;
+
+/// What a commit does to one partition.
+#[derive(Debug)]
+pub(crate) enum OffsetChange<'a> {
+    Set(OffsetToCommit<'a>),
+    /// The partition is to have no committed offset.
+    Clear(Named<'a>),
+}
+
+impl Groups {
+    /// Commits offsets without comparing them with high watermarks. `generation` is the member's
+    /// generation or epoch, or negative for a client outside the group. Answers for each change, in
+    /// order, whether it was made.
+    ///
+    /// # Errors
+    /// Too many partitions, or the coordinator's refusal.
+    pub(crate) async fn commit_unchecked(
+        &self,
+        caller: &Caller,
+        group: &str,
+        identity: Identity,
+        generation: i32,
+        changes: Vec<OffsetChange<'_>>,
+    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+        let group = allowed(caller, group, Permission::Read)?;
+        intake::check_items(changes.len(), self.config())?;
+        let place = self.coordinators.place_of(&group).await?;
+        let mut bytes = changes.len() * size_of::<CommitItem>();
+        let (mut items, mut cleared) = (Vec::new(), Vec::new());
+        let take = |change: &OffsetChange<'_>| {
+            match change {
+                OffsetChange::Set(offset) => {
+                    let partition = self.identity(caller, Permission::Read, &offset.partition)?;
+                    items.push(intake::offset_to_commit(partition, offset, self.config())?);
+                    bytes += offset.metadata.len();
+                }
+                OffsetChange::Clear(named) => {
+                    cleared.push(self.identity(caller, Permission::Read, named)?);
+                }
+            }
+            Ok(())
+        };
+        let results = changes.iter().map(take).collect();
+        if items.is_empty() && cleared.is_empty() {
+            return Ok(results);
+        }
+        let at = self.coordination.now();
+        let command = Command::KafkaCommit(KafkaCommit {
+            group,
+            identity,
+            generation,
+            items,
+            cleared,
+            at,
+        });
+        self.coordinators.ask(&place, command, bytes).await?;
+        Ok(results)
+    }
+}

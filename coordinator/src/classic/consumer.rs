@@ -1,0 +1,61 @@
+//! The one look into the members' bytes: the topics and partitions of groups of consumers. They
+//! protect offsets that are in use, and show who reads what.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use highwater_kafka::consumer_protocol::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, PROTOCOL_TYPE,
+};
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+
+use super::group::{ClassicGroup, Member};
+use crate::catalog::Catalog;
+
+/// Memory for decoding one member's bytes.
+const DECODE_BYTES: usize = 8 << 20;
+
+/// The topics that the members subscribe to, unless their metadata is opaque.
+pub(crate) fn subscribed(group: &ClassicGroup, catalog: &Catalog) -> Option<BTreeSet<TopicId>> {
+    let mut topics = BTreeSet::new();
+    for member in group.members.values() {
+        let names = subscription(group, member)?;
+        topics.extend(names.iter().filter_map(|name| catalog.id_of(name)));
+    }
+    Some(topics)
+}
+
+/// The topics that a member subscribes to, unless its metadata is opaque.
+pub(super) fn subscription(group: &ClassicGroup, member: &Member) -> Option<BTreeSet<String>> {
+    let profile = &member.profile;
+    let preferred = &profile.protocols.first()?.metadata;
+    let metadata = profile.metadata(&group.generation.protocol);
+    let metadata = readable(group, metadata.unwrap_or(preferred))?;
+    let decoded = ConsumerProtocolSubscription::decode_prefix(metadata, DECODE_BYTES).ok()?;
+    Some(decoded.topics.into_iter().collect())
+}
+
+/// The existing partitions in a member's assignment, sorted, unless it is opaque.
+pub(super) fn assignment(
+    group: &ClassicGroup,
+    member: &Member,
+    catalog: &Catalog,
+) -> Option<Vec<TopicIdPartition>> {
+    let bytes = readable(group, &member.assignment)?;
+    let decoded = ConsumerProtocolAssignment::decode_prefix(bytes, DECODE_BYTES).ok()?;
+    let mut partitions = BTreeSet::new();
+    for assigned in decoded.assigned_partitions {
+        let Some(topic) = catalog.id_of(&assigned.topic) else {
+            continue;
+        };
+        let count = catalog.topic(topic)?.partition_count();
+        let indexes = assigned.partitions.into_iter().flat_map(u32::try_from);
+        let indexes = indexes.filter(|index| *index < count).map(PartitionIndex);
+        partitions.extend(indexes.map(|index| TopicIdPartition { topic, index }));
+    }
+    Some(partitions.into_iter().collect())
+}
+
+fn readable(group: &ClassicGroup, bytes: &Bytes) -> Option<Bytes> {
+    (group.generation.protocol_type == PROTOCOL_TYPE).then(|| bytes.clone())
+}

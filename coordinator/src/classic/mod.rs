@@ -1,0 +1,30 @@
+//! Kafka's classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+//!
+//! The coordinator only brings the members together. One of them, the leader, computes the
+//! assignments, and what the members exchange is opaque here. A rebalance has two steps:
+//!
+//! 1. *Preparing.* Heartbeats tell the members to join again. When all have, or the longest
+//!    rebalance timeout has passed, a new generation begins and the joins are answered.
+//! 2. *Completing.* All members sync. The leader's sync carries the assignments, and the group is
+//!    stable.
+//!
+//! Every step is an event in the log, so a new coordinator continues a rebalance where the old one
+//! stopped. The machine holds no requests: it answers [`Answer::Parked`], and the caller asks again
+//! when the group changes and several times per session. A parked member therefore stays alive as
+//! long as its connection does.
+//!
+//! Left out: classic and KIP-848 members in one group. An empty group takes the protocol of the
+//! next member that joins, and keeps its offsets.
+
+mod command;
+pub(crate) mod consumer;
+pub(crate) mod deadlines;
+pub(crate) mod group;
+mod join;
+pub(crate) mod rebalance;
+pub(crate) mod requests;
+pub(crate) mod view;
+pub(crate) mod wire;
+
+pub use command::{Action, Answer, Assigned, Identity, Join, Joined, MemberId, Request, SyncGroup};
+pub use group::{Generation, Phase, Profile, Protocol};

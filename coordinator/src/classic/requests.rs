@@ -1,0 +1,139 @@
+//! What each request does to a classic group.
+
+use std::sync::Arc;
+
+use super::command::{Action, Answer, Assigned, Identity, SyncGroup};
+use super::group::{Change, Phase};
+use super::join;
+use super::rebalance::Rebalance;
+use crate::command::Expiry;
+use crate::draft::Draft;
+use crate::error::Error;
+use crate::heartbeat;
+use crate::machine::Limits;
+
+/// Decides a request. `draft` holds the events afterwards; on an error they do not count.
+pub(crate) fn decide(
+    draft: &mut Draft,
+    action: Action,
+    limits: &Limits,
+    now_ms: i64,
+) -> Result<Answer, Error> {
+    if !draft.group().seats.is_empty() {
+        return decide_for_other_protocol(draft, &action, now_ms);
+    }
+    let rebalance = &mut Rebalance::new(draft, now_ms);
+    match action {
+        Action::Join(request) => join::decide(rebalance, &request, limits),
+        Action::ResumeJoin(identity) => join::resume(rebalance, &identity),
+        Action::Sync(request) => sync(rebalance, request),
+        Action::ResumeSync(identity, generation) => resume_sync(rebalance, &identity, generation),
+        Action::Heartbeat(identity, generation) => {
+            rebalance.group().member_in(&identity, generation)?;
+            if rebalance.group().phase().is_joining() {
+                return Ok(Answer::Rebalancing);
+            }
+            Ok(Answer::Alive)
+        }
+        Action::Leave(members) => {
+            let refusals = members.iter().map(|member| leave(rebalance, member).err());
+            let refusals = refusals.collect();
+            rebalance.complete_if_ready();
+            Ok(Answer::Left(refusals))
+        }
+    }
+}
+
+fn sync(rebalance: &mut Rebalance<'_>, mut request: SyncGroup) -> Result<Answer, Error> {
+    let (group, identity) = (rebalance.group(), &request.identity);
+    group.member_in(identity, request.generation)?;
+    let generation = &group.generation;
+    let differs = |said: Option<String>, own: &str| said.is_some_and(|said| said != own);
+    if differs(request.protocol_type, &generation.protocol_type)
+        || differs(request.protocol, &generation.protocol)
+    {
+        let problem = "the generation has another protocol";
+        return Err(Error::InconsistentProtocol { problem });
+    }
+    if generation.phase.is_joining() {
+        return Ok(Answer::Rebalancing);
+    }
+    if generation.phase == Phase::Completing && generation.leader == identity.member {
+        let members = &group.members;
+        request.assignments.retain(|id, _| members.contains_key(id));
+        rebalance.record(Change::Assigned(request.assignments));
+        rebalance.update(|generation| {
+            generation.phase = Phase::Stable;
+            generation.is_assigned = true;
+        });
+    }
+    rebalance.arrive(&identity.member);
+    resume_sync(rebalance, identity, request.generation)
+}
+
+/// A parked member gets its assignment even if the next rebalance has begun since. Cooperative
+/// assignors start one at once, and rely on all members having seen what to revoke.
+fn resume_sync(
+    rebalance: &Rebalance<'_>,
+    identity: &Identity,
+    generation: i32,
+) -> Result<Answer, Error> {
+    let group = rebalance.group();
+    let member = group.member_in(identity, generation)?;
+    Ok(if group.generation.is_assigned {
+        Answer::Assigned(Box::new(Assigned {
+            generation: group.generation.clone(),
+            assignment: member.assignment.clone(),
+        }))
+    } else if group.phase().is_joining() {
+        Answer::Rebalancing
+    } else {
+        Answer::parked(&member.profile)
+    })
+}
+
+fn leave(rebalance: &mut Rebalance<'_>, identity: &Identity) -> Result<(), Error> {
+    let group = rebalance.group();
+    let id = match &identity.instance {
+        Some(instance) if identity.member.is_empty() => {
+            let member = group.static_member(instance).ok_or(Error::UnknownMember)?;
+            &member.profile.id
+        }
+        _ if group.pending.contains_key(&identity.member) => &identity.member,
+        _ => &group.member(identity)?.profile.id,
+    };
+    rebalance.remove(&Arc::clone(id));
+    Ok(())
+}
+
+/// A group with KIP-848 members serves only LeaveGroup, by which administrators remove members.
+fn decide_for_other_protocol(
+    draft: &mut Draft,
+    action: &Action,
+    now_ms: i64,
+) -> Result<Answer, Error> {
+    let members = match action {
+        Action::Leave(members) => members,
+        Action::Join(_) => {
+            let problem = "the members do not use the classic protocol";
+            return Err(Error::InconsistentProtocol { problem });
+        }
+        _ => return Err(Error::UnknownMember),
+    };
+    let group = draft.group();
+    let find = |identity: &Identity| {
+        let id = match &identity.instance {
+            Some(instance) => group.instances.get(instance),
+            None => group.seat(&identity.member).map(|seat| &seat.member.id),
+        };
+        let id = id.ok_or(Error::UnknownMember)?;
+        if !identity.member.is_empty() && identity.member != *id {
+            return Err(Error::FencedInstance);
+        }
+        Ok((Arc::clone(id), Expiry::Session))
+    };
+    let found: Vec<_> = members.iter().map(find).collect();
+    let leaving: Vec<_> = found.iter().flatten().cloned().collect();
+    heartbeat::expire(draft, &leaving, now_ms);
+    Ok(Answer::Left(found.into_iter().map(Result::err).collect()))
+}

@@ -1,0 +1,55 @@
+//! The commands that only Kafka's clients send.
+
+use std::sync::Arc;
+
+use highwater_consensus::machine::Timestamp;
+
+use super::{CoordinatorMachine, Decided};
+use crate::classic::group::ClassicGroup;
+use crate::classic::{Request, requests};
+use crate::command::{KafkaCommit, Response};
+use crate::draft::Draft;
+use crate::event::Event;
+use crate::{commit, size};
+
+impl CoordinatorMachine {
+    /// A classic group, as the next decision sees it.
+    pub(crate) fn classic_group(&self, id: &str) -> Option<&ClassicGroup> {
+        self.view(id)?.classic.as_ref()
+    }
+
+    /// All classic groups, as the next decision sees them.
+    pub(crate) fn classic_groups(&self) -> impl Iterator<Item = (&Arc<str>, &ClassicGroup)> {
+        self.groups()
+            .filter_map(|(id, group)| Some((id, group.classic.as_ref()?)))
+    }
+
+    pub(super) fn classic_request(&self, request: Request, now: Timestamp) -> Decided {
+        let before = self.shared(&request.group);
+        let mut draft = Draft::new(&request.group, before);
+        let answer = requests::decide(&mut draft, request.action, &self.limits, now.0)?;
+        let bytes = |group: Option<&ClassicGroup>| group.map_or(0, size::of_classic_members);
+        let grows = draft.has_events()
+            && bytes(draft.group().classic.as_ref()) > bytes(self.classic_group(&request.group));
+        let decision = self.propose(draft.into_events(), Response::Classic(answer));
+        if grows {
+            self.check_growth(&request.group, &decision)?;
+        }
+        Ok(decision)
+    }
+
+    pub(super) fn kafka_commit(&self, command: KafkaCommit, now: Timestamp) -> Decided {
+        let group = Arc::clone(&command.group);
+        let grows = self.grows_with(&group, &command.items);
+        let changes = commit::decide_for_kafka(self.view(&group), command, now.0)?;
+        let events = changes.into_iter().map(|change| Event {
+            group: Arc::clone(&group),
+            change,
+        });
+        let decision = self.propose(events.collect(), Response::Done);
+        if grows {
+            self.check_growth(&group, &decision)?;
+        }
+        Ok(decision)
+    }
+}
