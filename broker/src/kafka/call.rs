@@ -35,6 +35,14 @@ impl Call {
         code
     }
 
+    /// As [`code`](Self::code), and `NONE` for a success.
+    pub(super) fn result_code(&self, result: &Result<(), ApiError>) -> ErrorCode {
+        match result {
+            Ok(()) => ErrorCode::None,
+            Err(error) => self.code(error),
+        }
+    }
+
     /// What the caller may do with a resource, as the bit set of KIP-430, if the request asks.
     pub(super) fn authorized_operations(&self, is_asked: bool, resource: Resource<'_>) -> i32 {
         use Permission::{Alter, Create, Delete, Describe, Read, Write};

@@ -149,13 +149,20 @@ pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
         // An earlier batch of the producer was refused. UNKNOWN_PRODUCER_ID would stop librdkafka.
         (Api::Produce, Reason::UnknownProducerId) => OutOfOrderSequenceNumber,
         // The only refusal of transactions that all clients report instead of retrying.
-        (Api::InitProducerId, Reason::Unsupported) => TransactionalIdAuthorizationFailed,
+        (Api::InitProducerId | Api::FindCoordinator, Reason::Unsupported) => {
+            TransactionalIdAuthorizationFailed
+        }
         // Clients take UNSUPPORTED_VERSION to mean that the whole API is missing.
         (
             Api::CreateTopics | Api::AlterConfigs | Api::IncrementalAlterConfigs,
             Reason::Unsupported,
         ) => InvalidConfig,
         (Api::CreateTopics | Api::CreatePartitions, Reason::LimitExceeded) => PolicyViolation,
+        // Only heartbeats fence a member.
+        (Api::OffsetCommit | Api::OffsetFetch, Reason::FencedMemberEpoch) => StaleMemberEpoch,
+        (Api::OffsetCommit, Reason::LimitExceeded) => InvalidCommitOffsetSize,
+        // Kafka's answer when it may not convert a classic group.
+        (Api::ConsumerGroupHeartbeat, Reason::InconsistentGroupProtocol) => GroupIdNotFound,
         _ => match counterpart(reason) {
             Some(code) if row.expected.contains(&code) => code,
             _ if reason.is_retriable() => row.retriable,

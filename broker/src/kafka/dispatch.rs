@@ -72,6 +72,19 @@ handlers! {
     OffsetForLeaderEpoch => list_offsets::epoch_ends(reader);
 
     // Groups.
+    FindCoordinator => find_coordinator::find(groups);
+    JoinGroup => classic_groups::join(groups);
+    SyncGroup => classic_groups::sync(groups);
+    Heartbeat => classic_groups::heartbeat(groups);
+    LeaveGroup => classic_groups::leave(groups);
+    ConsumerGroupHeartbeat => consumer_groups::heartbeat(groups);
+    OffsetCommit => group_offsets::commit(groups);
+    OffsetFetch => group_offsets::fetch(groups);
+    OffsetDelete => group_offsets::delete(groups);
+    ListGroups => group_administration::list(groups);
+    DescribeGroups => group_administration::describe(groups);
+    ConsumerGroupDescribe => group_administration::describe_consumers(groups);
+    DeleteGroups => group_administration::delete(groups);
 
     // Administration.
     CreateTopics => topics::create(topics);

@@ -7,17 +7,23 @@
 
 mod api_versions;
 mod call;
+mod classic_groups;
 mod cluster;
 mod codes;
 mod config_entries;
 mod configs;
 mod connection;
+mod consumer_groups;
 mod dispatch;
 mod fetch;
+mod find_coordinator;
 mod frames;
+mod group_administration;
+mod group_offsets;
 mod ids;
 mod items;
 mod list_offsets;
+mod members;
 mod metadata;
 mod not_enabled;
 mod partitions;

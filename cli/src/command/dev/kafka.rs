@@ -50,7 +50,10 @@ impl Options {
             }
         };
         let open = |builder: BrokerBuilder| {
-            let builder = builder.configure(|config| config.server.kafka.auto_create_topics = true);
+            let builder = builder.configure(|config| {
+                config.server.kafka.auto_create_topics = true;
+                config.groups.initial_rebalance_delay_ms = 0;
+            });
             match first.take() {
                 Some(socket) => builder.kafka_listener(socket),
                 None => builder.kafka_address(SocketAddr::new(address.ip(), 0)),
