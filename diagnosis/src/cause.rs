@@ -104,6 +104,12 @@ causes! {
     WaitingForRevocation = "waiting_for_revocation", Waiting;
     /// Its member is to take it with its next heartbeat.
     WaitingForMember = "waiting_for_member", Waiting;
+    /// The classic group is between two generations.
+    Rebalancing = "rebalancing", Waiting;
+    /// The leader of the classic group has given it to no member.
+    Unassigned = "unassigned", Waiting;
+    /// The classic group is stable, and its members are not consumers.
+    OpaqueProtocol = "opaque_protocol", Moving;
     /// Its static member left and may be back.
     StaticMemberAway = "static_member_away", Waiting;
     /// Its member is not heard.

@@ -13,7 +13,7 @@ use crate::group::{
     explain_deleted, explain_idle, explain_member, explain_partition, explain_unknown_topic,
 };
 use crate::line::Line;
-use crate::partition;
+use crate::{classic, partition};
 
 /// A coordinator that is elected in this time is not missing.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(8);
@@ -90,6 +90,13 @@ fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) 
     let mut lines = Vec::new();
     if deleted > 0 {
         lines.push(Line::of_group(explain_deleted(deleted)));
+    }
+    if let Some(verdict) = classic::explain_group(facts) {
+        // Each partition has said so already.
+        if facts.topics().is_empty() {
+            lines.push(Line::of_group(verdict));
+        }
+        return lines;
     }
     for member in &facts.members {
         let verdict = explain_member(facts, member, existing);

@@ -144,6 +144,9 @@ pub(crate) struct GroupFacts {
     /// Records that wait for longer, while nothing was committed for longer either, are not about
     /// to be committed. In milliseconds.
     pub(crate) commits_within_ms: u64,
+    /// Present if it uses Kafka's classic protocol.
+    pub(crate) classic_protocol_type: Option<String>,
+    pub(crate) is_rebalancing: bool,
     pub(crate) members: Vec<MemberFacts>,
     pub(crate) empty_since_ms: Option<i64>,
     /// The last one first.

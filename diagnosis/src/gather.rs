@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::future::join_all;
 use highwater_client::protocol::{
     Broker, CommittedOffset, DescribeClusterResponse, DescribeTopicResponse, DescribedGroup,
-    FencedMember, GroupMember, HealthFinding, MemberState, Move, PartitionDescription,
+    FencedMember, GroupMember, GroupState, HealthFinding, MemberState, Move, PartitionDescription,
     PartitionMetadata, PausedPartition, RemovalReason, ReplicaStanding, TopicMetadata,
     TopicPartitions,
 };
@@ -308,6 +308,8 @@ impl GroupFacts {
             committed.insert((named.topic, named.partition), facts);
         }
         let facts = Self {
+            is_rebalancing: described.state() == GroupState::Reconciling,
+            classic_protocol_type: described.classic_protocol_type,
             group: described.group_id,
             now_ms,
             commits_within_ms,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::age::{since, span};
 use crate::cause::{Cause, Verdict};
 use crate::facts::{CommittedFacts, FencedFacts, GroupFacts, MemberFacts, PartitionFacts, Place};
-use crate::partition;
+use crate::{classic, partition};
 
 /// A member is heard three times in a session at least; one that was not for more than half of it
 /// is in trouble.
@@ -18,6 +18,10 @@ pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) 
         return of_partition;
     }
     let place = (partition.topic.clone(), partition.partition);
+    let of_classic = classic::explain_group(group);
+    if let Some(verdict) = of_classic.or_else(|| classic::explain_unassigned(group, &place)) {
+        return verdict;
+    }
     let case = Case {
         group,
         partition,
@@ -102,7 +106,7 @@ pub(crate) fn explain_member(
 
 impl MemberFacts {
     /// How it is called in sentences.
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         named(&self.id, self.instance.as_deref(), &self.client)
     }
 

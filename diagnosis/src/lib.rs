@@ -7,6 +7,7 @@
 
 pub mod age;
 mod cause;
+mod classic;
 mod explain;
 mod facts;
 mod gather;

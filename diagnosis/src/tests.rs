@@ -384,6 +384,24 @@ fn who_must_let_go_is_named_with_the_time_it_has() {
 }
 
 #[test]
+fn a_classic_group_names_the_member_that_holds_up_its_rebalance() {
+    let mut facts = group(owner(), 15, 0);
+    facts.classic_protocol_type = Some("consumer".to_owned());
+    let verdict = |facts: &GroupFacts| explain_partition(facts, &replicated());
+    assert_said(&verdict(&facts), Cause::Consuming, &[]);
+    facts.members = vec![member("quick"), member("slow")];
+    assert_said(&verdict(&facts), Cause::Unassigned, &[]);
+    facts.is_rebalancing = true;
+    assert_said(&verdict(&facts), Cause::Rebalancing, &["have joined"]);
+    facts.members[1].revoke_ends_in_ms = Some(20_000);
+    let words = ["up to 20 s for member slow (program) to join again"];
+    assert_said(&verdict(&facts), Cause::Rebalancing, &words);
+    facts.is_rebalancing = false;
+    facts.classic_protocol_type = Some("connect".to_owned());
+    assert_said(&verdict(&facts), Cause::OpaqueProtocol, &["connect"]);
+}
+
+#[test]
 fn what_is_paused_is_told_with_how_long_the_coordinator_has_known() {
     for (known_ms, words) in [
         (

@@ -32,6 +32,9 @@ pub(crate) struct Options {
 struct Described {
     group: String,
     state: &'static str,
+    /// Only for a group of Kafka's classic protocol.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    classic_protocol_type: Option<String>,
     epoch: i64,
     assignor: String,
     coordinator: u32,
@@ -102,6 +105,7 @@ async fn describe(admin: &Admin, group: &str) -> Result<Described, Error> {
     Ok(Described {
         group: found.group_id.clone(),
         state: state_text(found.state()),
+        classic_protocol_type: found.classic_protocol_type,
         epoch: found.epoch,
         assignor: found.assignor.clone(),
         coordinator: found.coordinator_broker_id,
@@ -273,6 +277,9 @@ impl Described {
             .line("MEMBERS", self.members.len())
             .line("LAG", self.lag)
             .line("LAG TIME", age(self.lag_seconds));
+        if let Some(protocol_type) = &self.classic_protocol_type {
+            summary.line("PROTOCOL", format!("classic ({protocol_type})"));
+        }
         let mut text = format!("{}{summary}", section("SUMMARY"));
         if !self.members.is_empty() {
             text.push_str(&format!("\n{}{}", section("MEMBERS"), self.members_table()));

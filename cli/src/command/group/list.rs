@@ -37,6 +37,9 @@ pub(crate) struct Options {
 struct Listed {
     group: String,
     state: &'static str,
+    /// Only for a group of Kafka's classic protocol.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    classic_protocol_type: Option<String>,
     members: u32,
     committed_partitions: u32,
 }
@@ -46,6 +49,7 @@ impl From<ListedGroup> for Listed {
         Self {
             state: state_text(group.state()),
             group: group.group_id,
+            classic_protocol_type: group.classic_protocol_type,
             members: group.members,
             committed_partitions: group.committed_partitions,
         }

@@ -25,6 +25,7 @@ pub(crate) enum Command {
     /// Say of each partition of a group why it does or does not move
     Explain(explain::Options),
     /// Set where a group without members goes on
+    #[command(visible_alias = "reset")]
     Seek(seek::Options),
     /// Forget committed offsets of a topic
     OffsetDelete(offset_delete::Options),
