@@ -30,8 +30,6 @@ const BUFFER_BYTES: usize = 2048;
 const MAX_IN_FLIGHT: usize = 1024;
 /// Responses that are written together.
 const MAX_GATHERED: usize = 16;
-/// A decoded request takes at most this many times its size.
-const DECODED_PER_BYTE: usize = 32;
 /// Memory of a decoded element, by which `requests.max_elements` bounds a request.
 const ELEMENT_BYTES: usize = 128;
 /// Time for the last requests of a client that has left, such as a commit it did not wait for.
@@ -158,8 +156,7 @@ impl Connection {
         let (frame, mut memory) = unless_stalled(self.patience(), reading).await?;
         let arrived = Instant::now();
         let (header, body) = RequestHeader::decode(frame)?;
-        let decoded_bytes =
-            (head.size * DECODED_PER_BYTE).min(limits.max_elements as usize * ELEMENT_BYTES);
+        let decoded_bytes = decoded_bytes(head).min(limits.max_elements as usize * ELEMENT_BYTES);
         let call = self.call(&header, method, arrived + limits.timeout());
         let request = Request {
             header,
@@ -220,6 +217,17 @@ impl Connection {
     fn patience(&self) -> Duration {
         Duration::from_millis(self.operations.config.server.stall_timeout_ms.into())
     }
+}
+
+/// The most memory that a request takes when it is decoded. Lists of short names grow most.
+/// Requests that wait hold their memory for long, so they are charged closer to their need.
+fn decoded_bytes(head: Head) -> usize {
+    let factor = match head.api {
+        ApiKey::JoinGroup | ApiKey::SyncGroup => 3,
+        ApiKey::Fetch => 8,
+        _ => 32,
+    };
+    1024 + head.size * factor
 }
 
 /// The responses in order; those that are ready at the same time come together.
