@@ -156,7 +156,7 @@ pub(super) fn delete(
     Ok((change, refusals))
 }
 
-/// Whether a member may ask for offsets in the epoch that it knows. Classic groups do not check.
+/// Whether a member may ask for offsets in the epoch that it knows. Any classic member may.
 ///
 /// # Errors
 /// It is none, or none in this epoch.

@@ -446,6 +446,23 @@ mod tests {
     }
 
     #[test]
+    fn only_a_snapshot_with_a_classic_group_has_the_newer_version() {
+        let change = classic::group::Change::PendingAdded("m".into(), 6);
+        let event = Event {
+            group: "g".into(),
+            change: Change::Classic { at_ms: 5, change },
+        };
+        let mut state = State::default();
+        assert_eq!(snapshot::encode(&state)[..2], [8, 1]);
+        state.apply(&event).unwrap();
+        assert_eq!(snapshot::encode(&state)[..2], [8, 2]);
+        assert_eq!(
+            hex(&encode(&[event])),
+            "0801120e0a01675a0908051a050a016d1006"
+        );
+    }
+
+    #[test]
     fn other_versions_are_refused() {
         let message = wire::CoordinatorEvents {
             version: VERSION + 1,

@@ -1,0 +1,148 @@
+//! The way of an entry: proposed and projected onto its groups, then applied or retracted.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use highwater_consensus::machine::{CommittedEntry, EntryKind, NewEntry, Unlawful};
+use highwater_storage::RaftIndex;
+
+use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
+use crate::event::{Change, Event};
+use crate::group::Group;
+use crate::wire;
+
+impl CoordinatorMachine {
+    /// See [`Machine::proposed`](highwater_consensus::machine::Machine::proposed).
+    pub fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
+        let events = wire::decode(&entry.data).expect("decide proposes events of this version");
+        self.project(index, &events);
+        self.proposals.push_back(Proposal {
+            index,
+            events,
+            growth_bytes: growth_bytes(entry),
+        });
+    }
+
+    /// The groups whose members the last proposal changes.
+    pub(crate) fn last_proposed_groups(&self) -> BTreeSet<&Arc<str>> {
+        let events = self
+            .proposals
+            .back()
+            .into_iter()
+            .flat_map(|last| &last.events);
+        let events = events.filter(|event| event.change.is_of_members());
+        events.map(|event| &event.group).collect()
+    }
+
+    fn project(&mut self, index: RaftIndex, events: &[Event]) {
+        for event in events {
+            let is_new = self.shared(&event.group).is_none();
+            if !event.change.is_of_members() && !is_new {
+                continue;
+            }
+            let shared = self.shared(&event.group).cloned();
+            let projected = self
+                .projected
+                .entry(Arc::clone(&event.group))
+                .or_insert(Projected {
+                    group: shared,
+                    last: index,
+                });
+            projected.last = index;
+            match &event.change {
+                Change::Removed => projected.group = None,
+                Change::OffsetsCommitted { at_ms, .. } => {
+                    projected
+                        .group
+                        .get_or_insert_with(|| Arc::new(Group::new(*at_ms)));
+                }
+                // Whether the group goes with its offsets is known when it is applied. Until then
+                // it is one without members.
+                Change::OffsetsExpired { .. } | Change::OffsetsRemoved(_) => {}
+                change => {
+                    let at_ms = change.dated_ms().unwrap_or(0);
+                    let group = projected
+                        .group
+                        .get_or_insert_with(|| Arc::new(Group::new(at_ms)));
+                    Arc::make_mut(group)
+                        .apply(change)
+                        .expect("decide proposes lawful events");
+                }
+            }
+        }
+    }
+
+    /// See [`Machine::retract`](highwater_consensus::machine::Machine::retract).
+    pub fn retract(&mut self, from: RaftIndex) {
+        let before = self.proposals.len();
+        while self
+            .proposals
+            .pop_back_if(|proposal| proposal.index >= from)
+            .is_some()
+        {}
+        if self.proposals.len() == before {
+            return;
+        }
+        self.projected.clear();
+        let proposals = std::mem::take(&mut self.proposals);
+        for proposal in &proposals {
+            self.project(proposal.index, &proposal.events);
+        }
+        self.proposals = proposals;
+    }
+
+    /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).
+    /// Returns the events.
+    ///
+    /// # Errors
+    /// [`Unlawful`] when no correct coordinator of a known version wrote the entry; the state is
+    /// then good for nothing.
+    pub(crate) fn apply(&mut self, entry: &CommittedEntry) -> Result<Vec<Event>, Unlawful> {
+        let unlawful = |reason| Unlawful {
+            index: entry.index,
+            reason,
+        };
+        if entry.kind != EntryKind::Events {
+            return Err(unlawful("a coordinator's log holds no records".to_owned()));
+        }
+        let events = wire::decode(&entry.data).map_err(unlawful)?;
+        for event in &events {
+            self.applied.apply(event).map_err(unlawful)?;
+            let dated_ms = event.change.dated_ms().unwrap_or(self.latest_ms);
+            self.latest_ms = self.latest_ms.max(dated_ms);
+        }
+        while self
+            .proposals
+            .pop_front_if(|proposal| proposal.index <= entry.index)
+            .is_some()
+        {}
+        for Event { group, .. } in &events {
+            let is_through = |projected: &Projected| projected.last <= entry.index;
+            if self.projected.get(group).is_some_and(is_through) {
+                let projected = self.projected.remove(group);
+                debug_assert!(
+                    self.is_as_projected(group, projected),
+                    "live state is not what the log says"
+                );
+            }
+        }
+        Ok(events)
+    }
+
+    /// Whether the members that the log gave a group are those that were decided on. A group
+    /// without members may have gone with its offsets.
+    fn is_as_projected(&self, group: &str, projected: Option<Projected>) -> bool {
+        let decided = projected.and_then(|projected| projected.group);
+        let applied = self.applied.get(group).map(|entry| &entry.group);
+        match (decided, applied) {
+            (Some(decided), Some(applied)) if decided.classic.is_some() => {
+                decided.is_empty() || decided.classic == applied.classic
+            }
+            (Some(decided), Some(applied)) => decided.is_empty() || decided == *applied,
+            (decided, applied) => {
+                decided.is_none_or(|group| group.is_empty())
+                    && applied.is_none_or(|group| group.is_empty())
+            }
+        }
+    }
+}
