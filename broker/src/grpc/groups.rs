@@ -83,7 +83,6 @@ impl GroupsService for Groups {
             epoch: request.member_epoch,
             instance: &request.instance_id,
             client_id: &request.client_id,
-            client_host: "",
             dialect: Dialect::Native,
             rack: &request.rack,
             session_timeout_ms: request.session_timeout_ms,

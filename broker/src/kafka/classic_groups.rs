@@ -12,8 +12,8 @@ use tracing::debug;
 
 use super::call::Call;
 use super::members;
-use crate::ops::Groups;
 use crate::ops::classic::{Join, Joined, MemberId, Profile, Protocol, SyncGroup};
+use crate::ops::{Groups, client_host};
 
 /// The first JoinGroup whose clients repeat it with an offered id (KIP-394).
 const OFFERS_IDS: i16 = 4;
@@ -65,7 +65,7 @@ fn join_of(groups: &Groups, call: &Call, request: &JoinGroupRequest) -> Join {
         id: member.into(),
         instance: identity.instance,
         client_id: members::label(&call.client_id).to_owned(),
-        client_host: members::host(call),
+        client_host: client_host(&call.caller),
         session_timeout_ms,
         rebalance_timeout_ms: rebalance_timeout_ms.unwrap_or(session_timeout_ms),
         protocols: protocols.collect(),

@@ -72,7 +72,6 @@ async fn answer(
         epoch: request.member_epoch.into(),
         instance: request.instance_id.as_deref().unwrap_or_default(),
         client_id: members::label(&call.client_id),
-        client_host: &members::host(call),
         dialect: Dialect::Kafka(omitted),
         rack: request.rack_id.as_deref().unwrap_or_default(),
         session_timeout_ms: 0,

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::call::Call;
 use crate::ops::Groups;
 use crate::ops::classic::Identity;
 
@@ -30,12 +29,6 @@ pub(super) fn new_id(prefix: &str) -> String {
 /// As much of a name as a group keeps.
 pub(super) fn label(name: &str) -> &str {
     &name[..name.floor_char_boundary(MAX_LABEL_BYTES)]
-}
-
-/// The client's IP address; empty if it is not known.
-pub(super) fn host(call: &Call) -> String {
-    let address = call.address.map(|address| address.ip().to_canonical());
-    address.map_or_else(String::new, |ip| ip.to_string())
 }
 
 /// The rebalance timeout that a member gets, if it asks for one.

@@ -28,7 +28,7 @@ use crate::coordinator::{
     Presence, Subscription,
 };
 
-pub(crate) use intake::is_about_regex;
+pub(crate) use intake::{client_host, is_about_regex};
 pub(crate) use unchecked_commit::OffsetChange;
 
 /// Time kept back from a call's deadline, so that the answer still gets out.
@@ -52,7 +52,6 @@ pub(crate) struct Heartbeat<'a> {
     /// The name under which it comes back with another id; may be empty, as the others below.
     pub(crate) instance: &'a str,
     pub(crate) client_id: &'a str,
-    pub(crate) client_host: &'a str,
     pub(crate) dialect: Dialect,
     pub(crate) rack: &'a str,
     /// 0: as the broker is set.
@@ -160,7 +159,7 @@ impl Groups {
         let coordinators = &self.coordinators;
         let group = allowed(caller, beat.group, Permission::Read)?;
         let config = &coordinators.config.groups;
-        let mut heartbeat = intake::heartbeat(&beat, &group, config)?;
+        let mut heartbeat = intake::heartbeat(caller, &beat, &group, config)?;
         // What an expression matches is found by the coordinator, which knows no callers.
         let topics = heartbeat
             .subscription

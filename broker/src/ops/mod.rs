@@ -41,7 +41,9 @@ pub(crate) use crate::replica::PartitionName;
 pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::partition_findings;
-pub(crate) use groups::{Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, is_about_regex};
+pub(crate) use groups::{
+    Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, client_host, is_about_regex,
+};
 pub(crate) use limits::within;
 pub(crate) use long_poll::{PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};

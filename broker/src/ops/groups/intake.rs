@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 
 use super::{Heartbeat, OffsetToCommit};
+use crate::access::Caller;
 use crate::config::GroupsConfig;
 use crate::coordinator::classic::Join;
 use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, Presence, Subscription};
@@ -66,8 +67,17 @@ pub(super) fn check_items(count: usize, config: &GroupsConfig) -> Result<(), Api
     within(count, "partitions", "groups.max_items", config.max_items)
 }
 
+/// The IP address that is shown for a member; empty if it is not known.
+pub(crate) fn client_host(caller: &Caller) -> String {
+    let address = caller.client().and_then(|client| client.address);
+    address.map_or_else(String::new, |address| {
+        address.ip().to_canonical().to_string()
+    })
+}
+
 /// A heartbeat without time and topics.
 pub(super) fn heartbeat(
+    caller: &Caller,
     beat: &Heartbeat<'_>,
     group: &Arc<str>,
     config: &GroupsConfig,
@@ -113,7 +123,7 @@ pub(super) fn heartbeat(
         instance,
         rack: (!beat.rack.is_empty()).then(|| beat.rack.to_owned()),
         client_id: beat.client_id.to_owned(),
-        client_host: beat.client_host.to_owned(),
+        client_host: client_host(caller),
         dialect: beat.dialect,
         rebalance_timeout_ms: rebalance_timeout_ms(beat.rebalance_timeout_ms, config)?,
         session_timeout_ms: match beat.session_timeout_ms {

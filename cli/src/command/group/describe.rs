@@ -267,12 +267,16 @@ fn age(seconds: Option<f64>) -> String {
 
 impl Described {
     fn text(&self) -> String {
+        let assignor = match self.assignor.as_str() {
+            "" => "-",
+            name => name,
+        };
         let mut summary = Summary::default();
         summary
             .line("GROUP", &self.group)
             .line("STATE", self.state)
             .line("EPOCH", self.epoch)
-            .line("ASSIGNOR", &self.assignor)
+            .line("ASSIGNOR", assignor)
             .line("COORDINATOR", self.coordinator)
             .line("MEMBERS", self.members.len())
             .line("LAG", self.lag)
