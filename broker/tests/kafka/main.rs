@@ -6,6 +6,7 @@ mod administration;
 mod bad_input;
 mod connection;
 mod fetch;
+mod groups;
 mod metadata;
 mod produce;
 mod records;

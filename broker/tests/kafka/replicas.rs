@@ -11,7 +11,7 @@ use crate::connection::Connection;
 use crate::records::*;
 
 /// Three brokers, each in the rack of its number.
-async fn cluster() -> Vec<Broker> {
+pub(crate) async fn cluster() -> Vec<Broker> {
     let peers = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
     let seeds = peers
         .each_ref()
