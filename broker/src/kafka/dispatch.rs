@@ -96,7 +96,8 @@ handlers! {
     IncrementalAlterConfigs => configs::edit(topics);
     ListConfigResources => configs::list_resources(cluster, topics);
     DescribeTopicPartitions => partitions::describe(cluster, topics);
-    DescribeLogDirs => partitions::log_dirs(topics);
+    DescribeLogDirs => log_dirs::describe(topics);
+    AlterReplicaLogDirs => log_dirs::alter(topics);
     DescribeProducers => partitions::producers(topics);
     AlterPartitionReassignments => reassignments::alter(placement);
     ListPartitionReassignments => reassignments::list(placement);

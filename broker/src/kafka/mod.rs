@@ -23,6 +23,7 @@ mod group_offsets;
 mod ids;
 mod items;
 mod list_offsets;
+mod log_dirs;
 mod members;
 mod metadata;
 mod not_enabled;

@@ -1,18 +1,15 @@
-//! DescribeTopicPartitions, DescribeLogDirs and DescribeProducers.
+//! DescribeTopicPartitions and DescribeProducers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
-    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
     DescribeProducersPartitionResponse, DescribeProducersRequest, DescribeProducersResponse,
     DescribeProducersTopicResponse, DescribeTopicPartitionsNextCursor,
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
     MetadataResponsePartition, ProducerState,
 };
-use highwater_proto::PartitionIndex;
 
 use super::call::Call;
 use super::items::{self, PartitionKey};
@@ -97,59 +94,6 @@ fn paged(partition: MetadataResponsePartition) -> DescribeTopicPartitionsRespons
         eligible_leader_replicas: Some(Vec::new()),
         last_known_elr: Some(Vec::new()),
         offline_replicas: partition.offline_replicas,
-    }
-}
-
-/// The data directory is the only log directory.
-pub(super) async fn log_dirs(
-    topics: &Topics,
-    call: &Call,
-    request: DescribeLogDirsRequest,
-) -> DescribeLogDirsResponse {
-    let mut sizes = match topics.log_sizes(&call.caller) {
-        Ok(sizes) => sizes,
-        Err(error) => {
-            return DescribeLogDirsResponse {
-                error_code: call.code(&error),
-                ..Default::default()
-            };
-        }
-    };
-    if let Some(wanted) = request.topics {
-        let all = std::mem::take(&mut sizes);
-        for DescribableLogDirTopic { topic, partitions } in wanted {
-            let Some(here) = all.get(&topic) else {
-                continue;
-            };
-            let indexes = partitions
-                .iter()
-                .map(|index| PartitionIndex(index.cast_unsigned()));
-            sizes
-                .entry(topic)
-                .or_default()
-                .extend(indexes.filter_map(|index| here.get_key_value(&index)));
-        }
-    }
-    let partition = |(index, bytes): (PartitionIndex, u64)| DescribeLogDirsPartition {
-        partition_index: index.0.cast_signed(),
-        partition_size: bytes.cast_signed(),
-        ..Default::default()
-    };
-    let topic = |(name, partitions): (_, BTreeMap<_, _>)| DescribeLogDirsTopic {
-        name,
-        partitions: partitions.into_iter().map(partition).collect(),
-    };
-    let data_dir = &topics.config.data_dir;
-    let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.clone());
-    let directory = DescribeLogDirsResult {
-        log_dir: data_dir.display().to_string(),
-        topics: sizes.into_iter().map(topic).collect(),
-        usable_bytes: i64::try_from(topics.health.free_bytes()).unwrap_or(i64::MAX),
-        ..Default::default()
-    };
-    DescribeLogDirsResponse {
-        results: vec![directory],
-        ..Default::default()
     }
 }
 

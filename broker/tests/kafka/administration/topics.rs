@@ -288,3 +288,27 @@ async fn a_write_shows_in_log_dirs_and_producers() {
     assert_eq!(partitions[1].active_producers, []);
     assert_eq!(partitions[2].error_code, ErrorCode::UnknownTopicOrPartition);
 }
+
+#[tokio::test]
+async fn the_data_directory_is_the_only_place_for_a_replica() {
+    let (_broker, mut kafka) = start().await;
+    create(&mut kafka, topic("a", &[])).await;
+    let described = kafka.ask(4, DescribeLogDirsRequest { topics: None }).await;
+    let own = described.results[0].log_dir.as_str();
+    for (path, index, expected) in [
+        (own, 1, ErrorCode::None),
+        (own, 2, ErrorCode::ReplicaNotAvailable),
+        ("/elsewhere", 1, ErrorCode::LogDirNotFound),
+    ] {
+        let topics = vec![AlterReplicaLogDirTopic {
+            name: "a".into(),
+            partitions: vec![index],
+        }];
+        let dirs = vec![AlterReplicaLogDir {
+            path: path.into(),
+            topics,
+        }];
+        let response = kafka.ask(2, AlterReplicaLogDirsRequest { dirs }).await;
+        assert_eq!(response.results[0].partitions[0].error_code, expected);
+    }
+}
