@@ -23,7 +23,7 @@ pub enum Feature {
     /// Topics with a name that begins with `__`, a cleanup policy other than `delete`, or a
     /// `max.message.bytes` outside 128 bytes to 16 MiB.
     KafkaTopics,
-    /// Consumer groups with state that only Kafka's protocols have.
+    /// Groups of Kafka's classic protocol.
     KafkaGroups,
 }
 
@@ -48,7 +48,7 @@ impl fmt::Display for Feature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::KafkaTopics => "a topic with this name or these settings",
-            Self::KafkaGroups => "a consumer group over Kafka's protocol",
+            Self::KafkaGroups => "a group of Kafka's classic protocol",
         })
     }
 }

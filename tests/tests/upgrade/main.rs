@@ -12,6 +12,7 @@ mod wanderer;
 
 use std::io::Write as _;
 
+use highwater_proto::Reason;
 use highwater_tests::checker::{Circumstances, check};
 use highwater_tests::workload::client_run::ClientRun;
 use readers::Readers;
@@ -23,15 +24,22 @@ const PARTITIONS: u32 = 4;
 /// More than the producer has on its way: every partition has its leader again.
 const RECORDS: u64 = 2_500;
 
-#[test]
-fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
-    let Some(released) = std::env::var_os("UPGRADE_FROM") else {
+/// Brokers that run the release; `None` if its programs are not there.
+fn released_cluster() -> Option<Scene> {
+    let released = std::env::var_os("UPGRADE_FROM");
+    if released.is_none() {
         // Past the harness, which keeps what succeeding tests print to itself.
         let said = "skipped: no programs of a release: tests/tests/upgrade/run builds them\n";
         std::io::stderr().write_all(said.as_bytes()).unwrap();
+    }
+    released.map(|folder| Scene::new(folder.into()))
+}
+
+#[test]
+fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
+    let Some(mut scene) = released_cluster() else {
         return;
     };
-    let mut scene = Scene::new(released.into());
     let places = scene.topic(TOPIC, PARTITIONS);
     let runtime = scene.runtime.clone();
     let run = ClientRun::start(&runtime, scene.cluster.addresses(), TOPIC, places).unwrap();
@@ -68,4 +76,30 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
     for group in readers::GROUPS {
         assert_eq!(scene.committed(group), ends, "{group} has read everything");
     }
+}
+
+#[test]
+fn a_new_feature_waits_for_the_last_broker_and_then_keeps_the_release_out() {
+    let Some(mut scene) = released_cluster() else {
+        return;
+    };
+    // Broker 1 leads the controller, so it drops the levels from the others' registrations.
+    for number in [3, 2, 1] {
+        let refusal = scene.compacted_topic(3, "table").unwrap_err();
+        assert_eq!(refusal.reason(), Reason::Unsupported, "{refusal}");
+        scene.cluster.terminate(number).unwrap();
+        scene.start(number, Version::Today);
+    }
+    assert_eq!(scene.feature_level(), 1);
+    scene.compacted_topic(3, "table").unwrap();
+
+    scene.cluster.terminate(2).unwrap();
+    let refusal = format!("{:#}", scene.try_start(2, Version::Released).unwrap_err());
+    assert!(
+        refusal.contains("version 2") || refusal.contains("feature level 2"),
+        "{refusal}"
+    );
+    scene.start(2, Version::Today);
+    scene.compacted_topic(2, "another").unwrap();
+    assert_eq!(scene.feature_level(), 2);
 }

@@ -56,6 +56,12 @@ impl Scene {
 
     /// Starts a broker that is down, with the program of a version.
     pub(crate) fn start(&mut self, number: u32, version: Version) {
+        self.try_start(number, version).unwrap();
+        println!("broker {number} runs {version:?}");
+    }
+
+    /// The same for a start that may fail.
+    pub(crate) fn try_start(&mut self, number: u32, version: Version) -> anyhow::Result<()> {
         let program = match version {
             Version::Released => self.released.join("highwater-broker"),
             Version::Today => Path::new(env!("CARGO_BIN_EXE_broker-under-test")).to_owned(),
@@ -63,8 +69,7 @@ impl Scene {
         let link = link(&self.links, number);
         std::fs::remove_file(&link).unwrap();
         symlink(program, link).unwrap();
-        self.cluster.start(number).unwrap();
-        println!("broker {number} runs {version:?}");
+        self.cluster.start(number)
     }
 
     /// The command line of the release.
@@ -85,6 +90,20 @@ impl Scene {
             .config("segment.bytes", 65_536);
         let created = self.runtime.block_on(self.admin.create_topic(topic));
         places(created.unwrap().id.unwrap(), partitions)
+    }
+
+    /// Asks a broker for a topic that needs feature level 2.
+    pub(crate) fn compacted_topic(
+        &self,
+        number: u32,
+        name: &str,
+    ) -> Result<(), highwater_client::Error> {
+        let address = self.cluster.broker(number).address().to_string();
+        let topic = NewTopic::new(name).config("cleanup.policy", "compact");
+        self.runtime.block_on(async {
+            let admin = Client::connect(&address).await?.admin();
+            admin.create_topic(topic).await.map(drop)
+        })
     }
 
     pub(crate) fn feature_level(&self) -> u32 {
