@@ -145,7 +145,7 @@ async fn check_keys(client: &Client) {
     );
 }
 
-fn unpacked(name: &str) -> TempDir {
+pub(crate) fn unpacked(name: &str) -> TempDir {
     let archive = format!("tests/released/data/{name}.tar.gz");
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
     let folder = tempfile::tempdir().unwrap();
@@ -159,7 +159,7 @@ fn unpacked(name: &str) -> TempDir {
     folder
 }
 
-async fn started(data: &TempDir) -> (Broker, Client) {
+pub(crate) async fn started(data: &TempDir) -> (Broker, Client) {
     let broker = Broker::builder().data_dir(data.path()).configure(|config| {
         config.storage.journal_file_bytes = 1 << 20;
         config.storage.reserve_bytes = 0;
@@ -172,7 +172,7 @@ async fn started(data: &TempDir) -> (Broker, Client) {
     (broker, client)
 }
 
-async fn values(client: &Client, topic: &str, partition: u32) -> Vec<String> {
+pub(crate) async fn values(client: &Client, topic: &str, partition: u32) -> Vec<String> {
     let text = |record: ConsumedRecord| String::from_utf8(record.value.unwrap().to_vec()).unwrap();
     records(client, topic, partition)
         .await
@@ -181,7 +181,7 @@ async fn values(client: &Client, topic: &str, partition: u32) -> Vec<String> {
         .collect()
 }
 
-async fn records(client: &Client, topic: &str, partition: u32) -> Vec<ConsumedRecord> {
+pub(crate) async fn records(client: &Client, topic: &str, partition: u32) -> Vec<ConsumedRecord> {
     let end = client
         .admin()
         .find_offset(topic, partition, Start::Latest)
