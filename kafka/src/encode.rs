@@ -100,7 +100,7 @@ impl Writer {
         }
     }
 
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(any(test, feature = "client"))]
     /// Headers keep the old form of the client's id in flexible versions.
     pub(crate) fn set_flexible(&mut self, is_flexible: bool) {
         self.is_flexible = is_flexible;

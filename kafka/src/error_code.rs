@@ -200,7 +200,7 @@ impl Encode for ErrorCode {
     }
 }
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, feature = "client"))]
 impl crate::decode::Decode for ErrorCode {
     const SMALLEST: usize = 2;
 

@@ -1,5 +1,5 @@
 //! Kafka's wire protocol, as a broker speaks it: requests are decoded, responses encoded, in all
-//! versions that Kafka 4.4 knows.
+//! versions that Kafka 4.4 knows. The feature `client` adds the other direction.
 //!
 //! The crate is pure: frames come in as [`Bytes`](bytes::Bytes) and go out as a list of them.
 //!
@@ -44,6 +44,8 @@
 mod schema;
 
 mod api;
+#[cfg(any(test, feature = "client"))]
+mod client;
 pub mod consumer_protocol;
 mod decode;
 mod encode;
@@ -55,6 +57,8 @@ mod record_batches;
 pub mod testing;
 
 pub use api::{ApiKey, Request, Response};
+#[cfg(any(test, feature = "client"))]
+pub use client::ClientRequest;
 pub use decode::{DecodeError, Problem};
 pub use encode::EncodeError;
 pub use error_code::ErrorCode;

@@ -24,11 +24,12 @@ impl Encode for RecordBatches {
     }
 }
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, feature = "client"))]
 impl crate::decode::Decode for RecordBatches {
     const SMALLEST: usize = 1;
 
     fn decode(reader: &mut crate::decode::Reader) -> Result<Self, crate::DecodeError> {
-        Bytes::decode(reader).map(|batches| Self(vec![batches]))
+        // Kafka may send null for a partition without records.
+        Option::<Bytes>::decode(reader).map(|batches| Self(Vec::from_iter(batches)))
     }
 }

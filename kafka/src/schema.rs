@@ -110,12 +110,12 @@ macro_rules! default {
 
 /// Structs that the broker decodes.
 macro_rules! requests {
-    ($($table:tt)*) => { structs! { [all()] [any(test, feature = "testing")] $($table)* } };
+    ($($table:tt)*) => { structs! { [all()] [any(test, feature = "client")] $($table)* } };
 }
 
 /// Structs that the broker encodes.
 macro_rules! responses {
-    ($($table:tt)*) => { structs! { [any(test, feature = "testing")] [all()] $($table)* } };
+    ($($table:tt)*) => { structs! { [any(test, feature = "client")] [all()] $($table)* } };
 }
 
 /// Structs with their defaults, a decoder and an encoder where the two conditions hold.

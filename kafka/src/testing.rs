@@ -1,16 +1,15 @@
-//! The client's side of the protocol, and messages that chance makes up. For tests.
+//! Messages that chance makes up. For tests.
 
 use std::fmt::Debug;
 
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::decode::{Decode, DecodeError, Reader};
-use crate::encode::{Encode, EncodeError, TaggedFields, Writer};
-use crate::header::decode_body;
+use crate::decode::Decode;
+use crate::encode::Encode;
 pub use crate::messages::visit_all;
 use crate::schema::Field;
-use crate::{ApiKey, ErrorCode, RecordBatches, Request, RequestHeader, Response};
+use crate::{ErrorCode, RecordBatches, Request};
 
 /// A message that both sides can write and read.
 pub trait TwoWay: Encode + Decode + MadeUp + Clone + Debug + PartialEq {}
@@ -21,45 +20,6 @@ impl<T: Encode + Decode + MadeUp + Clone + Debug + PartialEq> TwoWay for T {}
 pub trait Visitor {
     /// Does it with one.
     fn visit<R: Request<Response: TwoWay> + TwoWay>(&mut self);
-}
-
-impl RequestHeader {
-    /// The frame of a request behind this header, without the size before it.
-    ///
-    /// # Errors
-    /// If the version cannot carry what the request says.
-    pub fn encode_request<R: Request + Encode>(&self, request: &R) -> Result<Bytes, EncodeError> {
-        let mut writer = Writer::new(self.version, false);
-        (self.api as i16).encode(&mut writer);
-        self.version.encode(&mut writer);
-        self.correlation_id.encode(&mut writer);
-        writer.field(
-            const { &Field::new("RequestHeader.client_id") },
-            &self.client_id,
-            &None,
-        );
-        writer.set_flexible(self.api.is_flexible(self.version));
-        writer.end_of_struct(&TaggedFields::default());
-        request.encode(&mut writer);
-        Ok(Bytes::from(writer.finish()?.concat()).slice(4..))
-    }
-
-    /// The response in a frame, without the size before it, and the number of its request.
-    ///
-    /// # Errors
-    /// If the frame is malformed.
-    pub fn decode_response<R: Response + Decode>(
-        &self,
-        frame: Bytes,
-    ) -> Result<(i32, R), DecodeError> {
-        let budget = usize::MAX;
-        let is_flexible = self.api.is_flexible(self.version) && self.api != ApiKey::ApiVersions;
-        let mut reader = Reader::new(frame, self.version, is_flexible, budget);
-        let correlation_id = i32::decode(&mut reader)?;
-        reader.tagged_fields(&mut |_, _| Ok(false))?;
-        let response = decode_body(self.api, self.version, reader.rest(), budget)?;
-        Ok((correlation_id, response))
-    }
 }
 
 /// Random numbers that a seed repeats, and the version that messages are made up for.

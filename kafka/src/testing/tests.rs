@@ -1,4 +1,6 @@
 use super::*;
+use crate::header::decode_body;
+use crate::{ApiKey, RequestHeader};
 
 const BUDGET: usize = 1 << 20;
 
