@@ -55,6 +55,7 @@ mod metadata;
 mod offset_commit;
 mod offsets;
 mod producer;
+mod raw;
 mod recovery;
 mod retry;
 mod tls;
@@ -79,6 +80,8 @@ pub use highwater_proto::batch::{Compression, Header, Headers};
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
 pub use offsets::{FoundOffset, Start};
 pub use producer::{Acks, Delivery, Producer, ProducerBuilder, Receipt, Record};
+#[doc(hidden)]
+pub use raw::RawClient;
 pub use recovery::{LostPartition, SilentBroker, Survivor};
 pub use tls::{Tls, TlsProblem};
 

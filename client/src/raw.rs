@@ -1,0 +1,106 @@
+//! Single requests in the protocol's messages, for tools that handle record batches themselves.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_proto::{ApiError, Offset, Reason, v1};
+use v1::fetch_service_client::FetchServiceClient;
+use v1::produce_outcome::Outcome;
+use v1::produce_service_client::ProduceServiceClient;
+
+use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
+use crate::offsets::at_leader;
+use crate::{Client, Error};
+
+/// Sends single requests to the right broker, and repeats them until the request timeout. It serves
+/// `highwater import` and `export` and is not a stable interface.
+#[derive(Clone)]
+pub struct RawClient {
+    cluster: Arc<Cluster>,
+}
+
+impl RawClient {
+    /// Shares the connections of `client`.
+    pub fn new(client: &Client) -> Self {
+        Self {
+            cluster: Arc::clone(&client.cluster),
+        }
+    }
+
+    /// Gets a new identity for an idempotent producer.
+    pub async fn init_producer_id(&self) -> Result<v1::InitProducerIdResponse, Error> {
+        let call = |line| async move {
+            let request = self.cluster.request(v1::InitProducerIdRequest::default());
+            let mut client = ProduceServiceClient::new(line);
+            client.init_producer_id(request).await
+        };
+        self.cluster.ask(Repeat::Safe, call).await
+    }
+
+    /// Appends a batch and returns its base offset. A batch without a producer id may be stored
+    /// more than once.
+    pub async fn produce(&self, to: &v1::TopicPartition, batch: Bytes) -> Result<Offset, Error> {
+        let message = &v1::ProduceRequest {
+            acks: v1::Acks::Quorum.into(),
+            items: vec![v1::ProduceItem {
+                partition: Some(to.clone()),
+                payload: Some(v1::produce_item::Payload::RecordBatch(batch)),
+            }],
+            ..Default::default()
+        };
+        let call = |line| async move {
+            let request = self.cluster.request(message.clone());
+            let response = ProduceServiceClient::new(line).produce(request).await?;
+            let first = response.into_inner().outcomes.pop();
+            match first
+                .and_then(|first| first.outcome)
+                .ok_or_else(no_answer)?
+            {
+                Outcome::Ack(ack) => Ok(Offset(ack.base_offset)),
+                Outcome::Error(error) => Err(error.into()),
+            }
+        };
+        at_leader(&self.cluster, &to.topic, to.partition, call).await
+    }
+
+    /// Reads the batches from `offset` on, without waiting for new ones.
+    pub async fn fetch(
+        &self,
+        from: &v1::TopicPartition,
+        offset: Offset,
+        max_bytes: u32,
+    ) -> Result<v1::FetchedPartition, Error> {
+        let message = &v1::FetchRequest {
+            partitions: vec![v1::FetchPartition {
+                partition: Some(from.clone()),
+                offset: offset.0,
+                max_bytes,
+                ..Default::default()
+            }],
+            max_bytes,
+            ..Default::default()
+        };
+        let call = |line| async move {
+            let mut client =
+                FetchServiceClient::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES);
+            let response = client.fetch(self.cluster.request(message.clone())).await?;
+            let fetched = response.into_inner().partitions.pop();
+            let mut fetched = fetched.ok_or_else(no_answer)?;
+            match fetched.error.take() {
+                Some(error) => Err(error.into()),
+                None => Ok(fetched),
+            }
+        };
+        at_leader(&self.cluster, &from.topic, from.partition, call).await
+    }
+
+    /// Commits offsets with their metadata.
+    pub async fn commit_offsets(&self, request: v1::CommitOffsetsRequest) -> Result<(), Error> {
+        self.cluster.commit_offsets(request).await
+    }
+}
+
+fn no_answer() -> ApiError {
+    let problem = "the broker answered nothing for the partition";
+    ApiError::new(Reason::UnknownServerError, problem)
+}
