@@ -8,8 +8,8 @@ use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand, ValueEnum};
 use crate::broker_address;
 use crate::command::declared::{apply, diff};
 use crate::command::{
-    bench, cluster, completion, consume, dev, group, man, produce, profile as profiles, tls, top,
-    topic,
+    bench, cluster, completion, consume, dev, group, man, mirror, produce, profile as profiles,
+    tls, top, topic,
 };
 use crate::profile::{Given, Said};
 use crate::tls_options::TlsOptions;
@@ -129,6 +129,10 @@ pub(crate) enum Command {
     Produce(produce::Options),
     /// Print records
     Consume(consume::Options),
+    /// Copy topics and their groups' offsets from a Kafka cluster
+    Import(mirror::ImportOptions),
+    /// Copy topics and their groups' offsets to a Kafka cluster
+    Export(mirror::ExportOptions),
     /// List, describe, seek and delete consumer groups
     #[command(subcommand)]
     Group(group::Command),

@@ -86,17 +86,23 @@ impl Context {
         }
     }
 
+    /// Waits for an answer from `addresses`, and tells the user if that takes long.
+    pub(crate) async fn wait_for<T>(&self, addresses: &str, answer: impl Future<Output = T>) -> T {
+        let mut answer = pin!(answer);
+        match timeout(PATIENCE, &mut answer).await {
+            Ok(answer) => answer,
+            Err(_) => {
+                self.note(&format!("waiting for {addresses} to answer"));
+                answer.await
+            }
+        }
+    }
+
     /// Connects to the cluster, in order to do `what`.
     pub(crate) async fn connect(&self, what: &str) -> Result<Client, Failure> {
         let addresses = self.brokers.join(",");
-        let mut connecting = pin!(self.client().connect(&addresses));
-        let connected = match timeout(PATIENCE, &mut connecting).await {
-            Ok(connected) => connected,
-            Err(_) => {
-                self.note(&format!("waiting for {addresses} to answer"));
-                connecting.await
-            }
-        };
+        let connecting = self.client().connect(&addresses);
+        let connected = self.wait_for(&addresses, connecting).await;
         connected.map_err(|error| {
             let failure = explain_connect(what, &addresses, &error);
             match &self.profile {

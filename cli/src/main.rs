@@ -53,8 +53,8 @@ use tracing_subscriber::EnvFilter;
 use arguments::{Arguments, Command};
 use command::declared::{apply, diff};
 use command::{
-    bench, cluster, completion, consume, dev, group, man, produce, profile as profiles, tls, top,
-    topic,
+    bench, cluster, completion, consume, dev, group, man, mirror, produce, profile as profiles,
+    tls, top, topic,
 };
 use context::Context;
 use failure::Failure;
@@ -94,6 +94,8 @@ async fn run(command: Command, given: Given, context: &Context) -> Result<(), Fa
         Command::Apply(options) => apply::run(options, context).await,
         Command::Produce(options) => produce::run(options, context).await,
         Command::Consume(options) => consume::run(options, context).await,
+        Command::Import(options) => mirror::import(options, context).await,
+        Command::Export(options) => mirror::export(options, context).await,
         Command::Group(command) => group::run(command, context).await,
         Command::Cluster(command) => cluster::run(command, context).await,
         Command::Top(options) => top::run(options, context).await,

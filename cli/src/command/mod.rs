@@ -9,6 +9,7 @@ pub(crate) mod declared;
 pub(crate) mod dev;
 pub(crate) mod group;
 pub(crate) mod man;
+pub(crate) mod mirror;
 pub(crate) mod produce;
 pub(crate) mod profile;
 pub(crate) mod tls;

@@ -51,7 +51,7 @@ pub(crate) struct Options {
 }
 
 /// Reads an interval. Without a pause the looks would be all that a broker is busy with.
-fn parse_interval(text: &str) -> Result<Time, String> {
+pub(super) fn parse_interval(text: &str) -> Result<Time, String> {
     let interval: Time = text.parse()?;
     if interval.0 < INTERVAL_MIN {
         return Err(format!("it is at least {} ms", INTERVAL_MIN.as_millis()));

@@ -1,0 +1,204 @@
+//! `highwater import` and `highwater export`: the same copy in two directions.
+
+mod kafka;
+mod report;
+
+use std::time::Duration;
+
+use clap::Args;
+use highwater_mirror::{
+    Cluster, Error, Event, Groups, HighwaterCluster, Mirror, is_internal_topic,
+};
+use highwater_terminal::{Time, parse_at_least_one};
+
+use self::kafka::{KafkaOptions, KafkaUrl};
+use self::report::Report;
+use super::top::parse_interval;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::interrupts::Interrupts;
+use crate::near_names::near_names;
+use crate::pair;
+use crate::selection::{Kind, Selection};
+
+/// How long a copy that does not follow waits for a cluster, unless told otherwise.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Options of `highwater import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportOptions {
+    /// The Kafka cluster to copy from; several brokers with commas between them
+    #[arg(long, value_name = "kafka://HOST:PORT")]
+    from: KafkaUrl,
+
+    #[command(flatten)]
+    copy: CopyOptions,
+}
+
+/// Options of `highwater export`.
+#[derive(Debug, Args)]
+pub(crate) struct ExportOptions {
+    /// The Kafka cluster to copy to; several brokers with commas between them
+    #[arg(long, value_name = "kafka://HOST:PORT")]
+    to: KafkaUrl,
+
+    #[command(flatten)]
+    copy: CopyOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run the same command again to continue a copy, however it ended. Nothing else may write to the \
+target topics until the copy is complete.")]
+struct CopyOptions {
+    /// Names of topics in the source
+    #[arg(value_name = "TOPIC", required = true)]
+    topics: Vec<String>,
+
+    /// Take TOPIC as regular expressions that match a whole name; skips internal topics
+    #[arg(long)]
+    regex: bool,
+
+    /// Keep copying records and group offsets, and print the lag
+    #[arg(short, long)]
+    follow: bool,
+
+    /// Copy the offsets of this group only; may be repeated [default: all groups]
+    #[arg(short, long = "group", value_name = "GROUP")]
+    groups: Vec<String>,
+
+    /// Copy no group offsets
+    #[arg(long, conflicts_with = "groups")]
+    no_groups: bool,
+
+    /// Put this before the name of each topic in the target
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+
+    /// Replicas of the topics that are created [default: the target's]
+    #[arg(short, long, value_name = "COUNT", value_parser = parse_at_least_one)]
+    replicas: Option<u32>,
+
+    /// Configs of the topics that are created, in place of the source's; may be repeated
+    #[arg(short, long = "config", value_name = "NAME=VALUE", value_parser = pair::parse_config)]
+    configs: Vec<(String, String)>,
+
+    /// Time between two lag reports, and between two copies of the group offsets
+    #[arg(short, long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
+    interval: Time,
+
+    /// Stop retrying after a cluster has failed for this long [default: 2m; never with --follow]
+    #[arg(long, value_name = "TIME")]
+    timeout: Option<Time>,
+
+    /// Partitions that are copied at the same time
+    #[arg(long, value_name = "COUNT", default_value = "16", value_parser = parse_at_least_one)]
+    parallel: u32,
+
+    /// Check both clusters, show what is left to copy, and change nothing
+    #[arg(long, conflicts_with = "follow")]
+    dry_run: bool,
+
+    #[command(flatten)]
+    kafka: KafkaOptions,
+}
+
+/// Copies from Kafka to Highwater.
+pub(crate) async fn import(options: ImportOptions, context: &Context) -> Result<(), Failure> {
+    const WHAT: &str = "cannot import";
+    let ImportOptions { from, copy } = options;
+    let kafka = copy.kafka.connect(from, WHAT, context).await?;
+    let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
+    copy.run(&kafka, &highwater, context).await
+}
+
+/// Copies from Highwater to Kafka.
+pub(crate) async fn export(options: ExportOptions, context: &Context) -> Result<(), Failure> {
+    const WHAT: &str = "cannot export";
+    let ExportOptions { to, copy } = options;
+    let kafka = copy.kafka.connect(to, WHAT, context).await?;
+    let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
+    copy.run(&highwater, &kafka, context).await
+}
+
+impl CopyOptions {
+    async fn run(
+        &self,
+        source: &dyn Cluster,
+        target: &dyn Cluster,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        let topics = self.select_topics(source, context).await?;
+        let mut interrupts = Interrupts::listen()?;
+        let report = Report::new(context, self.follow.then_some(self.interval.0));
+        let on_event = |event: Event| report.event(event);
+        let mirror = Mirror::new(source, target, self.mirror_options(), &on_event);
+        tokio::select! {
+            () = mirror.run(&topics) => {}
+            failure = report.watch(&mirror) => return Err(failure),
+            status = interrupts.next() => {
+                context.end_with(status);
+                report.note("stopped: the same command continues the copy");
+            }
+        }
+        if self.dry_run {
+            report.note("dry run: nothing was changed");
+        }
+        report.finish(mirror.status())
+    }
+
+    /// The selected topics that the source has. Reports the others.
+    async fn select_topics(
+        &self,
+        source: &dyn Cluster,
+        context: &Context,
+    ) -> Result<Vec<String>, Failure> {
+        let names = source.topic_names().await;
+        let names = names.map_err(|error| failure("cannot list the source's topics", error))?;
+        let mut known: Vec<_> = names.iter().map(String::as_str).collect();
+        known.retain(|name| !(self.regex && is_internal_topic(name)));
+        let selection = Selection {
+            kind: Kind::Topic,
+            names: self.topics.clone(),
+            regex: self.regex,
+        };
+        for name in selection.unknown(&known) {
+            let why = "the source has no such topic, or hides it from this user";
+            let failure = Failure::new(format!("cannot copy topic \"{name}\""), why);
+            context.report(&match &near_names(name, known.iter().copied())[..] {
+                [] => failure,
+                near => failure.remedy(format!("did you mean {}?", near.join(" or "))),
+            });
+        }
+        let selected = selection.select(known)?;
+        if self.regex && selected.is_empty() {
+            let what = format!("cannot select topics by {}", self.topics.join(" "));
+            return Err(Failure::new(what, "no topic of the source matches"));
+        }
+        Ok(selected.into_iter().map(str::to_owned).collect())
+    }
+
+    fn mirror_options(&self) -> highwater_mirror::Options {
+        let default_timeout = (!self.follow).then_some(DEFAULT_TIMEOUT);
+        highwater_mirror::Options {
+            follow: self.follow,
+            dry_run: self.dry_run,
+            prefix: self.prefix.clone().unwrap_or_default(),
+            replicas: self.replicas,
+            configs: self.configs.iter().cloned().collect(),
+            groups: if self.groups.is_empty() && !self.no_groups {
+                Groups::All
+            } else {
+                Groups::Named(self.groups.clone())
+            },
+            interval: self.interval.0,
+            timeout: self.timeout.map(|time| time.0).or(default_timeout),
+            parallel: self.parallel as usize,
+        }
+    }
+}
+
+fn failure(what: impl Into<String>, error: Error) -> Failure {
+    let failure = Failure::new(what, error.message);
+    error.remedy.into_iter().fold(failure, Failure::remedy)
+}

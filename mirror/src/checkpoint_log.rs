@@ -1,0 +1,127 @@
+//! The checkpoints of one partition, in a partition of a companion topic in the target.
+//!
+//! A checkpoint counts only if it is stored at the offset that it names. That makes an append a
+//! compare-and-set: one that arrives late, twice, or after another run's is ignored by all readers.
+//!
+//! Checkpoints are ordered by source offset and by target offset, so they are found by binary
+//! search and need not be held in memory.
+
+use std::ops::Range;
+use std::time::SystemTime;
+
+use highwater_proto::batch::{BatchBuilder, Compression, NewRecord};
+
+use crate::checkpoint::Checkpoint;
+use crate::offset_map::Anchor;
+use crate::repack::find_record;
+use crate::{Cluster, Error, Partition, Result};
+
+pub(crate) struct CheckpointLog<'a> {
+    pub(crate) cluster: &'a dyn Cluster,
+    pub(crate) partition: &'a Partition,
+}
+
+impl CheckpointLog<'_> {
+    pub(crate) async fn offsets(&self) -> Result<Range<u64>> {
+        let bounds = self.cluster.bounds(self.partition).await?;
+        Ok(bounds.start..bounds.end)
+    }
+
+    pub(crate) async fn append(&self, checkpoint: &Checkpoint) -> Result<()> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let mut builder = BatchBuilder::new();
+        let appended = builder.append(&NewRecord {
+            timestamp_ms: i64::try_from(now.as_millis()).unwrap_or_default(),
+            value: Some(&checkpoint.encode()),
+            ..NewRecord::default()
+        });
+        let batch = appended
+            .and_then(|_| builder.finish(Compression::None, None))
+            .map_err(|error| Error::permanent(format!("cannot encode a checkpoint: {error}")))?;
+        if self.cluster.append(self.partition, batch).await? != checkpoint.offset {
+            return Err(self.changed());
+        }
+        Ok(())
+    }
+
+    /// The error for a log that is not as it was read a moment ago.
+    pub(crate) fn changed(&self) -> Error {
+        Error::transient(format!("another run writes to {}", self.partition))
+    }
+
+    /// The first checkpoint that counts among `offsets`, in their order.
+    pub(crate) async fn find(
+        &self,
+        offsets: impl Iterator<Item = u64>,
+    ) -> Result<Option<Checkpoint>> {
+        for offset in offsets {
+            let checkpoint = self.read(offset).await?;
+            if checkpoint.offset == offset {
+                return Ok(Some(checkpoint));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The target offset of the first record at or after `source`.
+    pub(crate) async fn translate(&self, last: &Checkpoint, source: u64) -> Result<u64> {
+        let (before, after) = self.search(last, |first| first.source <= source).await?;
+        let limit = after.map_or(u64::MAX, |next| next.target);
+        Ok(before.map_or(limit, |before| before.map.to_target(source).min(limit)))
+    }
+
+    /// Deletes the checkpoints that describe only records before the target offset `start`.
+    pub(crate) async fn trim(&self, last: &Checkpoint, start: u64) -> Result<()> {
+        match self.search(last, |first| first.target <= start).await? {
+            (Some(needed), _) if needed.offset > self.offsets().await?.start => {
+                self.cluster.trim(self.partition, needed.offset).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The newest checkpoint up to `last` whose first anchor `is_before`, and the first anchor of
+    /// the one after it. At least one of them exists.
+    async fn search(
+        &self,
+        last: &Checkpoint,
+        is_before: impl Fn(Anchor) -> bool,
+    ) -> Result<(Option<Checkpoint>, Option<Anchor>)> {
+        if is_before(last.map.first()) {
+            return Ok((Some(last.clone()), None));
+        }
+        let (mut before, mut after) = (None, last.map.first());
+        let mut range = self.offsets().await?.start..last.offset;
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            match self.find(middle..range.end).await? {
+                // Left over from a deleted target topic of the same name.
+                Some(old) if old.target_topic != last.target_topic => range.start = old.offset + 1,
+                Some(found) if is_before(found.map.first()) => {
+                    range.start = found.offset + 1;
+                    before = Some(found);
+                }
+                Some(found) => {
+                    range.end = middle;
+                    after = found.map.first();
+                }
+                None => range.end = middle,
+            }
+        }
+        Ok((before, Some(after)))
+    }
+
+    async fn read(&self, offset: u64) -> Result<Checkpoint> {
+        let partition = self.partition;
+        // The log may have been trimmed since the search began.
+        let missing = || Error::transient(format!("{partition} lacks offset {offset}"));
+        let batch = self.cluster.batch_at(partition, offset).await?;
+        let record = find_record(batch.ok_or_else(missing)?, offset)?.ok_or_else(missing)?;
+        Checkpoint::decode(&record.value.unwrap_or_default()).ok_or_else(|| {
+            Error::permanent(format!(
+                "offset {offset} in {partition} is not a checkpoint"
+            ))
+            .remedy("if a newer version of highwater began this copy, continue with that one")
+        })
+    }
+}

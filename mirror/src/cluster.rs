@@ -1,0 +1,199 @@
+//! What a mirror needs from its source and its target.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use highwater_proto::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
+
+use crate::{Error, ErrorKind, Result};
+
+/// A cluster to copy from or to. Callers repeat what fails with a
+/// [transient](crate::ErrorKind::Transient) error.
+#[async_trait(?Send)]
+pub trait Cluster {
+    /// The names of all topics.
+    async fn topic_names(&self) -> Result<Vec<String>>;
+
+    /// The topic with this name, if it exists.
+    async fn topic(&self, name: &str) -> Result<Option<Topic>>;
+
+    /// The configs in force for a topic, by name.
+    async fn configs(&self, name: &str) -> Result<BTreeMap<String, Config>>;
+
+    /// Creates a topic. If it exists already, the error is transient: the caller looks again.
+    async fn create_topic(&self, topic: &NewTopic) -> Result<()>;
+
+    /// Increases the number of partitions of a topic to `total`.
+    async fn add_partitions(&self, name: &str, total: u32) -> Result<()>;
+
+    /// Where a partition starts and ends.
+    async fn bounds(&self, partition: &Partition) -> Result<Bounds>;
+
+    /// Reads about `max_bytes` from `offset` on, at least one batch if there is any. Does not wait.
+    async fn fetch(&self, partition: &Partition, offset: u64, max_bytes: u32) -> Result<Fetched>;
+
+    /// Gets a new identity for an idempotent producer.
+    async fn new_producer(&self) -> Result<Producer>;
+
+    /// Appends a batch and returns its base offset. A sequence number that does not fit is a
+    /// transient error.
+    async fn append(&self, partition: &Partition, batch: Bytes) -> Result<u64>;
+
+    /// Deletes the records before an offset.
+    async fn trim(&self, partition: &Partition, before: u64) -> Result<()>;
+
+    /// The ids of all consumer groups.
+    async fn groups(&self) -> Result<Vec<String>>;
+
+    /// The committed offsets of a group; none if the group does not exist.
+    async fn commits(&self, group: &str) -> Result<Commits>;
+
+    /// Sets offsets of a group without members.
+    async fn commit(&self, group: &str, commits: &Commits) -> Result<()>;
+}
+
+impl dyn Cluster + '_ {
+    /// The batch that holds `offset`, or else the next one. `None` if it was deleted or aborted.
+    pub(crate) async fn batch_at(
+        &self,
+        partition: &Partition,
+        offset: u64,
+    ) -> Result<Option<Bytes>> {
+        match self.fetch_some(partition, offset, 1).await {
+            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(None),
+            fetched => Ok(fetched?.batches.into_iter().next()),
+        }
+    }
+
+    /// Fetches, and treats an empty answer before the end as transient: Kafka throttles that way.
+    pub(crate) async fn fetch_some(
+        &self,
+        partition: &Partition,
+        offset: u64,
+        max_bytes: u32,
+    ) -> Result<Fetched> {
+        let fetched = self.fetch(partition, offset, max_bytes).await?;
+        if fetched.next_offset <= offset && offset < fetched.stable_end {
+            let problem = format!("{partition} returns nothing at offset {offset}");
+            return Err(Error::transient(problem));
+        }
+        Ok(fetched)
+    }
+}
+
+/// An existing topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topic {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its id; nil before Kafka 2.8.
+    pub id: TopicId,
+    /// Its number of partitions.
+    pub partitions: u32,
+}
+
+impl Topic {
+    /// One of its partitions.
+    pub fn partition(&self, index: u32) -> Partition {
+        Partition {
+            topic: Arc::clone(&self.name),
+            topic_id: self.id,
+            index,
+        }
+    }
+}
+
+/// A partition of an existing topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partition {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The topic's id.
+    pub topic_id: TopicId,
+    /// The partition's number, from 0.
+    pub index: u32,
+}
+
+impl Partition {
+    pub(crate) fn name(&self) -> TopicPartition {
+        TopicPartition {
+            topic: Arc::clone(&self.topic),
+            partition: self.index,
+        }
+    }
+}
+
+impl std::fmt::Display for Partition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "partition {} of \"{}\"", self.index, self.topic)
+    }
+}
+
+/// A config of a topic.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The value in force.
+    pub value: String,
+    /// Whether the topic sets it, rather than inheriting a default.
+    pub is_override: bool,
+}
+
+/// A topic to create.
+#[derive(Clone, Debug)]
+pub struct NewTopic {
+    /// Its name.
+    pub name: String,
+    /// Its number of partitions.
+    pub partitions: u32,
+    /// Replicas of each partition; `None` for the cluster's default.
+    pub replicas: Option<u32>,
+    /// Its configs, by name.
+    pub configs: BTreeMap<String, String>,
+    /// Only checks whether it could be created.
+    pub validate_only: bool,
+}
+
+/// Where a partition starts and ends.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Bounds {
+    /// The log start offset.
+    pub start: u64,
+    /// The last stable offset: where the oldest open transaction begins, or else `end`.
+    pub stable_end: u64,
+    /// The high watermark.
+    pub end: u64,
+}
+
+/// What a fetch returned.
+#[derive(Clone, Debug)]
+pub struct Fetched {
+    /// Whole batches, without aborted ones. The first may begin before the requested offset.
+    pub batches: Vec<Bytes>,
+    /// Where to fetch next.
+    pub next_offset: u64,
+    /// The partition's last stable offset.
+    pub stable_end: u64,
+}
+
+/// The identity of an idempotent producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Its id.
+    pub id: ProducerId,
+    /// Its epoch.
+    pub epoch: ProducerEpoch,
+}
+
+/// A committed offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commit {
+    /// The next offset that the group reads.
+    pub offset: u64,
+    /// The text that the consumer stored with it.
+    pub metadata: String,
+}
+
+/// The committed offsets of one group.
+pub type Commits = BTreeMap<TopicPartition, Commit>;

@@ -1,0 +1,161 @@
+//! Copies the committed offsets of consumer groups.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_proto::TopicPartition;
+
+use crate::context::Context;
+use crate::offset_map::Anchor;
+use crate::partition::PartitionCopy;
+use crate::{Commit, Commits, ErrorKind, Groups, Result};
+
+/// When following, a group that fails for this long is left to the next round, so that it does not
+/// hold up the others.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The partitions being copied, by their names in the source.
+pub(crate) type Partitions<'a> = BTreeMap<TopicPartition, Rc<PartitionCopy<'a>>>;
+
+#[derive(Default)]
+pub(crate) struct GroupCopies {
+    groups: RefCell<BTreeMap<String, Group>>,
+}
+
+#[derive(Clone, Default)]
+struct Group {
+    /// Final translations, by source partition. They save a search while the group stands still.
+    translated: BTreeMap<TopicPartition, Anchor>,
+    /// Offsets in the target that are known to be copies, by source partition.
+    copied: BTreeMap<TopicPartition, u64>,
+    /// What was last reported about the group, so that it is not repeated in each round.
+    reported: Option<String>,
+}
+
+impl GroupCopies {
+    /// The groups whose offsets were copied, by source topic.
+    pub(crate) fn by_topic(&self) -> BTreeMap<Arc<str>, BTreeSet<String>> {
+        let mut topics = BTreeMap::<_, BTreeSet<_>>::new();
+        for (id, group) in self.groups.borrow().iter() {
+            for partition in group.copied.keys() {
+                let groups = topics.entry(Arc::clone(&partition.topic)).or_default();
+                groups.insert(id.clone());
+            }
+        }
+        topics
+    }
+
+    /// Copies the offsets of all chosen groups once.
+    pub(crate) async fn sync(&self, context: &Context<'_>, partitions: &Partitions<'_>) {
+        let list = async || match &context.options.groups {
+            Groups::All => context.source.groups().await,
+            Groups::Named(ids) => Ok(ids.clone()),
+        };
+        let ids = match context.retry.run(list).await {
+            Ok(ids) => BTreeSet::from_iter(ids),
+            Err(error) => return context.fail("the consumer groups".into(), error),
+        };
+        self.groups.borrow_mut().retain(|id, _| ids.contains(id));
+        let syncs = ids.into_iter().map(async |id| {
+            let mut group = self.groups.borrow().get(&id).cloned().unwrap_or_default();
+            let sync = async || group.sync(&id, context, partitions).await;
+            let outcome = match context.options.follow {
+                false => context.retry.run(sync).await,
+                true => match context.retry.run_within(Some(ROUND_TIMEOUT), sync).await {
+                    Err(error) if error.kind == ErrorKind::Transient => return,
+                    outcome => outcome,
+                },
+            };
+            group.report(&id, context, outcome);
+            self.groups.borrow_mut().insert(id, group);
+        });
+        join_all(syncs).await;
+    }
+}
+
+impl Group {
+    /// Returns a remark for the user, if there is one.
+    async fn sync(
+        &mut self,
+        id: &str,
+        context: &Context<'_>,
+        partitions: &Partitions<'_>,
+    ) -> Result<Option<&'static str>> {
+        let mut originals = context.source.commits(id).await?;
+        originals.retain(|name, _| partitions.contains_key(name));
+        if originals.is_empty() {
+            let is_named = matches!(context.options.groups, Groups::Named(_));
+            return Ok(is_named.then_some("has no offsets in these topics"));
+        }
+        let current = context.target.commits(id).await?;
+        let (mut changes, mut copied, mut remark) = (Commits::new(), BTreeMap::new(), None);
+        for (name, original) in originals {
+            let partition = &partitions[&name];
+            let Some(offset) = self.translate(partition, original.offset).await? else {
+                continue;
+            };
+            let wanted = Commit { offset, ..original };
+            let current = current.get(&partition.target.name());
+            // Progress that consumers made in the target is never undone.
+            let is_copy = |commit: &Commit| self.copied.get(&name) == Some(&commit.offset);
+            if current.is_some_and(|current| current.offset > offset && !is_copy(current)) {
+                remark = Some("keeps the offsets that are further ahead in the target");
+                continue;
+            }
+            if current != Some(&wanted) {
+                changes.insert(partition.target.name(), wanted);
+            }
+            copied.insert(name, offset);
+        }
+        if !changes.is_empty() && !context.options.dry_run {
+            match context.target.commit(id, &changes).await {
+                Err(error) if error.kind == ErrorKind::GroupActive => {
+                    self.copied.clear();
+                    return Ok(Some(
+                        "has members in the target and keeps its offsets there",
+                    ));
+                }
+                committed => committed?,
+            }
+        }
+        self.copied = copied;
+        Ok(remark)
+    }
+
+    async fn translate(&mut self, copy: &PartitionCopy<'_>, source: u64) -> Result<Option<u64>> {
+        let name = copy.source.name();
+        if let Some(known) = self.translated.get(&name)
+            && known.source == source
+        {
+            return Ok(Some(known.target));
+        }
+        let Some(translation) = copy.translate(source).await? else {
+            return Ok(None);
+        };
+        let target = translation.target;
+        if translation.is_final {
+            self.translated.insert(name, Anchor { source, target });
+        }
+        Ok(Some(target))
+    }
+
+    fn report(&mut self, id: &str, context: &Context<'_>, outcome: Result<Option<&str>>) {
+        let text = match &outcome {
+            Ok(remark) => remark.map(str::to_owned),
+            Err(error) => Some(error.to_string()),
+        };
+        if text == self.reported {
+            return;
+        }
+        self.reported = text;
+        match outcome {
+            Ok(None) => {}
+            Ok(Some(remark)) => context.note(format!("group \"{id}\" {remark}")),
+            Err(error) => context.fail(format!("the offsets of group \"{id}\""), error),
+        }
+    }
+}

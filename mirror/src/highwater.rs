@@ -1,0 +1,193 @@
+//! A Highwater cluster, reached over gRPC.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use highwater_client::{Admin, Client, RawClient, Start, TopicSummary};
+use highwater_proto::{ApiError, Offset, ProducerEpoch, ProducerId, Reason, TopicPartition, v1};
+
+use crate::{
+    Bounds, Cluster, Commit, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition,
+    Producer, Result, Topic,
+};
+
+/// A Highwater cluster as source or target. It needs no Kafka listener.
+pub struct HighwaterCluster {
+    admin: Admin,
+    raw: RawClient,
+}
+
+impl HighwaterCluster {
+    /// Shares the connections of `client`.
+    pub fn new(client: &Client) -> Self {
+        Self {
+            admin: client.admin(),
+            raw: RawClient::new(client),
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Cluster for HighwaterCluster {
+    async fn topic_names(&self) -> Result<Vec<String>> {
+        let topics = self.admin.topics().await?;
+        Ok(topics.into_iter().map(|topic| topic.name).collect())
+    }
+
+    async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        let mut metadata = self.admin.linearizable_metadata(&[name.into()]).await?;
+        let Some(found) = metadata.topics.pop() else {
+            return Ok(None);
+        };
+        let TopicSummary { id, partitions, .. } = found.try_into()?;
+        Ok(Some(Topic {
+            name: name.into(),
+            id,
+            partitions,
+        }))
+    }
+
+    async fn configs(&self, name: &str) -> Result<BTreeMap<String, Config>> {
+        let configs = self.admin.describe_topic(name).await?.configs;
+        let configs = configs.into_iter().map(|config| {
+            let is_override = config.source() == v1::ConfigSource::Topic;
+            let value = config.value;
+            (config.name, Config { value, is_override })
+        });
+        Ok(configs.collect())
+    }
+
+    async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
+        let mut new = highwater_client::NewTopic::new(&topic.name).partitions(topic.partitions);
+        if let Some(replicas) = topic.replicas {
+            new = new.replication_factor(replicas);
+        }
+        for (name, value) in &topic.configs {
+            new = new.config(name, value);
+        }
+        if topic.validate_only {
+            new = new.validate_only();
+        }
+        self.admin.create_topic(new).await?;
+        Ok(())
+    }
+
+    async fn add_partitions(&self, name: &str, total: u32) -> Result<()> {
+        Ok(self.admin.add_partitions(name, total).await?)
+    }
+
+    async fn bounds(&self, partition: &Partition) -> Result<Bounds> {
+        let Partition { topic, index, .. } = partition;
+        let find = |start| self.admin.find_offset(topic, *index, start);
+        let start = find(Start::Earliest).await?.offset.0;
+        let end = find(Start::Latest).await?.offset.0;
+        Ok(Bounds {
+            start,
+            stable_end: end,
+            end,
+        })
+    }
+
+    async fn fetch(&self, partition: &Partition, offset: u64, max_bytes: u32) -> Result<Fetched> {
+        let from = to_message(partition);
+        let fetched = self.raw.fetch(&from, Offset(offset), max_bytes).await?;
+        Ok(Fetched {
+            batches: match fetched.data {
+                Some(v1::fetched_partition::Data::RecordBatches(data)) => data.batches,
+                _ => Vec::new(),
+            },
+            next_offset: fetched.next_offset,
+            stable_end: fetched.high_watermark,
+        })
+    }
+
+    async fn new_producer(&self) -> Result<Producer> {
+        let response = self.raw.init_producer_id().await?;
+        let epoch = i16::try_from(response.producer_epoch)
+            .map_err(|_| Error::permanent("Highwater returned an invalid producer epoch"))?;
+        Ok(Producer {
+            id: ProducerId(response.producer_id),
+            epoch: ProducerEpoch(epoch),
+        })
+    }
+
+    async fn append(&self, partition: &Partition, batch: Bytes) -> Result<u64> {
+        Ok(self.raw.produce(&to_message(partition), batch).await?.0)
+    }
+
+    async fn trim(&self, partition: &Partition, before: u64) -> Result<()> {
+        let Partition { topic, index, .. } = partition;
+        let before = Some(Offset(before));
+        self.admin.trim_partition(topic, *index, before).await?;
+        Ok(())
+    }
+
+    async fn groups(&self) -> Result<Vec<String>> {
+        let groups = self.admin.groups().await?;
+        Ok(groups.into_iter().map(|group| group.id).collect())
+    }
+
+    async fn commits(&self, group: &str) -> Result<Commits> {
+        let mut commits = Commits::new();
+        for found in self.admin.group_offsets(group).await? {
+            if let Some(error) = found.error {
+                return Err(highwater_client::Error::from(ApiError::from(error)).into());
+            }
+            if let (Some(named), Some(offset)) = (found.partition, found.offset) {
+                let name = TopicPartition {
+                    topic: named.topic.into(),
+                    partition: named.partition,
+                };
+                let metadata = found.metadata;
+                commits.insert(name, Commit { offset, metadata });
+            }
+        }
+        Ok(commits)
+    }
+
+    async fn commit(&self, group: &str, commits: &Commits) -> Result<()> {
+        let offsets = commits.iter().map(|(name, commit)| v1::OffsetToCommit {
+            partition: Some(v1::TopicPartition {
+                topic: name.topic.to_string(),
+                partition: name.partition,
+                ..Default::default()
+            }),
+            offset: commit.offset,
+            metadata: commit.metadata.clone(),
+            ..Default::default()
+        });
+        let request = v1::CommitOffsetsRequest {
+            group_id: group.into(),
+            offsets: offsets.collect(),
+            ..Default::default()
+        };
+        Ok(self.raw.commit_offsets(request).await?)
+    }
+}
+
+fn to_message(partition: &Partition) -> v1::TopicPartition {
+    v1::TopicPartition {
+        topic: partition.topic.to_string(),
+        topic_id: Bytes::copy_from_slice(partition.topic_id.as_bytes()),
+        partition: partition.index,
+    }
+}
+
+impl From<highwater_client::Error> for Error {
+    fn from(error: highwater_client::Error) -> Self {
+        let kind = match error.reason() {
+            Reason::OffsetOutOfRange => ErrorKind::OffsetOutOfRange,
+            Reason::UnknownProducerId => ErrorKind::UnknownProducer,
+            Reason::InvalidConfig | Reason::Unsupported => ErrorKind::InvalidConfig,
+            Reason::NonEmptyGroup | Reason::UnknownMemberId => ErrorKind::GroupActive,
+            Reason::TopicAlreadyExists
+            | Reason::OutOfOrderSequenceNumber
+            | Reason::DuplicateSequenceNumber
+            | Reason::UnknownServerError => ErrorKind::Transient,
+            _ if error.is_retriable() => ErrorKind::Transient,
+            _ => ErrorKind::Permanent,
+        };
+        Self::new(kind, format!("Highwater: {error}"))
+    }
+}

@@ -1,0 +1,94 @@
+//! Removes aborted transactions from a fetch response, as a `read_committed` consumer must
+//! (KIP-98).
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use highwater_kafka::messages::AbortedTransaction;
+use highwater_proto::batch::{self, split_first};
+
+use crate::Result;
+
+/// The batches with committed records, and the offset after the last whole batch of any kind.
+pub(super) fn committed_batches(
+    mut records: Bytes,
+    mut aborted: Vec<AbortedTransaction>,
+) -> Result<(Vec<Bytes>, Option<u64>)> {
+    aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
+    let mut aborting = HashSet::new();
+    let (mut batches, mut next_offset) = (Vec::new(), None);
+    loop {
+        let (header, batch) = match split_first(&mut records) {
+            Ok(Some(first)) => first,
+            Ok(None) => break,
+            // The size limit may cut off any batch but the first.
+            Err(batch::Error::Cut { .. }) if next_offset.is_some() => break,
+            Err(error) => return Err(error.into()),
+        };
+        let end = header.next_offset().0;
+        next_offset = Some(end);
+        while let Some(begun) = aborted.pop_if(|next| next.first_offset < end.cast_signed()) {
+            aborting.insert(begun.producer_id);
+        }
+        let producer = header.producer.map_or(-1, |stamp| stamp.id.0);
+        if header.control {
+            // A producer has one transaction at a time, so its next marker ends the aborted one.
+            aborting.remove(&producer);
+        } else if !(header.transactional && aborting.contains(&producer)) {
+            batches.push(batch);
+        }
+    }
+    Ok((batches, next_offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::batch::{
+        BatchBuilder, BatchHeader, Compression, NewRecord, ProducerStamp,
+    };
+
+    use super::*;
+
+    /// A batch for each letter: `a` is a record in a transaction of producer a, `A` its marker.
+    fn log(letters: &str) -> Bytes {
+        let batches = letters.bytes().zip(0..).flat_map(|(letter, offset)| {
+            let mut builder = BatchBuilder::new();
+            builder.append(&NewRecord::default()).unwrap();
+            let batch = builder.finish(Compression::None, None).unwrap();
+            let header = BatchHeader {
+                base_offset: highwater_proto::Offset(offset),
+                transactional: true,
+                control: letter.is_ascii_uppercase(),
+                producer: Some(ProducerStamp {
+                    id: i64::from(letter.to_ascii_lowercase()).into(),
+                    epoch: 0.into(),
+                    sequence: 0.into(),
+                }),
+                ..BatchHeader::parse(&batch).unwrap()
+            };
+            [&header.encode(), &batch[batch::HEADER_BYTES..]].concat()
+        });
+        batches.collect()
+    }
+
+    #[test]
+    fn only_the_aborted_ones_of_interleaved_transactions_are_dropped() {
+        let aborted = [(b'a', 2), (b'b', 9)].map(|(producer, first_offset)| AbortedTransaction {
+            producer_id: producer.into(),
+            first_offset,
+        });
+        let (batches, next) = committed_batches(log("aAabaAaBAbB"), aborted.into()).unwrap();
+        let offset = |batch: &Bytes| BatchHeader::parse(batch).unwrap().base_offset.0;
+        assert_eq!(Vec::from_iter(batches.iter().map(offset)), [0, 3, 6]);
+        assert_eq!(next, Some(11));
+    }
+
+    #[test]
+    fn a_cut_batch_is_fetched_again_unless_it_is_the_first() {
+        let log = log("aa");
+        let (batches, next) = committed_batches(log.slice(..log.len() - 1), vec![]).unwrap();
+        assert_eq!((batches.len(), next), (1, Some(1)));
+        assert!(committed_batches(log.slice(..30), vec![]).is_err());
+    }
+}

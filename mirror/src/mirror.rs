@@ -1,0 +1,170 @@
+//! Runs the copies of topics, partitions and groups side by side.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
+
+use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use tokio::time::sleep;
+
+use crate::context::Context;
+use crate::groups::{GroupCopies, Partitions};
+use crate::partition::PartitionCopy;
+use crate::retry::Retry;
+use crate::topic::{self, Route};
+use crate::{Cluster, Error, Event, Options, Result, Topic, TopicStatus};
+
+/// One run of a copy between two clusters. It runs on the caller's task; only the encoding of
+/// records goes to other threads.
+pub struct Mirror<'a> {
+    context: Rc<Context<'a>>,
+    partitions: RefCell<Partitions<'a>>,
+    groups: GroupCopies,
+    started_at: Instant,
+}
+
+impl<'a> Mirror<'a> {
+    /// A mirror that passes its notes and failures to `report`.
+    pub fn new(
+        source: &'a dyn Cluster,
+        target: &'a dyn Cluster,
+        options: Options,
+        report: &'a dyn Fn(Event),
+    ) -> Self {
+        Self {
+            context: Rc::new(Context {
+                source,
+                target,
+                retry: Retry::new(&options, report),
+                options,
+                report,
+            }),
+            partitions: RefCell::default(),
+            groups: GroupCopies::default(),
+            started_at: Instant::now(),
+        }
+    }
+
+    /// Copies the topics, then the offsets of their groups. With [`Options::follow`] it returns
+    /// only when all topics have failed. The future can be dropped at any time: a later run
+    /// continues the copy.
+    pub async fn run(&self, topics: &[String]) {
+        let options = &self.context.options;
+        let copies = join_all(topics.iter().map(async |name| {
+            if let Err(error) = self.copy_topic(name).await {
+                // The name may belong to another topic now, whose offsets must not be translated.
+                let mut partitions = self.partitions.borrow_mut();
+                partitions.retain(|partition, _| *partition.topic != **name);
+                drop(partitions);
+                self.context.fail(format!("topic \"{name}\""), error);
+            }
+        }));
+        let follow_groups = async {
+            loop {
+                sleep(options.interval).await;
+                self.copy_groups().await;
+            }
+        };
+        tokio::select! {
+            _ = copies => {}
+            () = follow_groups, if options.follow => {}
+        }
+        self.copy_groups().await;
+    }
+
+    /// How far each topic is, by name. Topics that are still being prepared, or have failed as a
+    /// whole, are not listed.
+    pub fn status(&self) -> Vec<TopicStatus> {
+        let mut groups = self.groups.by_topic();
+        let mut topics = BTreeMap::new();
+        let partitions = self.partitions.borrow();
+        for (name, copy) in partitions.iter() {
+            let status = topics.entry(&name.topic).or_insert_with(|| TopicStatus {
+                topic: name.topic.to_string(),
+                lag: Some(0),
+                groups: Vec::from_iter(groups.remove(&name.topic).unwrap_or_default()),
+                ..TopicStatus::default()
+            });
+            let complete_at = copy.complete_at.get().unwrap_or(self.started_at);
+            status.partitions += 1;
+            status.records += copy.copied_records.get();
+            status.lag = status.lag.zip(copy.lag()).map(|(a, b)| a.saturating_add(b));
+            status.behind = status.behind.max(complete_at.elapsed());
+        }
+        topics.into_values().collect()
+    }
+
+    async fn copy_topic(&self, name: &str) -> Result<()> {
+        let context = &*self.context;
+        let prepare = async || match context.source.topic(name).await? {
+            Some(source) => topic::prepare(context, &source).await,
+            None => Err(Error::permanent("the source has no such topic")),
+        };
+        let mut route = context.retry.run(prepare).await?;
+        let mut copies = FuturesUnordered::new();
+        let mut started = 0;
+        loop {
+            for index in started..route.source.partitions {
+                let copy = Rc::new(PartitionCopy::new(Rc::clone(&self.context), &route, index));
+                let mut partitions = self.partitions.borrow_mut();
+                partitions.insert(copy.source.name(), Rc::clone(&copy));
+                copies.push(async move {
+                    if let Err(error) = copy.run().await {
+                        context.fail(copy.source.to_string(), error);
+                    }
+                });
+            }
+            started = route.source.partitions;
+            route = tokio::select! {
+                () = copies.by_ref().collect() => return Ok(()),
+                extended = self.wait_for_new_partitions(&route) => extended?,
+            };
+        }
+    }
+
+    /// Fails if one of the route's topics is replaced in the meantime.
+    async fn wait_for_new_partitions(&self, route: &Route) -> Result<Route> {
+        let context = &*self.context;
+        if context.options.dry_run {
+            return std::future::pending().await;
+        }
+        let check = async || {
+            let source = look_again(context.source, &route.source, "source").await?;
+            look_again(context.target, &route.target, "target").await?;
+            if source.partitions <= route.source.partitions {
+                return Ok(None);
+            }
+            topic::prepare(context, &source).await.map(Some)
+        };
+        loop {
+            sleep(context.options.interval).await;
+            if let Some(extended) = context.retry.run(&check).await? {
+                return Ok(extended);
+            }
+        }
+    }
+
+    async fn copy_groups(&self) {
+        let partitions = self.partitions.borrow().clone();
+        if !partitions.is_empty() {
+            self.groups.sync(&self.context, &partitions).await;
+        }
+    }
+}
+
+async fn look_again(cluster: &dyn Cluster, known: &Topic, side: &str) -> Result<Topic> {
+    let name = &known.name;
+    match cluster.topic(name).await? {
+        Some(topic) if topic.id == known.id => Ok(topic),
+        Some(_) => Err(Error::permanent(format!(
+            "it was deleted and created again in the {side}"
+        ))),
+        // A broker that has just started may not know it yet.
+        None => Err(Error::transient(format!(
+            "the {side} has no topic \"{name}\""
+        ))),
+    }
+}

@@ -1,0 +1,374 @@
+//! Copies the records of one partition.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use highwater_proto::batch::{BatchHeader, set_producer};
+
+use crate::checkpoint::Checkpoint;
+use crate::checkpoint_log::CheckpointLog;
+use crate::context::Context;
+use crate::offset_map::{Anchor, OffsetMap};
+use crate::repack::{Batch, find_record, repack};
+use crate::retry::Backoff;
+use crate::topic::{Route, conflict};
+use crate::{Bounds, Error, ErrorKind, Partition, Result};
+
+const FETCH_BYTES: u32 = 4 << 20;
+/// Time between two deletions of obsolete checkpoints.
+const TRIM_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The copy of one partition. [`run`](Self::run) changes it, while others read how far it is.
+pub(crate) struct PartitionCopy<'a> {
+    context: Rc<Context<'a>>,
+    pub(crate) source: Partition,
+    pub(crate) target: Partition,
+    checkpoints: Partition,
+    /// False in a dry run that would have created the partitions in the target.
+    has_target: bool,
+    max_message_bytes: usize,
+    /// The last position that the target confirmed.
+    position: RefCell<Option<Position>>,
+    /// The source's last stable offset, as last seen.
+    source_end: Cell<u64>,
+    pub(crate) copied_records: Cell<u64>,
+    /// The target has everything that the source had at this time.
+    pub(crate) complete_at: Cell<Option<Instant>>,
+}
+
+#[derive(Clone)]
+struct Position {
+    /// The source offset to read next, and the target offset to write next.
+    next: Anchor,
+    /// `None` before the first record.
+    checkpoint: Option<Rc<Checkpoint>>,
+    next_checkpoint_offset: u64,
+    /// Whether a batch of an earlier attempt may still arrive at `next.target`.
+    is_contested: bool,
+}
+
+/// An offset in the target that corresponds to one in the source.
+#[derive(Clone, Copy)]
+pub(crate) struct Translation {
+    pub(crate) target: u64,
+    /// False if the copy has not reached the source offset, and `target` is its current end.
+    pub(crate) is_final: bool,
+}
+
+impl<'a> PartitionCopy<'a> {
+    pub(crate) fn new(context: Rc<Context<'a>>, route: &Route, index: u32) -> Self {
+        Self {
+            context,
+            source: route.source.partition(index),
+            target: route.target.partition(index),
+            checkpoints: route.checkpoints.partition(index),
+            has_target: index < route.target.partitions.min(route.checkpoints.partitions),
+            max_message_bytes: route.max_message_bytes,
+            position: RefCell::default(),
+            source_end: Cell::default(),
+            copied_records: Cell::default(),
+            complete_at: Cell::default(),
+        }
+    }
+
+    /// Source offsets that remain. `None` until the position is known.
+    pub(crate) fn lag(&self) -> Option<u64> {
+        let next = self.position.borrow().as_ref()?.next;
+        Some(self.source_end.get().saturating_sub(next.source))
+    }
+
+    /// Where a consumer at the offset `source` continues. `None` until the position is known.
+    pub(crate) async fn translate(&self, source: u64) -> Result<Option<Translation>> {
+        let Some(position) = self.position.borrow().clone() else {
+            return Ok(None);
+        };
+        let next = position.next;
+        let target = match &position.checkpoint {
+            Some(last) if source < next.source => self.log().translate(last, source).await?,
+            _ => next.target,
+        };
+        Ok(Some(Translation {
+            target: target.min(next.target),
+            is_final: source <= next.source,
+        }))
+    }
+
+    /// Copies up to the source's current end or, when following, until an error.
+    pub(crate) async fn run(&self) -> Result<()> {
+        let Context { retry, options, .. } = &*self.context;
+        let (mut position, source) = retry.run(async || self.resume().await).await?;
+        if source.stable_end < source.end && !options.follow {
+            self.context.note(format!(
+                "{}: an open transaction holds back the records from offset {} on; run the \
+                 command again when it has ended",
+                self.source, source.stable_end
+            ));
+        }
+        let mut idle = Backoff::default();
+        let mut trim_at = Instant::now();
+        while !options.dry_run && (options.follow || position.next.source < source.stable_end) {
+            if Instant::now() >= trim_at {
+                self.trim_checkpoints(&position).await;
+                trim_at = Instant::now() + TRIM_INTERVAL;
+            }
+            let before = position.next;
+            // After a failed attempt, only the target knows what was stored.
+            let mut known = Some(position);
+            let attempt = async || match known.take() {
+                Some(position) => self.copy_next(position).await,
+                None => self.copy_next(self.resume().await?.0).await,
+            };
+            position = retry.run(attempt).await?;
+            if position.next == before {
+                idle.pause().await;
+            } else {
+                idle = Backoff::default();
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the position from what the target holds. Also returns the source's bounds.
+    async fn resume(&self) -> Result<(Position, Bounds)> {
+        let asked_at = Instant::now();
+        let source = self.context.source.bounds(&self.source).await?;
+        self.source_end.set(source.stable_end);
+        let (checkpoint, next_checkpoint_offset, target) = self.read_target().await?;
+        let next_source = match &checkpoint {
+            Some(checkpoint) => {
+                self.verify(checkpoint, target.end).await?;
+                checkpoint.map.to_source(target.end)
+            }
+            None if target.start < target.end => return Err(self.foreign_records()),
+            None => source.start,
+        };
+        if next_source > source.end {
+            self.check_source_reaches(next_source).await?;
+        }
+        let position = Position {
+            next: Anchor {
+                source: next_source,
+                target: target.end,
+            },
+            is_contested: checkpoint.is_some(),
+            checkpoint: checkpoint.map(Rc::new),
+            next_checkpoint_offset,
+        };
+        self.publish(&position, asked_at);
+        Ok((position, source))
+    }
+
+    /// The last checkpoint, the offset for the next one, and the target's bounds, as of one moment.
+    async fn read_target(&self) -> Result<(Option<Checkpoint>, u64, Bounds)> {
+        if !self.has_target {
+            return Ok(Default::default());
+        }
+        let log = self.log();
+        let offsets = log.offsets().await?;
+        let last = log.find(offsets.clone().rev()).await?;
+        let target = self.context.target.bounds(&self.target).await?;
+        if log.offsets().await?.end != offsets.end {
+            return Err(log.changed());
+        }
+        // If the target topic was deleted, the copy starts over.
+        let last = last.filter(|last| last.target_topic == self.target.topic_id);
+        Ok((last, offsets.end, target))
+    }
+
+    /// Checks that the target's record before `end` is the one that `checkpoint` says, as far as
+    /// both sides still hold it.
+    async fn verify(&self, checkpoint: &Checkpoint, end: u64) -> Result<()> {
+        let first = checkpoint.map.first().target;
+        if checkpoint.source_topic != self.source.topic_id {
+            return Err(self.conflict("the target is a copy of another topic with this name"));
+        }
+        if end < first {
+            return Err(self.conflict("the target has lost records that were copied"));
+        }
+        if end == first {
+            return Ok(());
+        }
+        let copies = self.context.target.batch_at(&self.target, end - 1).await?;
+        let Some(copies) = copies else {
+            return Ok(());
+        };
+        let header = BatchHeader::parse(&copies)?;
+        if header.producer != Some(checkpoint.stamp(header.base_offset.0)) {
+            return Err(self.foreign_records());
+        }
+        let offset = checkpoint.map.to_source(end - 1);
+        if let Some(originals) = self.context.source.batch_at(&self.source, offset).await?
+            && let Some(original) = find_record(originals, offset)?
+            && let Some(copy) = find_record(copies, end - 1)?
+            && (original.key, original.value) != (copy.key, copy.value)
+        {
+            let problem = format!("the source's record at offset {offset} differs from its copy");
+            return Err(self.conflict(&problem));
+        }
+        Ok(())
+    }
+
+    /// Returns the source's bounds, unless it was truncated below `offset`.
+    async fn check_source_reaches(&self, offset: u64) -> Result<Bounds> {
+        let bounds = self.context.source.bounds(&self.source).await?;
+        if offset > bounds.end {
+            return Err(self.conflict(&format!(
+                "the source has lost records: it ends at offset {}, and the copy is at {offset}",
+                bounds.end
+            )));
+        }
+        Ok(bounds)
+    }
+
+    /// Copies what one fetch returns.
+    async fn copy_next(&self, mut position: Position) -> Result<Position> {
+        let (asked_at, next, limit) = (Instant::now(), position.next, self.max_message_bytes);
+        let source = self.context.source;
+        let fetched = match source
+            .fetch_some(&self.source, next.source, FETCH_BYTES)
+            .await
+        {
+            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => {
+                position.next.source = self.skip_deleted(next.source, error).await?;
+                self.publish(&position, asked_at);
+                return Ok(position);
+            }
+            fetched => fetched?,
+        };
+        self.source_end.set(fetched.stable_end);
+        let repacked = tokio::task::spawn_blocking(move || repack(fetched, next, limit)).await;
+        let (batches, next_source) =
+            repacked.map_err(|error| Error::permanent(error.to_string()))??;
+        for batch in batches {
+            self.append(&mut position, &batch).await?;
+            self.publish(&position, asked_at);
+        }
+        position.next.source = next_source;
+        self.publish(&position, asked_at);
+        Ok(position)
+    }
+
+    /// Where to continue after the source refused `offset` as out of range.
+    async fn skip_deleted(&self, offset: u64, refusal: Error) -> Result<u64> {
+        let start = self.check_source_reaches(offset).await?.start;
+        if offset >= start {
+            return Err(Error::transient(refusal.message));
+        }
+        self.context.note(format!(
+            "{}: the source deleted offsets {offset} to {} before they were copied",
+            self.source,
+            start - 1
+        ));
+        Ok(start)
+    }
+
+    async fn append(&self, position: &mut Position, batch: &Batch) -> Result<()> {
+        let mut checkpoint = match position.checkpoint.clone() {
+            Some(last) if last.map.agrees_with(&batch.map, batch.end.target) => last,
+            _ => self.write_checkpoint(position, &batch.map).await?,
+        };
+        match self.send(&checkpoint, batch).await {
+            // The producer id has expired, so no batch with it can be stored any more.
+            Err(error) if error.kind == ErrorKind::UnknownProducer => {
+                if self.context.target.bounds(&self.target).await?.end != position.next.target {
+                    return Err(self.log().changed());
+                }
+                position.checkpoint = None;
+                checkpoint = self.write_checkpoint(position, &batch.map).await?;
+                self.send(&checkpoint, batch).await?;
+            }
+            sent => sent?,
+        }
+        // The broker may have acknowledged an earlier attempt's batch in place of this one.
+        if std::mem::take(&mut position.is_contested) {
+            self.verify(&checkpoint, batch.end.target).await?;
+        }
+        position.next = batch.end;
+        Ok(())
+    }
+
+    /// Stores `map` with the producer of the position's checkpoint, or else with a new one.
+    async fn write_checkpoint(
+        &self,
+        position: &mut Position,
+        map: &OffsetMap,
+    ) -> Result<Rc<Checkpoint>> {
+        let (producer, producer_start) = match &position.checkpoint {
+            Some(last) => (last.producer, last.producer_start),
+            None => (
+                self.context.target.new_producer().await?,
+                map.first().target,
+            ),
+        };
+        let checkpoint = Rc::new(Checkpoint {
+            offset: position.next_checkpoint_offset,
+            source_topic: self.source.topic_id,
+            target_topic: self.target.topic_id,
+            producer,
+            producer_start,
+            map: map.clone(),
+        });
+        self.log().append(&checkpoint).await?;
+        position.checkpoint = Some(Rc::clone(&checkpoint));
+        position.next_checkpoint_offset += 1;
+        Ok(checkpoint)
+    }
+
+    async fn send(&self, checkpoint: &Checkpoint, batch: &Batch) -> Result<()> {
+        let first = batch.map.first();
+        let mut bytes = batch.bytes.to_vec();
+        set_producer(&mut bytes, Some(checkpoint.stamp(first.target)))?;
+        match self.context.target.append(&self.target, bytes.into()).await {
+            Ok(offset) if offset == first.target => Ok(()),
+            Ok(_) => Err(self.foreign_records()),
+            Err(error) if error.kind == ErrorKind::Permanent => {
+                let (first, last) = (first.source, batch.end.source - 1);
+                let problem = format!("the target refuses offsets {first} to {last}: {error}");
+                Err(Error::permanent(problem)
+                    .remedy("adjust the target's configs or rights, then run the command again"))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes a position visible. `asked_at` is when the source's end was requested.
+    fn publish(&self, position: &Position, asked_at: Instant) {
+        if let Some(before) = self.position.replace(Some(position.clone())) {
+            let added = position.next.target.saturating_sub(before.next.target);
+            self.copied_records.update(|copied| copied + added);
+        }
+        if self.lag() == Some(0) {
+            self.complete_at.set(Some(asked_at));
+        }
+    }
+
+    async fn trim_checkpoints(&self, position: &Position) {
+        let Some(last) = &position.checkpoint else {
+            return;
+        };
+        let trim = async || {
+            let start = self.context.target.bounds(&self.target).await?.start;
+            self.log().trim(last, start).await
+        };
+        if let Err(error) = self.context.retry.run(trim).await {
+            let note = format!("old checkpoints stay in {}: {error}", self.checkpoints);
+            self.context.note(note);
+        }
+    }
+
+    fn log(&self) -> CheckpointLog<'_> {
+        CheckpointLog {
+            cluster: self.context.target,
+            partition: &self.checkpoints,
+        }
+    }
+
+    fn foreign_records(&self) -> Error {
+        self.conflict("another producer has written to the target")
+    }
+
+    fn conflict(&self, problem: &str) -> Error {
+        conflict(&self.target.topic, problem)
+    }
+}

@@ -1,0 +1,221 @@
+//! Turns fetched batches into batches that a producer may send.
+//!
+//! Stored batches can be tiny, have gaps, and belong to transactions. Their records are encoded
+//! again into dense batches that are as large as the target allows.
+
+use bytes::Bytes;
+use highwater_proto::batch::{
+    self, BadBatch, BatchBuilder, Compression, NewRecord, Record, Records,
+};
+
+use crate::offset_map::{Anchor, OffsetMap};
+use crate::{Error, Fetched, Result};
+
+/// The most that the records of one fetched batch may take when decompressed.
+const MAX_DECOMPRESSED_BYTES: usize = 128 << 20;
+/// Larger batches gain nothing, and consumers must hold them whole.
+const MAX_BATCH_BYTES: usize = 1 << 20;
+/// Keeps the checkpoint of a batch at about 256 KiB.
+const MAX_ANCHORS: usize = 16 << 10;
+/// Bounds the output for a fetch that was compressed extremely well. The rest is fetched again.
+const MAX_OUTPUT_BYTES: usize = 16 << 20;
+/// More than the framing of any codec.
+const FRAMING_BYTES: usize = 64;
+
+/// A batch for the target, still without a producer id.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) bytes: Bytes,
+    pub(crate) map: OffsetMap,
+    /// The offsets after its last record.
+    pub(crate) end: Anchor,
+}
+
+/// Repacks the records from `next.source` on, for the offsets from `next.target` on. Also returns
+/// the source offset to fetch afterwards.
+pub(crate) fn repack(
+    fetched: Fetched,
+    next: Anchor,
+    max_message_bytes: usize,
+) -> Result<(Vec<Batch>, u64)> {
+    // Compression makes random bytes a little longer.
+    let room = (max_message_bytes - max_message_bytes / 16).saturating_sub(FRAMING_BYTES);
+    let mut packer = Packer {
+        builder: BatchBuilder::new(),
+        map: None,
+        compression: Compression::None,
+        batch_bytes: room.min(MAX_BATCH_BYTES),
+        next,
+        output: Vec::new(),
+        output_bytes: 0,
+    };
+    for batch in fetched.batches {
+        let records = Records::open(batch, MAX_DECOMPRESSED_BYTES)?;
+        let compression = records.header().compression;
+        for record in records {
+            let record = record?;
+            if packer.output_bytes >= MAX_OUTPUT_BYTES {
+                packer.flush()?;
+                return Ok((packer.output, packer.next.source));
+            }
+            if record.offset.0 >= packer.next.source {
+                packer.push(record, compression)?;
+            }
+        }
+    }
+    packer.flush()?;
+    Ok((packer.output, fetched.next_offset.max(packer.next.source)))
+}
+
+/// The record at `offset`, if the batch holds it.
+pub(crate) fn find_record(batch: Bytes, offset: u64) -> Result<Option<Record>> {
+    for record in Records::open(batch, MAX_DECOMPRESSED_BYTES)? {
+        let record = record?;
+        if record.offset.0 == offset {
+            return Ok(Some(record));
+        }
+    }
+    Ok(None)
+}
+
+struct Packer {
+    builder: BatchBuilder,
+    /// Of the records in `builder`; `None` while it is empty.
+    map: Option<OffsetMap>,
+    /// The codec of the first compressed record in `builder`.
+    compression: Compression,
+    batch_bytes: usize,
+    next: Anchor,
+    output: Vec<Batch>,
+    output_bytes: usize,
+}
+
+impl Packer {
+    fn push(&mut self, record: Record, compression: Compression) -> Result<()> {
+        let headers: Vec<_> = record.headers.collect();
+        let copy = NewRecord {
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        };
+        // A record that is too large, or too distant in time, begins the next batch.
+        let appended = self.builder.append_within(&copy, self.batch_bytes);
+        if !matches!(appended, Ok(Some(_))) {
+            self.flush()?;
+            self.builder.append(&copy)?;
+        }
+        if self.compression == Compression::None {
+            self.compression = compression;
+        }
+        let anchor = Anchor {
+            source: record.offset.0,
+            target: self.next.target,
+        };
+        self.next = Anchor {
+            source: anchor.source + 1,
+            target: anchor.target + 1,
+        };
+        let map = self.map.get_or_insert_with(|| OffsetMap::new(anchor));
+        map.push(anchor);
+        if map.anchors().len() == MAX_ANCHORS {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        if let Some(map) = self.map.take() {
+            let compression = std::mem::replace(&mut self.compression, Compression::None);
+            // The builder's buffer has spare capacity, which would add up over many batches.
+            let bytes = Bytes::copy_from_slice(&self.builder.finish(compression, None)?);
+            self.output_bytes += bytes.len() + size_of_val(map.anchors());
+            let end = self.next;
+            self.output.push(Batch { bytes, map, end });
+        }
+        Ok(())
+    }
+}
+
+impl From<BadBatch> for Error {
+    fn from(error: BadBatch) -> Self {
+        Self::permanent(format!("{error}: {}", error.source))
+    }
+}
+
+impl From<batch::Error> for Error {
+    fn from(error: batch::Error) -> Self {
+        Self::permanent(format!("invalid record batch: {error}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::Offset;
+    use highwater_proto::batch::{Limits, set_position, validate};
+
+    use super::*;
+
+    const START: Anchor = Anchor {
+        source: 0,
+        target: 0,
+    };
+
+    /// One batch for each record, with a gap after each.
+    fn fetched(records: &[NewRecord<'_>], codec: Compression) -> Fetched {
+        let batches = records.iter().zip(0..).map(|(record, index)| {
+            let mut builder = BatchBuilder::new();
+            builder.append(record).unwrap();
+            let mut batch = builder.finish(codec, None).unwrap().to_vec();
+            set_position(&mut batch, Offset(2 * index), 0).unwrap();
+            batch.into()
+        });
+        let end = 2 * records.len() as u64;
+        Fetched {
+            batches: batches.collect(),
+            next_offset: end,
+            stable_end: end,
+        }
+    }
+
+    fn of_value(value: &[u8]) -> NewRecord<'_> {
+        NewRecord {
+            value: Some(value),
+            ..NewRecord::default()
+        }
+    }
+
+    #[test]
+    fn small_batches_are_merged_up_to_the_limit_and_keep_their_codec() {
+        let noise = (0..800_u32).flat_map(|n| crc32c::crc32c(&n.to_le_bytes()).to_le_bytes());
+        let noise: Vec<u8> = noise.collect();
+        let records: Vec<_> = noise.chunks(100).map(of_value).collect();
+        let limits = Limits {
+            max_batch_bytes: 1000,
+            ..Limits::default()
+        };
+        for codec in Compression::ALL {
+            let (batches, next) = repack(fetched(&records, codec), START, 1000).unwrap();
+            assert_eq!((batches.len(), batches[4].end.target, next), (5, 32, 64));
+            for batch in batches {
+                assert_eq!(validate(&batch.bytes, &limits).unwrap().compression, codec);
+            }
+        }
+    }
+
+    #[test]
+    fn gaps_in_a_batch_are_bounded() {
+        let records = vec![NewRecord::default(); MAX_ANCHORS + 1];
+        let (batches, _) = repack(fetched(&records, Compression::None), START, 1 << 20).unwrap();
+        let anchors = batches.iter().map(|batch| batch.map.anchors().len());
+        assert_eq!(Vec::from_iter(anchors), [MAX_ANCHORS, 1]);
+    }
+
+    #[test]
+    fn records_beyond_the_output_limit_are_left_for_the_next_fetch() {
+        let large = vec![0; MAX_OUTPUT_BYTES];
+        let records = [of_value(&large), of_value(b"a"), of_value(b"b")];
+        let (batches, next) = repack(fetched(&records, Compression::None), START, 1000).unwrap();
+        assert_eq!((batches[1].end.target, next), (2, 3));
+    }
+}

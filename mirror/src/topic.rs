@@ -1,0 +1,231 @@
+//! Prepares the target for the copy of a topic.
+
+use std::collections::BTreeMap;
+
+use crate::context::Context;
+use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Result, Topic};
+
+const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const CREATE_TIME: &str = "CreateTime";
+
+/// Copied even where the source inherits them: other defaults would delete or refuse records.
+const ESSENTIAL_CONFIGS: &[&str] = &[
+    "cleanup.policy",
+    MAX_MESSAGE_BYTES,
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// Copied where the topic sets them and the target accepts them. The remaining configs describe the
+/// cluster rather than the data, or would refuse old records.
+const OPTIONAL_CONFIGS: &[&str] = &[
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "message.timestamp.after.max.ms",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "segment.bytes",
+    "segment.ms",
+];
+
+const CHECKPOINT_PREFIX: &str = "_mirror.";
+const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
+    ("cleanup.policy", "delete"),
+    (MAX_MESSAGE_BYTES, "1048576"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
+    ("segment.bytes", "16777216"),
+];
+
+/// The largest `max.message.bytes` that Highwater accepts.
+const LARGEST_MESSAGE_BYTES: usize = 16 << 20;
+const MAX_NAME_CHARS: usize = 249;
+
+/// The topics that take part in the copy of one topic. In a dry run, `target` and `checkpoints`
+/// lack the partitions that would have been created.
+pub(crate) struct Route {
+    pub(crate) source: Topic,
+    pub(crate) target: Topic,
+    pub(crate) checkpoints: Topic,
+    pub(crate) max_message_bytes: usize,
+}
+
+/// Whether a topic belongs to the brokers or to a mirror, and so means nothing in another cluster.
+pub fn is_internal_topic(name: &str) -> bool {
+    name.starts_with("__") || name.starts_with(CHECKPOINT_PREFIX)
+}
+
+/// Creates or extends the target topic and its checkpoint topic as needed.
+pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Route> {
+    let (cluster, options) = (context.target, &context.options);
+    let mut copy = NewTopic {
+        name: format!("{}{}", options.prefix, source.name),
+        partitions: source.partitions,
+        replicas: options.replicas,
+        configs: BTreeMap::new(),
+        validate_only: options.dry_run,
+    };
+    let configs = CHECKPOINT_CONFIGS.map(|(name, value)| (name.into(), value.into()));
+    let companion = NewTopic {
+        name: checkpoint_topic(&copy.name),
+        configs: configs.into(),
+        ..copy.clone()
+    };
+    match cluster.topic(&copy.name).await? {
+        Some(existing) => check_existing(cluster, source, &existing).await?,
+        None => copy.configs = target_configs(context, source, &copy).await?,
+    }
+    let target = ensure(cluster, &copy).await?;
+    let limit = match target.partitions {
+        0 => None,
+        _ => max_message_bytes(&cluster.configs(&copy.name).await?),
+    };
+    Ok(Route {
+        source: source.clone(),
+        target,
+        checkpoints: ensure(cluster, &companion).await?,
+        max_message_bytes: limit.unwrap_or(LARGEST_MESSAGE_BYTES),
+    })
+}
+
+/// The error for a target topic that cannot take, or continue, the copy.
+pub(crate) fn conflict(target: &str, problem: impl Into<String>) -> Error {
+    Error::permanent(problem).remedy(format!(
+        "copy under another name with --prefix, or start over: delete \"{target}\" and, if it \
+         exists, \"{}\" in the target",
+        checkpoint_topic(target)
+    ))
+}
+
+fn checkpoint_topic(target: &str) -> String {
+    let name = format!("{CHECKPOINT_PREFIX}{target}");
+    if name.len() <= MAX_NAME_CHARS {
+        return name;
+    }
+    let suffix = format!("-{:08x}", crc32c::crc32c(target.as_bytes()));
+    let stem: String = name.chars().take(MAX_NAME_CHARS - suffix.len()).collect();
+    stem + &suffix
+}
+
+/// Refuses an unsuitable topic before anything about it is changed.
+async fn check_existing(cluster: &dyn Cluster, source: &Topic, target: &Topic) -> Result<()> {
+    let name = &target.name;
+    if source.id == target.id && !source.id.0.is_nil() {
+        return Err(Error::permanent("source and target are the same topic")
+            .remedy("name another cluster, or copy under another name with --prefix"));
+    }
+    if target.partitions > source.partitions {
+        let problem = format!(
+            "the target has {} partitions and the source {}, so keys would be in the wrong ones",
+            target.partitions, source.partitions
+        );
+        return Err(conflict(name, problem));
+    }
+    let timestamp_type = cluster.configs(name).await?.remove(TIMESTAMP_TYPE);
+    if timestamp_type.is_some_and(|config| config.value != CREATE_TIME) {
+        let remedy = format!("set {TIMESTAMP_TYPE}={CREATE_TIME} on it until the copy is complete");
+        return Err(Error::permanent("the target topic would replace timestamps").remedy(remedy));
+    }
+    if cluster.topic(&checkpoint_topic(name)).await?.is_none() {
+        for index in 0..target.partitions {
+            let bounds = cluster.bounds(&target.partition(index)).await?;
+            if bounds.start < bounds.end {
+                return Err(conflict(
+                    name,
+                    "the target topic already holds other records",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The configs for the copy of `source`. Tells the user which ones are left out.
+async fn target_configs(
+    context: &Context<'_>,
+    source: &Topic,
+    copy: &NewTopic,
+) -> Result<BTreeMap<String, String>> {
+    let originals = context.source.configs(&source.name).await?;
+    let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
+    if max_message_bytes(&originals) > Some(LARGEST_MESSAGE_BYTES) {
+        configs.insert(MAX_MESSAGE_BYTES.into(), LARGEST_MESSAGE_BYTES.to_string());
+    }
+    let mut left_out = Vec::new();
+    for (name, Config { value, is_override }) in originals {
+        let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
+        let is_optional = OPTIONAL_CONFIGS.contains(&name.as_str());
+        let is_copied = match configs.get(&name) {
+            _ if context.options.configs.contains_key(&name) => continue,
+            Some(fixed) => *fixed == value,
+            None if is_essential => true,
+            None if !is_override => continue,
+            None => is_optional && accepts(context.target, copy, &name, &value).await?,
+        };
+        if is_copied {
+            configs.insert(name, value);
+        } else {
+            left_out.push(format!("{name}={value}"));
+        }
+    }
+    if !left_out.is_empty() {
+        let (topic, list) = (&source.name, left_out.join(", "));
+        context.note(format!("topic \"{topic}\": configs not copied: {list}"));
+    }
+    configs.extend(context.options.configs.clone());
+    Ok(configs)
+}
+
+fn max_message_bytes(configs: &BTreeMap<String, Config>) -> Option<usize> {
+    configs.get(MAX_MESSAGE_BYTES)?.value.parse().ok()
+}
+
+async fn accepts(cluster: &dyn Cluster, topic: &NewTopic, name: &str, value: &str) -> Result<bool> {
+    let trial = NewTopic {
+        configs: [(name.to_owned(), value.to_owned())].into(),
+        validate_only: true,
+        ..topic.clone()
+    };
+    match cluster.create_topic(&trial).await {
+        Err(error) if error.kind == ErrorKind::InvalidConfig => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+/// Makes sure that a topic exists with enough partitions.
+async fn ensure(cluster: &dyn Cluster, wanted: &NewTopic) -> Result<Topic> {
+    let name = wanted.name.as_str();
+    let is_complete = |topic: &Topic| topic.partitions >= wanted.partitions;
+    let changed = match cluster.topic(name).await? {
+        Some(topic) if is_complete(&topic) || wanted.validate_only => return Ok(topic),
+        Some(_) => cluster.add_partitions(name, wanted.partitions).await,
+        None => cluster.create_topic(wanted).await,
+    };
+    changed.map_err(|error| match error.kind {
+        ErrorKind::InvalidConfig => error.remedy("choose another value with -c NAME=VALUE"),
+        _ => error,
+    })?;
+    if wanted.validate_only {
+        return Ok(Topic {
+            name: name.into(),
+            id: Default::default(),
+            partitions: 0,
+        });
+    }
+    let topic = cluster.topic(name).await?.filter(is_complete);
+    topic.ok_or_else(|| Error::transient(format!("topic \"{name}\" is still being created")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_names_get_distinct_checkpoint_topics() {
+        let [a, b] = ["a", "b"].map(|last| checkpoint_topic(&("x".repeat(248) + last)));
+        assert_ne!(a, b);
+        assert_eq!(a.len(), MAX_NAME_CHARS);
+    }
+}
