@@ -2,9 +2,12 @@
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
 
 /// The binary under test.
 pub(crate) fn highwater() -> Command {
@@ -30,6 +33,7 @@ fn binary() -> &'static Path {
 pub(crate) struct DevBroker {
     process: Child,
     address: String,
+    log: File,
 }
 
 impl DevBroker {
@@ -59,12 +63,33 @@ impl DevBroker {
             panic!("the first line is `ready HOST:PORT`, not {first_line:?}: {written}");
         };
         let address = address.trim_end().to_owned();
-        Self { process, address }
+        Self {
+            process,
+            address,
+            log,
+        }
     }
 
     /// `HOST:PORT`.
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// `HOST:PORT` of the first broker's Kafka listener, which it names on stderr once it is ready.
+    pub(crate) fn kafka_address(&self) -> String {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let mut log = vec![0; 64 << 10];
+            let length = self.log.read_at(&mut log, 0).unwrap();
+            let log = String::from_utf8_lossy(&log[..length]);
+            if let Some((_, addresses)) = log.split_once("bootstrap.servers=")
+                && let Some((first, _)) = addresses.split_once([',', '\n'])
+            {
+                return first.to_owned();
+            }
+            assert!(Instant::now() < deadline, "no Kafka listener: {log}");
+            std::thread::yield_now();
+        }
     }
 
     /// Of its process.
