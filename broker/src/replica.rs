@@ -201,9 +201,9 @@ impl Machine for Replica {
         &mut self,
         index: RaftIndex,
         base_offset: Offset,
-        record_count: u32,
+        offset_count: u32,
     ) -> Result<(), Unlawful> {
-        each!(self, machine => machine.apply_lost(index, base_offset, record_count))
+        each!(self, machine => machine.apply_lost(index, base_offset, offset_count))
     }
 
     fn snapshot(&self) -> Bytes {

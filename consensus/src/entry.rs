@@ -1,9 +1,9 @@
 //! The four forms of a log entry: as a machine proposes it, as Raft carries it, as a frame on disk,
 //! as a machine applies it.
 //!
-//! Raft's `Entry.context` is one byte, the frame's kind. The record count and the max timestamp of
-//! a batch stand in the batch itself; a lost frame carries its own as the entry's data, since it
-//! has no other.
+//! Raft's `Entry.context` is one byte, the frame's kind. The offset count and the max timestamp of
+//! a batch are in its header, which only [`content`] parses. A lost frame carries them as the
+//! entry's data.
 
 use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
@@ -17,8 +17,11 @@ use super::machine::{CommittedEntry, EntryKind, NewEntry};
 /// bounded by it.
 const MAX_CHANGE_BYTES: usize = 4096;
 
-/// Bytes of a lost frame's data: record count (u32) and max timestamp (i64), little-endian.
+/// Bytes of a lost frame's data: offset count (u32) and max timestamp (i64), little-endian.
 const LOST_BYTES: usize = 12;
+
+/// The max timestamp of a frame without records.
+const NO_TIMESTAMP: i64 = -1;
 
 /// What is wrong with an entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,22 +31,22 @@ pub(super) struct BadEntry {
     pub(super) rule: &'static str,
 }
 
-/// What an entry takes in the log besides its bytes.
+/// What an entry holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Extent {
-    record_count: u32,
-    max_timestamp_ms: i64,
+pub(super) enum Content {
+    NoOp,
+    ConfChange,
+    Lost {
+        offset_count: u32,
+        max_timestamp_ms: i64,
+    },
+    ForMachine(EntryKind),
 }
-
-const NO_RECORDS: Extent = Extent {
-    record_count: 0,
-    max_timestamp_ms: -1,
-};
 
 /// The entry that carries a proposal; Raft gives it its index and term.
 pub(super) fn from_proposal(new: &NewEntry) -> Entry {
     let kind = match new.kind {
-        EntryKind::Batch => FrameKind::Batch,
+        EntryKind::Batch(_) => FrameKind::Batch,
         EntryKind::Events => FrameKind::Events,
     };
     Entry {
@@ -103,20 +106,30 @@ pub fn kind_of(entry: &Entry) -> Option<FrameKind> {
 }
 
 /// The frame that keeps an entry.
-pub(super) fn to_frame(entry: &Entry) -> Result<NewFrame, BadEntry> {
-    let kind = kind(entry)?;
-    let extent = extent(kind, entry)?;
-    Ok(NewFrame {
+pub(super) fn to_frame(entry: &Entry, content: Content) -> NewFrame {
+    let (kind, offset_count, max_timestamp_ms) = match content {
+        Content::NoOp => (FrameKind::NoOp, 0, NO_TIMESTAMP),
+        Content::ConfChange => (FrameKind::ConfChange, 0, NO_TIMESTAMP),
+        Content::Lost {
+            offset_count,
+            max_timestamp_ms,
+        } => (FrameKind::Lost, offset_count, max_timestamp_ms),
+        Content::ForMachine(EntryKind::Events) => (FrameKind::Events, 0, NO_TIMESTAMP),
+        Content::ForMachine(EntryKind::Batch(facts)) => {
+            (FrameKind::Batch, facts.offset_count, facts.max_timestamp_ms)
+        }
+    };
+    NewFrame {
         index: RaftIndex(entry.index),
         term: Term(entry.term),
         kind,
-        offset_count: extent.record_count,
-        max_timestamp_ms: extent.max_timestamp_ms,
+        offset_count,
+        max_timestamp_ms,
         payload: match kind {
             FrameKind::NoOp | FrameKind::Lost => Bytes::new(),
             FrameKind::Batch | FrameKind::ConfChange | FrameKind::Events => entry.data.clone(),
         },
-    })
+    }
 }
 
 /// An entry on its way into the applied state.
@@ -129,7 +142,7 @@ pub(super) enum Committed {
     /// What stands where records were lost.
     Lost {
         base_offset: Offset,
-        record_count: u32,
+        offset_count: u32,
     },
     /// An entry for the machine.
     ForMachine(CommittedEntry),
@@ -140,41 +153,41 @@ impl Committed {
     pub(super) fn next_offset(&self, base_offset: Offset) -> Offset {
         match self {
             Self::NoOp | Self::MembersChanged => base_offset,
-            Self::Lost { record_count, .. } => base_offset.plus(*record_count),
-            Self::ForMachine(entry) => base_offset.plus(entry.record_count),
+            Self::Lost { offset_count, .. } => base_offset.plus(*offset_count),
+            Self::ForMachine(entry) => base_offset.plus(entry.kind.offset_count()),
         }
     }
 }
 
 /// What a committed entry at `base_offset` means.
-pub(super) fn to_committed(entry: Entry, base_offset: Offset) -> Result<Committed, BadEntry> {
-    let frame_kind = kind(&entry)?;
-    let extent = extent(frame_kind, &entry)?;
-    let kind = match frame_kind {
-        FrameKind::NoOp => return Ok(Committed::NoOp),
-        FrameKind::ConfChange => return Ok(Committed::MembersChanged),
-        FrameKind::Batch => EntryKind::Batch,
-        FrameKind::Events => EntryKind::Events,
-        FrameKind::Lost => {
-            return Ok(Committed::Lost {
-                base_offset,
-                record_count: extent.record_count,
-            });
-        }
-    };
-    Ok(Committed::ForMachine(CommittedEntry {
-        index: RaftIndex(entry.index),
-        term: Term(entry.term),
-        kind,
-        base_offset,
-        record_count: extent.record_count,
-        max_timestamp_ms: extent.max_timestamp_ms,
-        data: entry.data,
-    }))
+pub(super) fn to_committed(entry: Entry, content: Content, base_offset: Offset) -> Committed {
+    match content {
+        Content::NoOp => Committed::NoOp,
+        Content::ConfChange => Committed::MembersChanged,
+        Content::Lost { offset_count, .. } => Committed::Lost {
+            base_offset,
+            offset_count,
+        },
+        Content::ForMachine(kind) => Committed::ForMachine(CommittedEntry {
+            index: RaftIndex(entry.index),
+            term: Term(entry.term),
+            kind,
+            base_offset,
+            data: entry.data,
+        }),
+    }
+}
+
+/// What a committed frame of the log means.
+pub(super) fn frame_to_committed(frame: Frame) -> Result<Committed, BadEntry> {
+    let base_offset = frame.base_offset;
+    let entry = from_frame(frame);
+    let content = content(&entry)?;
+    Ok(to_committed(entry, content, base_offset))
 }
 
 /// Checks an entry that a peer sent.
-pub(super) fn check(entry: &Entry, max_bytes: usize) -> Result<(), BadEntry> {
+pub(super) fn check(entry: &Entry, max_bytes: usize) -> Result<Content, BadEntry> {
     let kind = kind(entry)?;
     let bad = |rule| BadEntry {
         index: entry.index,
@@ -190,7 +203,7 @@ pub(super) fn check(entry: &Entry, max_bytes: usize) -> Result<(), BadEntry> {
     if entry.data.len() > limit {
         return Err(bad("it is longer than the limit"));
     }
-    extent(kind, entry).map(drop)
+    content(entry)
 }
 
 /// Which kind an entry is.
@@ -217,28 +230,28 @@ pub(super) fn kind(entry: &Entry) -> Result<FrameKind, BadEntry> {
     }
 }
 
-fn extent(kind: FrameKind, entry: &Entry) -> Result<Extent, BadEntry> {
+/// Reads what an entry holds from its bytes.
+pub(super) fn content(entry: &Entry) -> Result<Content, BadEntry> {
     let bad = |rule| BadEntry {
         index: entry.index,
         rule,
     };
-    match kind {
-        FrameKind::NoOp | FrameKind::ConfChange | FrameKind::Events => Ok(NO_RECORDS),
+    match kind(entry)? {
+        FrameKind::NoOp => Ok(Content::NoOp),
+        FrameKind::ConfChange => Ok(Content::ConfChange),
+        FrameKind::Events => Ok(Content::ForMachine(EntryKind::Events)),
         FrameKind::Batch => {
             let header =
                 BatchHeader::parse(&entry.data).map_err(|_| bad("it is no record batch"))?;
-            Ok(Extent {
-                record_count: header.offset_count,
-                max_timestamp_ms: header.max_timestamp_ms,
-            })
+            Ok(Content::ForMachine(EntryKind::Batch((&header).into())))
         }
         FrameKind::Lost => {
             let data: &[u8; LOST_BYTES] = entry.data[..]
                 .try_into()
                 .map_err(|_| bad("a lost entry has 12 bytes"))?;
             let [c0, c1, c2, c3, time @ ..] = *data;
-            Ok(Extent {
-                record_count: u32::from_le_bytes([c0, c1, c2, c3]),
+            Ok(Content::Lost {
+                offset_count: u32::from_le_bytes([c0, c1, c2, c3]),
                 max_timestamp_ms: i64::from_le_bytes(time),
             })
         }
@@ -286,8 +299,7 @@ mod tests {
         ] {
             let frame = frame(kind, payload);
             let entry = from_frame(frame.clone());
-            check(&entry, 1 << 20).unwrap();
-            let again = to_frame(&entry).unwrap();
+            let again = to_frame(&entry, check(&entry, 1 << 20).unwrap());
             assert_eq!(again.kind, kind);
             assert_eq!(again.payload, frame.payload);
             assert_eq!(again.offset_count, frame.offset_count);
@@ -298,13 +310,14 @@ mod tests {
     #[test]
     fn a_batch_says_itself_how_many_offsets_it_takes() {
         let entry = from_frame(frame(FrameKind::Batch, batch()));
-        let frame = to_frame(&entry).unwrap();
+        let content = content(&entry).unwrap();
+        let frame = to_frame(&entry, content);
         assert_eq!((frame.kind, frame.offset_count), (FrameKind::Batch, 1));
-        let Committed::ForMachine(committed) = to_committed(entry, Offset(40)).unwrap() else {
+        let Committed::ForMachine(committed) = to_committed(entry, content, Offset(40)) else {
             panic!("a batch is for the machine");
         };
         assert_eq!(
-            (committed.base_offset, committed.record_count),
+            (committed.base_offset, committed.kind.offset_count()),
             (Offset(40), 1)
         );
     }

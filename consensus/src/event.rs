@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use highwater_storage::{Frame, Offset};
 use raft::GetEntriesContext;
-use raft::eraftpb::{ConfChangeV2, Entry, Message};
+use raft::eraftpb::{ConfChangeV2, Message};
 
 use super::ReplicaId;
 use super::effects::{ReadNumber, WriteNumber};
+use super::machine::NewEntry;
 use super::message::Unacceptable;
 use super::seeding::SeedingProgress;
 
@@ -22,7 +23,7 @@ pub(super) enum Event {
     /// Somebody needs a leader here.
     Campaign,
     /// The leader's machine wants these entries in the log.
-    Propose(Vec<Entry>),
+    Propose(Vec<NewEntry>),
     /// The leader is to change the members.
     ChangeMembers(ConfChangeV2),
     /// The leader is to hand over.

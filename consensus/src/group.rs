@@ -31,6 +31,7 @@ mod ready;
 mod seeding;
 mod sleep;
 mod snapshot;
+mod unapplied;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,8 +43,9 @@ use raft::{Changer, GetEntriesContext, RawNode, StateRole};
 use super::config::Config;
 use super::effects::{Effects, WriteNumber};
 use super::election::ElectionClock;
-use super::entry::{self, BadEntry};
+use super::entry::{self, BadEntry, Content};
 use super::event::{Event, Ignored};
+use super::machine::NewEntry;
 use super::membership::{self, Members};
 use super::message;
 use super::storage::LogStorage;
@@ -73,6 +75,7 @@ pub(super) struct Group {
     applied: (RaftIndex, Term),
     /// The offset that the next applied record has.
     next_offset: Offset,
+    unapplied: unapplied::Unapplied,
     followers: in_sync::Followers,
     sleep: sleep::Sleep,
     /// Whether the disk has not finished a sync for too long.
@@ -146,6 +149,7 @@ impl Group {
             members_since: applied.index,
             applied: (applied.index, applied.term),
             next_offset,
+            unapplied: unapplied::Unapplied::default(),
             followers: in_sync::Followers::default(),
             sleep: sleep::Sleep::default(),
             is_disk_stalled: false,
@@ -166,7 +170,7 @@ impl Group {
             Event::Message(message) => self.step(message)?,
             Event::Tick => self.tick(),
             Event::Campaign => self.campaign()?,
-            Event::Propose(entries) => self.propose(entries)?,
+            Event::Propose(entries) => self.propose_for_machine(&entries)?,
             Event::ChangeMembers(change) => self.change_members(&change)?,
             Event::TransferLeader(to) => self.node.transfer_leader(to.0),
             Event::ReadIndex(number) => self.node.read_index(number.encode()),
@@ -417,6 +421,16 @@ impl Group {
         if is_due {
             self.node.tick();
         }
+    }
+
+    fn propose_for_machine(&mut self, entries: &[NewEntry]) -> Result<(), Ignored> {
+        let (first, term) = (self.last_index().next(), self.term());
+        self.propose(entries.iter().map(entry::from_proposal).collect())?;
+        for (index, new) in (first.0..).zip(entries) {
+            self.unapplied
+                .push(index, term.0, Content::ForMachine(new.kind));
+        }
+        Ok(())
     }
 
     fn propose(&mut self, entries: Vec<Entry>) -> Result<(), Ignored> {

@@ -12,6 +12,7 @@
 
 use bytes::Bytes;
 use highwater_proto::Reason;
+use highwater_proto::batch::{BatchHeader, ProducerStamp, TimestampType};
 use highwater_storage::{Offset, RaftIndex, Term};
 
 /// Milliseconds since the Unix epoch, as the shard's clock saw it when the turn began.
@@ -30,13 +31,51 @@ impl Timestamp {
     }
 }
 
-/// What an entry carries; stands as one byte in `Entry.context` and in the frame header.
+/// What an entry carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
-    /// One Kafka record batch v2; takes `record_count` offsets.
-    Batch,
+    /// One Kafka record batch v2.
+    Batch(BatchFacts),
     /// Versioned events of the machine; takes no offset.
     Events,
+}
+
+impl EntryKind {
+    /// How many offsets the entry takes.
+    pub fn offset_count(&self) -> u32 {
+        match self {
+            Self::Batch(facts) => facts.offset_count,
+            Self::Events => 0,
+        }
+    }
+}
+
+/// What the log and the machines need from the header of a batch. It travels with the entry, so
+/// that they do not parse the header again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchFacts {
+    /// Offsets that the batch takes, whether they hold records or not.
+    pub offset_count: u32,
+    /// The greatest timestamp, or the append time, in milliseconds.
+    pub max_timestamp_ms: i64,
+    /// What the timestamps mean.
+    pub timestamp_type: TimestampType,
+    /// The idempotent producer, if there is one.
+    pub producer: Option<ProducerStamp>,
+    /// Whether the batch holds transaction markers instead of records.
+    pub is_control: bool,
+}
+
+impl From<&BatchHeader> for BatchFacts {
+    fn from(header: &BatchHeader) -> Self {
+        Self {
+            offset_count: header.offset_count,
+            max_timestamp_ms: header.max_timestamp_ms,
+            timestamp_type: header.timestamp_type,
+            producer: header.producer,
+            is_control: header.control,
+        }
+    }
 }
 
 /// An entry that a leader's machine wants in the log.
@@ -46,10 +85,6 @@ pub struct NewEntry {
     pub kind: EntryKind,
     /// The batch or the encoded events. Cloning it copies no bytes.
     pub data: Bytes,
-    /// Offsets the entry takes: the batch's record count, 0 for events.
-    pub record_count: u32,
-    /// The batch's max timestamp in milliseconds; -1 for events.
-    pub max_timestamp_ms: i64,
 }
 
 /// An entry that a majority holds durably, on its way into the applied state.
@@ -63,10 +98,6 @@ pub struct CommittedEntry {
     pub kind: EntryKind,
     /// The offset of its first record, or of the next record where it has none.
     pub base_offset: Offset,
-    /// Offsets it takes.
-    pub record_count: u32,
-    /// The batch's max timestamp in milliseconds; -1 for events.
-    pub max_timestamp_ms: i64,
     /// The batch or the encoded events. Of a batch, the first 21 bytes (base offset, length, leader
     /// epoch, magic, CRC) may be as the producer sent them or as the log wrote them: take offset
     /// and epoch from the fields above.
@@ -229,7 +260,7 @@ pub trait Machine: Send + 'static {
         &mut self,
         index: RaftIndex,
         _base_offset: Offset,
-        _record_count: u32,
+        _offset_count: u32,
     ) -> Result<(), Unlawful> {
         Err(Unlawful {
             index,

@@ -505,8 +505,8 @@ impl<M: Machine> Replica<M> {
             }
             Committed::Lost {
                 base_offset,
-                record_count,
-            } => self.machine.apply_lost(index, base_offset, record_count),
+                offset_count,
+            } => self.machine.apply_lost(index, base_offset, offset_count),
             Committed::ForMachine(entry) => self.machine.apply(&entry),
         };
         applied.map_err(|unlawful| Error::Machine {

@@ -462,8 +462,6 @@ pub(super) fn propose(events: &[Event], response: Response) -> Decision<Response
     let entry = NewEntry {
         kind: EntryKind::Events,
         data: event::encode(events),
-        record_count: 0,
-        max_timestamp_ms: -1,
     };
     Decision::Propose {
         entries: vec![entry],

@@ -197,8 +197,6 @@ mod tests {
             term: Term(1),
             kind: EntryKind::Events,
             base_offset: Offset(0),
-            record_count: 0,
-            max_timestamp_ms: -1,
             data: entries[0].data.clone(),
         }
     }

@@ -425,8 +425,6 @@ impl CoordinatorMachine {
         let entry = NewEntry {
             kind: EntryKind::Events,
             data: wire::encode(&events),
-            record_count: 0,
-            max_timestamp_ms: -1,
         };
         Decision::Propose {
             entries: vec![entry],

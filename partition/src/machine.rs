@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use highwater_consensus::machine::{
-    CommittedEntry, Decision, EntryKind, NewEntry, Timestamp, Unlawful,
+    BatchFacts, CommittedEntry, Decision, EntryKind, NewEntry, Timestamp, Unlawful,
 };
 use highwater_proto::batch::{self, BatchHeader, ProducerStamp};
 use highwater_storage::{Offset, RaftIndex};
@@ -209,20 +209,23 @@ impl PartitionMachine {
             return Ok(answer);
         }
         check_size(config, batch.len() as u64)?;
-        let (data, max_timestamp_ms) = match config.timestamp_type {
+        let mut facts = BatchFacts::from(header);
+        let data = match config.timestamp_type {
             TimestampType::CreateTime => {
                 check_timestamps(config, header, now)?;
-                (batch, header.max_timestamp_ms)
+                batch
             }
-            TimestampType::LogAppendTime => (stamp_with_append_time(batch, now)?, now.0),
+            TimestampType::LogAppendTime => {
+                facts.timestamp_type = batch::TimestampType::LogAppendTime;
+                facts.max_timestamp_ms = now.0;
+                stamp_with_append_time(batch, now)?
+            }
         };
         let by_leader = config.timestamp_type == TimestampType::LogAppendTime;
         Ok(Decision::Propose {
             entries: vec![NewEntry {
-                kind: EntryKind::Batch,
+                kind: EntryKind::Batch(facts),
                 data,
-                record_count: header.offset_count,
-                max_timestamp_ms,
             }],
             response: Response::Produced {
                 base_offset: self.log_end(),
@@ -405,18 +408,16 @@ impl PartitionMachine {
     pub fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         let base_offset = self.log_end();
         match entry.kind {
-            EntryKind::Batch => {
-                let header = BatchHeader::parse(&entry.data)
-                    .expect("decide proposes batches whose header was parsed");
-                let producer = header.producer.map(|stamp| {
-                    let count = header.record_count;
+            EntryKind::Batch(facts) => {
+                let count = facts.offset_count;
+                let producer = facts.producer.map(|stamp| {
                     let progress = match self.progress(&stamp) {
                         Some(progress) => progress.after(&stamp, count),
                         None => Progress::begin(&stamp, count),
                     };
-                    (stamp.id, progress, stored_batch(&header, base_offset))
+                    (stamp.id, progress, stored_batch(&facts, base_offset))
                 });
-                let next_offset = base_offset.plus(entry.record_count);
+                let next_offset = base_offset.plus(count);
                 self.pending.push_batch(index, next_offset, producer);
             }
             EntryKind::Events => {
@@ -440,10 +441,7 @@ impl PartitionMachine {
     /// unchanged.
     pub fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
         let applied = match entry.kind {
-            EntryKind::Batch => {
-                self.state
-                    .apply_batch(entry.base_offset, entry.record_count, &entry.data)
-            }
+            EntryKind::Batch(facts) => self.state.apply_batch(entry.base_offset, &facts),
             EntryKind::Events => self.state.apply_events(&entry.data),
         };
         applied.map_err(|reason| Unlawful {
@@ -488,8 +486,6 @@ fn propose_events(events: &Events, response: Response) -> Decision<Response> {
     let entry = NewEntry {
         kind: EntryKind::Events,
         data: events.encode(),
-        record_count: 0,
-        max_timestamp_ms: NO_TIMESTAMP,
     };
     Decision::Propose {
         entries: vec![entry],

@@ -117,7 +117,6 @@ mod tests {
     use super::*;
     use crate::Standing;
     use crate::testing::{config, produce};
-    use highwater_consensus::machine::EntryKind;
     use highwater_topic::TopicConfig;
 
     const NOW: Timestamp = Timestamp(5);
@@ -141,10 +140,8 @@ mod tests {
         CommittedEntry {
             index,
             term: Term(1),
-            kind: EntryKind::Batch,
+            kind: entry.kind,
             base_offset,
-            record_count: entry.record_count,
-            max_timestamp_ms: entry.max_timestamp_ms,
             data: entry.data,
         }
     }

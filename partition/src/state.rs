@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_consensus::machine::Timestamp;
+use highwater_consensus::machine::{BatchFacts, Timestamp};
 use highwater_proto::ProducerId;
-use highwater_proto::batch::{BatchHeader, TimestampType};
+use highwater_proto::batch::TimestampType;
 use highwater_proto::internal::v1 as wire;
 use highwater_storage::Offset;
 use prost::Message;
@@ -45,23 +45,15 @@ impl State {
     pub(super) fn apply_batch(
         &mut self,
         base_offset: Offset,
-        offset_count: u32,
-        batch: &[u8],
+        facts: &BatchFacts,
     ) -> Result<(), String> {
-        let header = BatchHeader::parse(batch).map_err(|error| error.to_string())?;
         self.check_base(base_offset)?;
-        if offset_count != header.offset_count {
-            return Err(format!(
-                "it takes {offset_count} offsets, its header says {}",
-                header.offset_count
-            ));
-        }
         // Markers are no part of a producer's sequence.
-        if let Some(stamp) = header.producer.as_ref().filter(|_| !header.control) {
+        if let Some(stamp) = facts.producer.as_ref().filter(|_| !facts.is_control) {
             self.producers
-                .store(stamp, stored_batch(&header, base_offset));
+                .store(stamp, stored_batch(facts, base_offset));
         }
-        self.next_offset = base_offset.plus(offset_count);
+        self.next_offset = base_offset.plus(facts.offset_count);
         Ok(())
     }
 
@@ -153,18 +145,18 @@ impl State {
 }
 
 /// What is remembered of a batch for its producer.
-pub(super) fn stored_batch(header: &BatchHeader, base_offset: Offset) -> StoredBatch {
-    let sequence = header
+pub(super) fn stored_batch(facts: &BatchFacts, base_offset: Offset) -> StoredBatch {
+    let sequence = facts
         .producer
         .map(|stamp| stamp.sequence)
         .unwrap_or_default();
-    let by_leader = header.timestamp_type == TimestampType::LogAppendTime;
+    let by_leader = facts.timestamp_type == TimestampType::LogAppendTime;
     StoredBatch {
         sequence,
         // As it was sent it had a record for each offset, whatever is left of them.
-        record_count: header.offset_count,
+        record_count: facts.offset_count,
         base_offset,
-        log_append_time: by_leader.then_some(Timestamp(header.max_timestamp_ms)),
+        log_append_time: by_leader.then_some(Timestamp(facts.max_timestamp_ms)),
     }
 }
 

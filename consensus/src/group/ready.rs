@@ -18,8 +18,11 @@ impl Group {
         }
         let entries = ready.take_entries();
         for entry in &entries {
-            let frame = entry::to_frame(entry).map_err(|bad| self.damaged(&bad))?;
-            effects.write.frames.push(frame);
+            let content = self
+                .unapplied
+                .write(entry)
+                .map_err(|bad| self.damaged(&bad))?;
+            effects.write.frames.push(entry::to_frame(entry, content));
         }
         effects.write.truncate_from = self.node.mut_store().push(&entries);
         if effects.write.truncate_from.is_some() {
@@ -80,8 +83,11 @@ impl Group {
         if entry.get_entry_type() == EntryType::EntryConfChangeV2 {
             self.apply_change(&entry)?;
         }
-        let committed =
-            entry::to_committed(entry, self.next_offset).map_err(|bad| self.damaged(&bad))?;
+        let content = self
+            .unapplied
+            .apply(&entry)
+            .map_err(|bad| self.damaged(&bad))?;
+        let committed = entry::to_committed(entry, content, self.next_offset);
         self.next_offset = committed.next_offset(self.next_offset);
         self.applied = (index, term);
         Ok(Applicable { index, committed })

@@ -2,11 +2,10 @@
 
 use highwater_storage::fs::Shortage;
 use highwater_storage::{Error as StorageError, RaftIndex};
-use raft::eraftpb::Entry;
 
 use super::{Consensus, Replica, TurnContext};
 use crate::Error;
-use crate::entry;
+use crate::entry::{self, Content};
 use crate::event::{Event, Ignored};
 use crate::machine::{Decision, EntryKind, Machine, NewEntry, Refusal, Role};
 use crate::reply::Reply;
@@ -23,7 +22,7 @@ const MEMORY: &str = "the memory of the system";
 struct Gathered {
     first: RaftIndex,
     next: RaftIndex,
-    entries: Vec<Entry>,
+    entries: Vec<NewEntry>,
     bytes: usize,
 }
 
@@ -91,7 +90,7 @@ impl<M: Machine> Replica<M> {
             Ok(Decision::Propose { entries, response }) => {
                 match self.admit(&entries, acks, gathered, context.is_disk_full) {
                     Ok(()) => {
-                        self.gather(&entries, gathered);
+                        self.gather(entries, gathered);
                         self.wait(gathered.next.previous(), acks, reply, response);
                     }
                     Err(refusal) => reply.refuse(refusal),
@@ -143,18 +142,18 @@ impl<M: Machine> Replica<M> {
         if !group.has_room(gathered.bytes, bytes) {
             return Err(Refusal::Busy { limit: UNCOMMITTED });
         }
-        if is_disk_full && entries.iter().any(|entry| entry.kind == EntryKind::Batch) {
+        if is_disk_full && entries.iter().any(|entry| entry.kind != EntryKind::Events) {
             return Err(Refusal::DiskFull);
         }
         Ok(())
     }
 
-    fn gather(&mut self, entries: &[NewEntry], gathered: &mut Gathered) {
+    fn gather(&mut self, entries: Vec<NewEntry>, gathered: &mut Gathered) {
         debug_assert!(!entries.is_empty(), "a proposal has at least one entry");
         for entry in entries {
-            self.machine.proposed(gathered.next, entry);
-            gathered.entries.push(entry::from_proposal(entry));
+            self.machine.proposed(gathered.next, &entry);
             gathered.bytes += entry.data.len();
+            gathered.entries.push(entry);
             gathered.next = gathered.next.next();
         }
     }
@@ -190,7 +189,7 @@ impl<M: Machine> Replica<M> {
     fn write_ahead(
         &mut self,
         first: RaftIndex,
-        entries: &[Entry],
+        entries: &[NewEntry],
         context: &mut TurnContext<'_>,
     ) -> Result<Result<(), Refusal>, Error> {
         let Consensus::Running(group) = &mut self.consensus else {
@@ -199,11 +198,9 @@ impl<M: Machine> Replica<M> {
         let term = group.term();
         let mut index = first;
         let mut frames = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let mut frame = entry::to_frame(entry).map_err(|bad| Error::Machine {
-                replica: self.id,
-                reason: bad.to_string(),
-            })?;
+        for new in entries {
+            let mut frame =
+                entry::to_frame(&entry::from_proposal(new), Content::ForMachine(new.kind));
             (frame.index, frame.term) = (index, term);
             frames.push(frame);
             index = index.next();

@@ -15,7 +15,7 @@
 //! - It is repeated at each start until a checkpoint holds the new members, and nobody else becomes
 //!   a member before: so a repetition finds the same members, and a log that has grown at its end.
 
-use highwater_storage::{AppliedState, HardState, Log, RaftIndex, Turn};
+use highwater_storage::{AppliedState, HardState, Log, Turn};
 
 use crate::config::TERM_LIMIT;
 use crate::entry::{self, Committed};
@@ -72,15 +72,15 @@ fn apply<M: Machine>(
     replica: ReplicaId,
     frame: highwater_storage::Frame,
 ) -> Result<(), Error> {
-    let (index, base_offset): (RaftIndex, _) = (frame.index, frame.base_offset);
-    let committed = entry::to_committed(entry::from_frame(frame), base_offset)
-        .map_err(|bad| damaged(replica, bad.to_string()))?;
+    let index = frame.index;
+    let committed =
+        entry::frame_to_committed(frame).map_err(|bad| damaged(replica, bad.to_string()))?;
     let applied = match committed {
         Committed::NoOp | Committed::MembersChanged => Ok(()),
         Committed::Lost {
             base_offset,
-            record_count,
-        } => machine.apply_lost(index, base_offset, record_count),
+            offset_count,
+        } => machine.apply_lost(index, base_offset, offset_count),
         Committed::ForMachine(entry) => machine.apply(&entry),
     };
     applied.map_err(|unlawful| Error::Machine {

@@ -188,9 +188,8 @@ impl<M: Machine> Replica<M> {
                 return;
             };
             for frame in frames {
-                let base_offset = frame.base_offset;
                 next = frame.index.next();
-                let applied = match entry::to_committed(entry::from_frame(frame), base_offset) {
+                let applied = match entry::frame_to_committed(frame) {
                     Ok(Committed::ForMachine(entry)) => self.machine.apply(&entry).is_ok(),
                     Ok(Committed::NoOp | Committed::MembersChanged) => true,
                     Ok(Committed::Lost { .. }) | Err(_) => false,

@@ -240,8 +240,8 @@ fn check_entries(
             return Err(BadPiece::Term { index });
         }
         let bad = |bad: BadEntry| BadPiece::Entry(bad.to_string());
-        entry::check(entry, entry_bytes).map_err(bad)?;
-        frames.push(entry::to_frame(entry).map_err(bad)?);
+        let content = entry::check(entry, entry_bytes).map_err(bad)?;
+        frames.push(entry::to_frame(entry, content));
     }
     Ok(frames)
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, NewRecord, Records};
+use highwater_proto::batch::{BatchBuilder, BatchHeader, NewRecord, Records};
 use highwater_storage::{Offset, RaftIndex};
 
 use crate::machine::{
@@ -142,7 +142,7 @@ impl Machine for Words {
             });
         }
         let at = match entry.kind {
-            EntryKind::Batch => format!(" at offset {}", entry.base_offset),
+            EntryKind::Batch(_) => format!(" at offset {}", entry.base_offset),
             EntryKind::Events => String::new(),
         };
         let (index, term) = (entry.index, entry.term);
@@ -216,8 +216,6 @@ fn entry_of(word: String) -> NewEntry {
         return NewEntry {
             kind: EntryKind::Events,
             data: word.into(),
-            record_count: 0,
-            max_timestamp_ms: -1,
         };
     }
     let mut builder = BatchBuilder::new();
@@ -226,11 +224,11 @@ fn entry_of(word: String) -> NewEntry {
         ..NewRecord::default()
     };
     builder.append(&record).unwrap();
+    let data = builder.finish(Default::default(), None).unwrap();
+    let header = BatchHeader::parse(&data).unwrap();
     NewEntry {
-        kind: EntryKind::Batch,
-        data: builder.finish(Default::default(), None).unwrap(),
-        record_count: 1,
-        max_timestamp_ms: 0,
+        kind: EntryKind::Batch((&header).into()),
+        data,
     }
 }
 
@@ -238,7 +236,7 @@ fn word_of(kind: EntryKind, data: &Bytes) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match kind {
         EntryKind::Events => text(data),
-        EntryKind::Batch => {
+        EntryKind::Batch(_) => {
             let mut records = Records::open(data.clone(), 1 << 20).unwrap();
             let record = records.next().unwrap().unwrap();
             text(&record.value.unwrap())

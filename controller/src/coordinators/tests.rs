@@ -76,8 +76,6 @@ fn committed(index: u64, data: Bytes) -> CommittedEntry {
         term: Term(1),
         kind: EntryKind::Events,
         base_offset: Offset(0),
-        record_count: 0,
-        max_timestamp_ms: -1,
         data,
     }
 }

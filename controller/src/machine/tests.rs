@@ -60,8 +60,6 @@ impl Controller {
                     term: Term(1),
                     kind: entry.kind,
                     base_offset: Offset(0),
-                    record_count: 0,
-                    max_timestamp_ms: -1,
                     data: entry.data.clone(),
                 });
             }
@@ -853,20 +851,25 @@ fn an_unlawful_entry_is_refused() {
         ),
     ] {
         let mut machine = ControllerMachine::new(&controller.machine.snapshot(), LIMITS).unwrap();
+        let facts = highwater_consensus::machine::BatchFacts {
+            offset_count: 1,
+            max_timestamp_ms: 0,
+            timestamp_type: Default::default(),
+            producer: None,
+            is_control: false,
+        };
         let entry = |kind, data| CommittedEntry {
             index,
             term: Term(1),
             kind,
             base_offset: Offset(0),
-            record_count: 0,
-            max_timestamp_ms: -1,
             data,
         };
         machine
             .apply(&entry(EntryKind::Events, data))
             .expect_err(what);
         machine
-            .apply(&entry(EntryKind::Batch, Bytes::new()))
+            .apply(&entry(EntryKind::Batch(facts), Bytes::new()))
             .expect_err("a batch");
     }
 }
@@ -1078,8 +1081,6 @@ proptest! {
             term: Term(1),
             kind: EntryKind::Events,
             base_offset: Offset(0),
-            record_count: 0,
-            max_timestamp_ms: -1,
             data: data.into(),
         });
     }

@@ -627,8 +627,6 @@ fn apply(replica: &mut CoordinatorReplica, at: usize, data: &Bytes) -> Result<()
         term: Term(1),
         kind: EntryKind::Events,
         base_offset: Offset(0),
-        record_count: 0,
-        max_timestamp_ms: -1,
         data: data.clone(),
     };
     replica

@@ -52,8 +52,6 @@ impl Leader {
                     term: Term(1),
                     kind: entry.kind,
                     base_offset,
-                    record_count: entry.record_count,
-                    max_timestamp_ms: entry.max_timestamp_ms,
                     data: entry.data.clone(),
                 });
             }
@@ -113,6 +111,10 @@ impl Leader {
         assert_eq!(self.log.len(), before);
         error
     }
+}
+
+fn kind_of(batch: &[u8]) -> EntryKind {
+    EntryKind::Batch((&BatchHeader::parse(batch).unwrap()).into())
 }
 
 #[test]
@@ -441,7 +443,7 @@ fn the_leader_dates_the_batch_where_the_topic_says_so() {
     };
     leader.handle(command(stamp(1, 0, 0))).unwrap();
     let entry = leader.log[0].clone();
-    assert_eq!(entry.max_timestamp_ms, NOW.0);
+    assert_eq!(entry.kind, kind_of(&entry.data));
     let header = BatchHeader::parse(&entry.data).unwrap();
     assert_eq!(header.timestamp_type, TimestampType::LogAppendTime);
     assert_eq!(header.max_timestamp_ms, NOW.0);
@@ -477,10 +479,8 @@ fn a_batch_of_which_records_were_taken_out_takes_the_offsets_and_the_sequence_it
     let entry = CommittedEntry {
         index: RaftIndex(1),
         term: Term(1),
-        kind: EntryKind::Batch,
+        kind: kind_of(&compacted),
         base_offset: Offset(0),
-        record_count: 7,
-        max_timestamp_ms: 0,
         data: compacted.into(),
     };
     leader.machine.apply(&entry).unwrap();
@@ -495,10 +495,9 @@ fn an_unlawful_entry_changes_nothing() {
     leader.offset_of(produce(stamp(1, 1, 0), 2));
     leader.commit_all();
     let lawful = leader.log[0].clone();
-    let at = |base_offset, record_count, kind, data| CommittedEntry {
+    let at = |base_offset, kind, data| CommittedEntry {
         index: RaftIndex(2),
         base_offset: Offset(base_offset),
-        record_count,
         kind,
         data,
         ..lawful.clone()
@@ -518,21 +517,18 @@ fn an_unlawful_entry_changes_nothing() {
     let (next, _) = batch(None, 1, 0);
     let before = leader.machine.state().clone();
     for entry in [
-        at(3, 1, EntryKind::Batch, next.clone()),
-        at(1, 1, EntryKind::Batch, next.clone()),
-        at(2, 2, EntryKind::Batch, next.clone()),
-        at(2, 1, EntryKind::Batch, next.slice(..60)),
-        at(2, 0, EntryKind::Events, events(2, vec![])),
-        at(2, 0, EntryKind::Events, Bytes::new()),
+        at(3, kind_of(&next), next.clone()),
+        at(1, kind_of(&next), next.clone()),
+        at(2, EntryKind::Events, events(2, vec![])),
+        at(2, EntryKind::Events, Bytes::new()),
         // An event of kind 15, which no version knows yet.
         at(
             2,
-            0,
             EntryKind::Events,
             events(1, vec![0x12, 0x02, 0x7a, 0x00]),
         ),
-        at(2, 0, EntryKind::Events, Bytes::from_static(&[0xff])),
-        at(2, 0, EntryKind::Events, log_start(3)),
+        at(2, EntryKind::Events, Bytes::from_static(&[0xff])),
+        at(2, EntryKind::Events, log_start(3)),
     ] {
         let error = leader.machine.apply(&entry).unwrap_err();
         assert_eq!(error.index, RaftIndex(2));
@@ -540,9 +536,9 @@ fn an_unlawful_entry_changes_nothing() {
     }
     leader
         .machine
-        .apply(&at(2, 0, EntryKind::Events, log_start(2)))
+        .apply(&at(2, EntryKind::Events, log_start(2)))
         .unwrap();
-    let back = at(2, 0, EntryKind::Events, log_start(1));
+    let back = at(2, EntryKind::Events, log_start(1));
     leader.machine.apply(&back).unwrap_err();
 }
 
@@ -771,7 +767,7 @@ fn run(leader: &mut Leader, step: Step) {
                     panic!("{response:?}");
                 };
                 let first = leader.log.iter().find(|entry| {
-                    entry.kind == EntryKind::Batch && entry.base_offset == base_offset
+                    entry.kind != EntryKind::Events && entry.base_offset == base_offset
                 });
                 let header = BatchHeader::parse(&first.unwrap().data).unwrap();
                 assert_eq!((header.producer, header.record_count), (stamp, count));
@@ -815,13 +811,13 @@ fn assert_stored_once_and_in_order(log: &[CommittedEntry]) {
     let mut offset = Offset(0);
     for entry in log {
         assert_eq!(entry.base_offset, offset, "offsets are dense");
-        offset = offset.plus(entry.record_count);
+        offset = offset.plus(entry.kind.offset_count());
         match entry.kind {
             EntryKind::Events => {
                 let expired = decode_events(&entry.data).unwrap().expired;
                 next.retain(|(id, _), _| !expired.contains(id));
             }
-            EntryKind::Batch => {
+            EntryKind::Batch(_) => {
                 let header = BatchHeader::parse(&entry.data).unwrap();
                 let Some(ProducerStamp {
                     id,
@@ -875,16 +871,14 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_apply_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80), batch: bool) {
+    fn no_bytes_make_apply_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
         let mut machine = PartitionMachine::new(&[], LIMITS).unwrap();
         let _ = PartitionMachine::new(&bytes, LIMITS);
         let _ = machine.apply(&CommittedEntry {
             index: RaftIndex(1),
             term: Term(1),
-            kind: if batch { EntryKind::Batch } else { EntryKind::Events },
+            kind: EntryKind::Events,
             base_offset: Offset(0),
-            record_count: 1,
-            max_timestamp_ms: 0,
             data: bytes.into(),
         });
     }

@@ -225,8 +225,6 @@ impl TestBroker {
                     term: Term(1),
                     kind: EntryKind::Events,
                     base_offset: Offset(0),
-                    record_count: 0,
-                    max_timestamp_ms: -1,
                     data: entry.data,
                 };
                 self.replica.apply(&committed).unwrap();
