@@ -88,11 +88,13 @@ pub enum Error {
     },
 
     /// The data directory was written by a version that this one does not know.
-    #[error("the data directory has format version {found}; this version reads {known}")]
+    #[error(
+        "the data directory has format version {found}, and this program reads up to {known}: use a newer release"
+    )]
     UnsupportedFormat {
         /// The version found.
         found: u32,
-        /// The version known.
+        /// The newest version known.
         known: u32,
     },
 

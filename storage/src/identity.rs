@@ -10,6 +10,7 @@
 //! The CRC is CRC-32 (IEEE) over all but itself. The version is that of all formats in the
 //! directory.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use uuid::Uuid;
@@ -21,8 +22,29 @@ use crate::fs::{self, Fs};
 
 const PATH: &str = "identity";
 const MAGIC: [u8; 8] = *b"HWIDENT\0";
-/// The version of the formats that this crate reads and writes.
-const FORMAT_VERSION: u32 = 1;
+
+/// The version of all formats in a data directory.
+///
+/// A program refuses a directory of a version that it does not know. So a directory starts at the
+/// lowest one, and [is raised](crate::Store::require_format) only before something is written that
+/// older programs would misread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    /// Every release reads it.
+    V1 = 1,
+    /// May hold frames that the first release would take for damage.
+    V2 = 2,
+}
+
+impl Format {
+    /// The number that is stored.
+    pub const fn version(self) -> u32 {
+        self as u32
+    }
+}
+
+/// The versions that this crate reads.
+const KNOWN_VERSIONS: RangeInclusive<u32> = Format::V1.version()..=Format::V2.version();
 
 /// Names a data directory. It is written once; the cluster and the broker's number are added when
 /// they are known.
@@ -46,7 +68,7 @@ impl Identity {
         bytes[8..].copy_from_slice(&random().to_le_bytes());
         let incarnation = uuid::Builder::from_random_bytes(bytes).into_uuid();
         Self {
-            format_version: FORMAT_VERSION,
+            format_version: Format::V1.version(),
             cluster: None,
             broker_id: None,
             incarnation,
@@ -63,10 +85,12 @@ impl Identity {
         }
         let bytes = read_whole(fs, Path::new(PATH))?;
         match decode(bytes.into()) {
-            Some(identity) if identity.format_version == FORMAT_VERSION => Ok(Some(identity)),
+            Some(identity) if KNOWN_VERSIONS.contains(&identity.format_version) => {
+                Ok(Some(identity))
+            }
             Some(identity) => Err(Error::UnsupportedFormat {
                 found: identity.format_version,
-                known: FORMAT_VERSION,
+                known: *KNOWN_VERSIONS.end(),
             }),
             None => Err(Error::Corrupt {
                 path: PATH.to_owned(),

@@ -34,7 +34,7 @@ pub use checkpoint::{CapturedLog, Checkpoint};
 pub use config::Config;
 pub use error::{Error, Result, Scope};
 pub use frame::{Frame, FrameKind, NewFrame};
-pub use identity::Identity;
+pub use identity::{Format, Identity};
 pub use ids::{LogId, Offset, RaftIndex, Term};
 pub use inspect::{Detail, inspect};
 pub use journal::{Ticket, Turn};

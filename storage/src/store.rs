@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::directory::{Deleted, Directory, Registered};
 use crate::error::{Error, Result};
 use crate::fs::{Fs, LockGuard};
-use crate::identity::Identity;
+use crate::identity::{Format, Identity};
 use crate::journal::{self, Random, Record, Start, Ticket, Turn};
 use crate::last_time;
 use crate::log::{AppliedState, Damage, HardState, Log, LogParts, LogShared, LogSpec};
@@ -155,6 +155,25 @@ impl Store {
             *identity = adopted;
         }
         Ok(adopted)
+    }
+
+    /// Raises the directory to `format`, durably, unless it is there already. Call it before the
+    /// first write that needs the format: older programs cannot open the directory afterwards.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// When the identity cannot be written. Nothing of that format may be written then; try again.
+    pub fn require_format(&self, format: Format) -> Result<()> {
+        let mut identity = lock(&self.identity);
+        if identity.format_version < format.version() {
+            let raised = Identity {
+                format_version: format.version(),
+                ..*identity
+            };
+            (self.directory).with_reserve(|| raised.write(&*self.directory.fs))?;
+            *identity = raised;
+        }
+        Ok(())
     }
 
     /// Begins a start of the broker: takes the next number, durably. Blocks.
