@@ -24,6 +24,7 @@ mod input;
 mod interrupts;
 mod json_object;
 mod json_record;
+mod last_records;
 mod line_record;
 mod lines;
 mod near_names;

@@ -165,6 +165,8 @@ fn nobody_waits_for_records_that_a_repair_gave_up() {
     produce(&broker, "three");
     let all = client(&broker, &["consume", "t", "-e", "-f", "%o %v\\n"]);
     assert_eq!(run(all), "0 one\n1 two\n3 three\n");
+    let across_the_gap = ["consume", "t", "-e", "-o", "-2"];
+    assert_eq!(run(client(&broker, &across_the_gap)), "two\nthree\n");
     run(client(&broker, &["group", "seek", "g", "--to", "2"]));
     let described = describe(&broker);
     assert!(described["lag_seconds"].is_number(), "{described:#}");

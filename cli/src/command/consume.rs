@@ -16,6 +16,7 @@ use crate::failure::Failure;
 use crate::format_string::FormatString;
 use crate::group_names;
 use crate::interrupts::Interrupts;
+use crate::last_records;
 use crate::offset_spec::OffsetSpec;
 use crate::output_pipe::reader_gone;
 use crate::positions::{self, Position};
@@ -107,14 +108,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     if let Some(remark) = options.offset.remark(Timestamp::now()) {
         context.note(&remark);
     }
-    let positions = positions::find(
-        &client.admin(),
-        &what,
-        &options.topic,
-        &options.partitions,
-        options.offset,
-    )
-    .await?;
+    let positions = options.positions(&client, &what).await?;
     for position in &positions {
         note_what_is_not_held(context, &options.topic, position);
     }
@@ -182,6 +176,28 @@ impl Options {
         }
     }
 
+    /// Where reading begins in each partition.
+    async fn positions(&self, client: &Client, what: &str) -> Result<Vec<Position>, Failure> {
+        let (admin, topic) = (client.admin(), &self.topic);
+        let mut found = positions::find(&admin, what, topic, &self.partitions, self.offset).await?;
+        // The very last record is found without reading.
+        if let OffsetSpec::FromEnd(count @ 2..) = self.offset {
+            let mut consumer = self.consumer_in_rack(client);
+            if self.skip_unreadable {
+                consumer = consumer.skip_unreadable(|_reported_when_printing| {});
+            }
+            last_records::extend_over_gaps(&consumer, topic, &mut found, count).await;
+        }
+        Ok(found)
+    }
+
+    fn consumer_in_rack(&self, client: &Client) -> ConsumerBuilder {
+        match &self.rack {
+            Some(rack) => client.consumer().rack(rack),
+            None => client.consumer(),
+        }
+    }
+
     /// What reads the partitions that are wanted, from these positions on; with `follows` also
     /// partitions that the topic gets later.
     fn consumer(
@@ -191,10 +207,7 @@ impl Options {
         wanted: &Wanted,
         follows: bool,
     ) -> ConsumerBuilder {
-        let mut consumer = client.consumer();
-        if let Some(rack) = &self.rack {
-            consumer = consumer.rack(rack);
-        }
+        let mut consumer = self.consumer_in_rack(client);
         if self.skip_unreadable {
             consumer = consumer.skip_unreadable(tell_of_skipped);
         }
