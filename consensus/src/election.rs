@@ -1,5 +1,6 @@
 //! When a follower loses patience.
 
+use highwater_storage::SplitMix64;
 use raft::{Raft, StateRole};
 
 use super::config::Config;
@@ -41,7 +42,7 @@ impl ElectionClock {
             election_ticks: config.election_ticks,
             jitter_ticks: config.election_jitter_ticks,
             limit_ticks: 0,
-            random: SplitMix64(seed),
+            random: SplitMix64::new(seed),
             seen: None,
             hurry: None,
         };
@@ -108,43 +109,5 @@ impl ElectionClock {
 
     fn draw(&mut self) {
         self.limit_ticks = self.election_ticks + self.random.below(self.jitter_ticks);
-    }
-}
-
-/// A generator of 64 bits of state (Steele, Lea, Flood: "Fast splittable pseudorandom number
-/// generators", 2014).
-pub(super) struct SplitMix64(u64);
-
-impl SplitMix64 {
-    pub(super) fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    pub(super) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// A number below `limit`, which is not 0.
-    fn below(&mut self, limit: u32) -> u32 {
-        let below = self.next() % u64::from(limit);
-        u32::try_from(below).unwrap_or(0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_same_seed_draws_the_same_and_stays_in_range() {
-        let (mut a, mut b) = (SplitMix64(7), SplitMix64(7));
-        let draws: Vec<_> = (0..100).map(|_| a.below(10)).collect();
-        assert!(draws.iter().all(|draw| *draw < 10));
-        assert!((0..10).all(|value| draws.contains(&value)));
-        assert_eq!(draws, (0..100).map(|_| b.below(10)).collect::<Vec<_>>());
     }
 }

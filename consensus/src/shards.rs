@@ -97,8 +97,8 @@ impl<M: Machine> Shards<M> {
         let mut counters = Vec::new();
         let mut shard_threads = Vec::new();
         for (number, port) in ports.iter().enumerate() {
-            let mut seeds = super::election::SplitMix64::new((spec.seed)());
-            let random = Box::new(move || seeds.next());
+            let mut seeds = highwater_storage::SplitMix64::new((spec.seed)());
+            let random = Box::new(move || seeds.next_u64());
             let shard = Shard::new(Arc::clone(&spec.store), Arc::clone(&config), random);
             counters.push(shard.counters());
             let thread = ShardThread {

@@ -21,6 +21,7 @@ mod numbered;
 mod parallel;
 mod poison;
 mod pool;
+mod random;
 mod recovery;
 mod repair;
 mod run_mark;
@@ -42,6 +43,7 @@ pub use log::{
     AppliedState, Batches, Damage, HardState, Log, LogReader, LogSpec, MissingFrames, SegmentInfo,
     Staged, StagedFrom, Staging, Unsynced,
 };
+pub use random::SplitMix64;
 pub use repair::{Finding, Repair};
 pub use space::Space;
 pub use starts::Starts;

@@ -178,12 +178,9 @@ impl Stamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forgery(pub &'static str);
 
-/// SplitMix64's finalizer.
+/// Spreads the bits of a word.
 fn mix(word: u64) -> u64 {
-    let word = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    word ^ (word >> 31)
+    highwater_storage::SplitMix64::new(word).next_u64()
 }
 
 /// Bytes of which every second word repeats, so that compression has something to do.

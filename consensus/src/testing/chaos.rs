@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use highwater_testscript::{Command, Stage};
 
+use highwater_storage::SplitMix64;
+
 use super::cluster::Cluster;
-use crate::election::SplitMix64;
 
 const NODES: u64 = 3;
 const STEPS: u32 = 1500;
@@ -366,7 +367,7 @@ impl Run {
     }
 
     fn below(&mut self, limit: u64) -> u64 {
-        self.chance.next() % limit
+        self.chance.next_u64() % limit
     }
 
     fn place(&mut self, limit: u64) -> usize {

@@ -2,28 +2,24 @@
 
 use std::ops::RangeInclusive;
 
-/// A generator with 64 bits of state (Steele, Lea, Flood: "Fast splittable pseudorandom number
-/// generators", 2014). What it draws is the same on every machine and in every version, so that a
-/// seed stays what it was.
+use highwater_storage::SplitMix64;
+
+/// The draws of one part of a run.
 #[derive(Clone, Debug)]
-pub(super) struct Chance(u64);
+pub(super) struct Chance(SplitMix64);
 
 impl Chance {
     pub(super) fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::new(seed))
     }
 
     pub(super) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.next_u64()
     }
 
     /// Another generator, whose draws do not disturb those of this one.
     pub(super) fn split(&mut self) -> Self {
-        Self(self.next())
+        Self::new(self.next())
     }
 
     /// A number in `range`, which is not empty.

@@ -7,7 +7,7 @@ use super::CrashMode;
 use super::fault::Faults;
 use super::inode::Inode;
 use super::names::{FileId, Names};
-use super::random::Random;
+use crate::SplitMix64;
 
 /// Everything but the handles of the running process.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub(super) struct Disk {
     pub(super) boot: u64,
     pub(super) filesystem_id: u64,
     pub(super) faults: Faults,
-    pub(super) random: Random,
+    pub(super) random: SplitMix64,
 }
 
 impl Disk {
@@ -34,7 +34,7 @@ impl Disk {
             boot: 1,
             filesystem_id: 1,
             faults: Faults::default(),
-            random: Random::new(seed),
+            random: SplitMix64::new(seed),
         }
     }
 
@@ -56,8 +56,8 @@ impl Disk {
     pub(super) fn crash(&self, mode: CrashMode, seed: u64) -> Self {
         let mut disk = self.clone();
         disk.faults.clear();
-        disk.random = Random::new(seed);
-        let random = &mut Random::new(seed);
+        disk.random = SplitMix64::new(seed);
+        let random = &mut SplitMix64::new(seed);
         match mode {
             CrashMode::Process => {}
             CrashMode::PowerKept => disk.names.keep_all(),

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::random::Random;
+use crate::SplitMix64;
 
 const PAGE_BYTES: usize = 4096;
 /// What a disk writes as one: after power loss a sector holds its old or its new bytes, never a
@@ -134,7 +134,7 @@ impl Inode {
 
     /// A sync that fails: the pages count as clean from now on, yet which of them reached the disk
     /// is chance.
-    pub(super) fn fail_sync(&mut self, random: &mut Random) {
+    pub(super) fn fail_sync(&mut self, random: &mut SplitMix64) {
         for write in self.unsynced.drain(..) {
             if random.one_in(2) {
                 self.durable.write(&write.sectors, write.position);
@@ -165,7 +165,7 @@ impl Inode {
     }
 
     /// Power loss: of each unsynced write all, nothing, or some sectors are left.
-    pub(super) fn tear(&mut self, random: &mut Random) {
+    pub(super) fn tear(&mut self, random: &mut SplitMix64) {
         let mut has_len = self.is_len_durable || random.one_in(2);
         for write in std::mem::take(&mut self.unsynced) {
             let is_torn = random.one_in(3);

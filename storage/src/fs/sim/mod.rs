@@ -25,7 +25,6 @@ mod fault;
 mod handle;
 mod inode;
 mod names;
-mod random;
 #[cfg(test)]
 mod tests;
 

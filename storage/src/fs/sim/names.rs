@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::random::Random;
+use crate::SplitMix64;
 
 /// A path from the root, its parts joined by `/`; the root is empty.
 pub(super) type Name = String;
@@ -148,7 +148,7 @@ impl Names {
     }
 
     /// Power loss: each directory keeps some first part of its changes.
-    pub(super) fn tear(&mut self, random: &mut Random) {
+    pub(super) fn tear(&mut self, random: &mut SplitMix64) {
         let mut lost: BTreeSet<Name> = BTreeSet::new();
         for change in std::mem::take(&mut self.unsynced) {
             let directories = change.directories();
