@@ -134,14 +134,23 @@ impl ConfigChanges {
 /// # }
 /// ```
 ///
-/// | to manage | methods |
-/// |---|---|
-/// | topics | [`create_topic`](Self::create_topic), [`topics`](Self::topics), [`topic`](Self::topic), [`alter_topic`](Self::alter_topic), [`add_partitions`](Self::add_partitions), [`delete_topic`](Self::delete_topic) |
-/// | records | [`find_offset`](Self::find_offset), [`record_at`](Self::record_at), [`trim_partition`](Self::trim_partition) |
-/// | consumer groups | [`groups`](Self::groups), [`group`](Self::group), [`committed_offsets`](Self::committed_offsets), [`set_group_offsets`](Self::set_group_offsets), [`delete_group_offsets`](Self::delete_group_offsets), [`delete_group`](Self::delete_group) |
-/// | replicas | [`move_replicas`](Self::move_replicas), [`set_replication_factor`](Self::set_replication_factor), [`transfer_leader`](Self::transfer_leader), [`moves`](Self::moves), [`cancel_moves`](Self::cancel_moves) |
-/// | brokers | [`cluster`](Self::cluster), [`decommission_broker`](Self::decommission_broker), [`replace_broker`](Self::replace_broker), [`trust_clock`](Self::trust_clock) |
-/// | recovery | [`lost_partitions`](Self::lost_partitions), [`recover_partition`](Self::recover_partition) |
+/// - Topics: [`create_topic`](Self::create_topic), [`topics`](Self::topics),
+///   [`topic`](Self::topic), [`alter_topic`](Self::alter_topic),
+///   [`add_partitions`](Self::add_partitions), [`delete_topic`](Self::delete_topic).
+/// - Records: [`find_offset`](Self::find_offset), [`record_at`](Self::record_at),
+///   [`trim_partition`](Self::trim_partition).
+/// - Consumer groups: [`groups`](Self::groups), [`group`](Self::group),
+///   [`committed_offsets`](Self::committed_offsets),
+///   [`set_group_offsets`](Self::set_group_offsets),
+///   [`delete_group_offsets`](Self::delete_group_offsets), [`delete_group`](Self::delete_group).
+/// - Replicas: [`topology`](Self::topology), [`reassign`](Self::reassign),
+///   [`reassignments`](Self::reassignments), [`cancel_reassignments`](Self::cancel_reassignments),
+///   [`transfer_leader`](Self::transfer_leader).
+/// - Brokers: [`cluster`](Self::cluster), [`broker_status`](Self::broker_status),
+///   [`recommission_broker`](Self::recommission_broker), [`replace_broker`](Self::replace_broker),
+///   [`trust_clock`](Self::trust_clock).
+/// - Recovery: [`lost_partitions`](Self::lost_partitions),
+///   [`recover_partition`](Self::recover_partition).
 ///
 /// Calls that only read are repeated until they succeed or the request timeout has passed. Calls
 /// that change something are repeated only if the failed attempt certainly had no effect.
@@ -177,16 +186,21 @@ macro_rules! ask {
 mod clock;
 mod cluster;
 mod connections;
+mod deprecated;
 mod group;
 mod moves;
+mod reassignment;
 mod recovery;
 mod topic;
+mod topology;
 
-pub use cluster::{BrokerDescription, ClusterDescription, Finding};
+pub use cluster::{BrokerDescription, BrokerStatus, ClusterDescription, Finding};
 pub use connections::ClientConnection;
 pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};
 pub use moves::Moves;
+pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
 pub use topic::{PartitionDescription, TopicDescription, TopicSummary};
+pub use topology::{PartitionPlacement, TopicPlacement, Topology};
 
 impl Admin {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
@@ -267,8 +281,8 @@ impl Admin {
         Ok(topic)
     }
 
-    /// Describes a topic from the view of one broker, with the replicas on that broker. Answers or
-    /// fails quickly, even while partitions or the controller have no leader.
+    /// Describes a topic as [`Admin::topic_on`] does, in the protocol's message, which also has the
+    /// replicas on that broker.
     ///
     /// # Errors
     /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
@@ -277,11 +291,20 @@ impl Admin {
         broker: &v1::Broker,
         name: &str,
     ) -> Result<v1::DescribeTopicResponse, Error> {
+        self.describe_topic_at(&metadata::address_of(broker), name)
+            .await
+    }
+
+    async fn describe_topic_at(
+        &self,
+        address: &str,
+        name: &str,
+    ) -> Result<v1::DescribeTopicResponse, Error> {
         let request = v1::DescribeTopicRequest {
             name: name.to_owned(),
             as_known_here: true,
         };
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+        let channel = self.cluster.channel(address)?;
         let mut client =
             AdminServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let request = self.cluster.short_request(request);
@@ -297,8 +320,7 @@ impl Admin {
         Ok(self.linearizable_metadata(&[]).await?.topics)
     }
 
-    /// The brokers and the named topics, or all topics if none is named, including every change
-    /// acknowledged before the call.
+    /// [`Admin::linearizable_topology`] in the protocol's message.
     ///
     /// # Errors
     /// The broker cannot be reached; `NOT_CONTROLLER` while nobody leads the controller.
@@ -336,9 +358,7 @@ impl Admin {
         Ok(asked.await?.metadata.unwrap_or_default())
     }
 
-    /// The brokers and the named topics, or all topics if none is named, as one broker knows them.
-    /// Recent changes may be missing; [`Admin::linearizable_metadata`] includes them, but needs a
-    /// controller with a leader.
+    /// [`Admin::topology`] in the protocol's message.
     ///
     /// # Errors
     /// The broker cannot be reached.
@@ -366,24 +386,21 @@ impl Admin {
         )
     }
 
-    /// Asks each of the brokers to describe the cluster and itself. A broker that fails to answer
-    /// comes with its error.
+    /// [`Admin::broker_status`] of each broker, in the protocol's messages. A broker that fails to
+    /// answer comes with its error.
     pub async fn describe_brokers(
         &self,
         brokers: Vec<v1::Broker>,
     ) -> Vec<(v1::Broker, Result<v1::DescribeClusterResponse, Error>)> {
         let asked = brokers.into_iter().map(|broker| async move {
-            let described = self.describe_broker(&broker).await;
+            let described = self.describe_broker(&metadata::address_of(&broker)).await;
             (broker, described)
         });
         join_all(asked).await
     }
 
-    async fn describe_broker(
-        &self,
-        broker: &v1::Broker,
-    ) -> Result<v1::DescribeClusterResponse, Error> {
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+    async fn describe_broker(&self, address: &str) -> Result<v1::DescribeClusterResponse, Error> {
+        let channel = self.cluster.channel(address)?;
         let mut client =
             ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let request = self.cluster.short_request(v1::DescribeClusterRequest {});

@@ -62,9 +62,10 @@ mod tls;
 mod watch;
 
 pub use admin::{
-    Admin, BrokerDescription, ClientConnection, ClusterDescription, ConfigChanges, CreatedTopic,
-    Finding, GroupDescription, GroupState, GroupSummary, MemberDescription, Moves, NewTopic,
-    PartitionDescription, TopicDescription, TopicSummary,
+    Admin, BrokerDescription, BrokerStatus, ClientConnection, ClusterDescription, ConfigChanges,
+    CopyProgress, CreatedTopic, Finding, GroupDescription, GroupState, GroupSummary,
+    MemberDescription, Moves, NewTopic, OngoingMove, PartitionDescription, PartitionPlacement,
+    PlannedMove, Reassignment, TopicDescription, TopicPlacement, TopicSummary, Topology,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{

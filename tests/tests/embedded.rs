@@ -1,7 +1,7 @@
 //! The client crate and a broker in one program, as somebody's tests have them.
 
 use highwater_broker::Broker;
-use highwater_client::{Client, Error, NewTopic, Record, Start};
+use highwater_client::{Client, Error, Moves, NewTopic, Reason, Reassignment, Record, Start};
 
 async fn round_trip(client: &Client) -> Result<(), Error> {
     let flights = NewTopic::new("flights").partitions(3);
@@ -117,4 +117,39 @@ async fn a_client_hears_that_its_broker_has_stopped() {
         .await;
     let error = connecting.expect_err("nobody is there");
     assert!(error.to_string().contains("has stopped"), "{error}");
+}
+
+#[tokio::test]
+async fn an_admin_describes_and_plans_in_the_types_of_the_client() {
+    let broker = Broker::builder().in_memory().without_ports();
+    let broker = broker.start().await.expect("it starts");
+    let client = Client::builder().connector(broker.connector());
+    let client = client.connect(broker.address()).await.unwrap();
+    round_trip(&client).await.unwrap();
+    let admin = client.admin();
+
+    let topology = admin.linearizable_topology(&[]).await.unwrap();
+    let (only, flights) = (&topology.brokers[0], &topology.topics[0]);
+    assert_eq!(topology.controller, Some(only.id));
+    assert_eq!(flights.partitions[2].replicas, [only.id]);
+    assert_eq!(
+        admin.topology(&["other".to_owned()]).await.unwrap().topics,
+        []
+    );
+    assert_eq!(
+        admin.topic_on(only, "flights").await.unwrap().id,
+        flights.id
+    );
+    let status = admin.broker_status(only).await.unwrap();
+    assert_eq!(status.id, only.id);
+    assert_eq!(status.cluster.brokers, topology.brokers);
+
+    let in_place = Moves::new().partition("flights", 0, &[only.id]);
+    assert_eq!(admin.reassign(in_place).await.unwrap(), []);
+    assert_eq!(admin.reassignments(None).await.unwrap(), []);
+    let too_many = Reassignment::replication_factor("flights", 2).validate_only();
+    let refused = admin.reassign(too_many).await.unwrap_err();
+    assert_eq!(refused.reason(), Reason::InvalidReplicationFactor);
+    drop((admin, client));
+    broker.shutdown().await;
 }

@@ -36,6 +36,24 @@ pub struct BrokerDescription {
     pub is_up: bool,
 }
 
+/// What one broker reports about itself, from [`Admin::broker_status`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerStatus {
+    /// Id of the broker.
+    pub id: u32,
+    /// Size of its logs in bytes.
+    pub log_bytes: u64,
+    /// Free bytes on the file system of its data directory.
+    pub free_bytes: u64,
+    /// Bytes of memory that requests and responses hold.
+    pub request_memory_bytes: u64,
+    /// Bytes that they may hold (`requests.memory_bytes`).
+    pub request_memory_limit_bytes: u64,
+    /// The cluster as this broker sees it, with the broker's version and findings.
+    pub cluster: ClusterDescription,
+}
+
 /// Something that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -55,6 +73,27 @@ impl Admin {
     /// The broker cannot be reached.
     pub async fn cluster(&self) -> Result<ClusterDescription, Error> {
         Ok(self.describe_cluster().await?.into())
+    }
+
+    /// Asks one broker about its disk, its memory and its view of the cluster.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub async fn broker_status(&self, broker: &BrokerDescription) -> Result<BrokerStatus, Error> {
+        Ok(self.describe_broker(&broker.address).await?.into())
+    }
+}
+
+impl From<v1::DescribeClusterResponse> for BrokerStatus {
+    fn from(answer: v1::DescribeClusterResponse) -> Self {
+        Self {
+            id: answer.broker_id,
+            log_bytes: answer.log_bytes,
+            free_bytes: answer.free_bytes,
+            request_memory_bytes: answer.request_memory_bytes,
+            request_memory_limit_bytes: answer.request_memory_limit_bytes,
+            cluster: answer.into(),
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::Error;
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 use crate::{metadata, offsets};
 
-/// New replicas for some partitions, for [`Admin::move_replicas`]. Either all of these moves start,
+/// New replicas for some partitions, for [`Admin::reassign`]. Either all of these moves start,
 /// or none.
 ///
 /// ```
@@ -19,7 +19,7 @@ use crate::{metadata, offsets};
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use]
 pub struct Moves {
-    request: v1::MoveReplicasRequest,
+    pub(super) request: v1::MoveReplicasRequest,
 }
 
 impl Moves {
@@ -44,102 +44,8 @@ impl Moves {
     }
 }
 
-/// Moves continue after the call that starts them has returned. [`Admin::moves`] lists those that
-/// are not complete.
 impl Admin {
-    /// Moves replicas to other brokers. Returns the moves that started; partitions that need none
-    /// are left out.
-    ///
-    /// # Errors
-    /// `INVALID_REPLICA_ASSIGNMENT`, `REASSIGNMENT_IN_PROGRESS`, `UNKNOWN_TOPIC_OR_PARTITION`.
-    pub async fn move_replicas(&self, moves: Moves) -> Result<Vec<v1::PlannedMove>, Error> {
-        let repeat = if moves.request.validate_only {
-            Repeat::Safe
-        } else {
-            Repeat::Unsafe
-        };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.move_replicas,
-            moves.request,
-            repeat
-        )?;
-        Ok(answer.moves)
-    }
-
-    /// Changes the number of replicas of each partition of a topic. The controller chooses the
-    /// brokers.
-    ///
-    /// # Errors
-    /// `INVALID_REPLICATION_FACTOR`, `INVALID_CONFIG`, `REASSIGNMENT_IN_PROGRESS`,
-    /// `UNKNOWN_TOPIC_OR_PARTITION`.
-    pub async fn set_replication_factor(
-        &self,
-        topic: &str,
-        replicas: u32,
-    ) -> Result<Vec<v1::PlannedMove>, Error> {
-        self.replication_factor(topic, replicas, false).await
-    }
-
-    /// Checks whether [`Admin::set_replication_factor`] would succeed, and changes nothing.
-    ///
-    /// # Errors
-    /// As [`Admin::set_replication_factor`].
-    pub async fn validate_replication_factor(
-        &self,
-        topic: &str,
-        replicas: u32,
-    ) -> Result<Vec<v1::PlannedMove>, Error> {
-        self.replication_factor(topic, replicas, true).await
-    }
-
-    async fn replication_factor(
-        &self,
-        topic: &str,
-        replicas: u32,
-        validate_only: bool,
-    ) -> Result<Vec<v1::PlannedMove>, Error> {
-        let request = v1::SetReplicationFactorRequest {
-            topic: topic.to_owned(),
-            replication_factor: replicas,
-            validate_only,
-            ..v1::SetReplicationFactorRequest::default()
-        };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.set_replication_factor,
-            request,
-            Repeat::Safe
-        )?;
-        Ok(answer.moves)
-    }
-
-    /// Cancels moves and restores the previous replicas: of one partition, of a topic, or all. A
-    /// move that is almost complete finishes.
-    ///
-    /// # Errors
-    /// `NO_REASSIGNMENT_IN_PROGRESS`; `POLICY_VIOLATION` for a move that belongs to a
-    /// decommissioning.
-    pub async fn cancel_moves(
-        &self,
-        topic: Option<&str>,
-        partition: Option<u32>,
-    ) -> Result<Vec<v1::PlannedMove>, Error> {
-        let request = v1::CancelMovesRequest {
-            topic: topic.unwrap_or_default().to_owned(),
-            partition,
-        };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.cancel_moves,
-            request,
-            Repeat::Safe
-        )?;
-        Ok(answer.moves)
-    }
-
-    /// Lists the moves that are not complete, of one topic or of all. The progress of a move is
-    /// missing if its partition's leader does not answer.
+    /// Lists moves as [`Admin::reassignments`] does, in the protocol's messages.
     ///
     /// # Errors
     /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
@@ -228,57 +134,6 @@ impl Admin {
             }
         };
         offsets::at_leader(&self.cluster, topic, partition, transfer).await
-    }
-
-    /// Moves all replicas off a broker, then removes it from the cluster. Returns the moves that
-    /// are needed.
-    ///
-    /// # Errors
-    /// `POLICY_VIOLATION` if too few brokers would remain; `INVALID_REQUEST` if the cluster has no
-    /// such broker.
-    pub async fn decommission_broker(&self, broker: u32) -> Result<Vec<v1::PlannedMove>, Error> {
-        self.decommission(broker, false).await
-    }
-
-    /// Checks whether [`Admin::decommission_broker`] would succeed, and changes nothing.
-    ///
-    /// # Errors
-    /// As [`Admin::decommission_broker`].
-    pub async fn validate_decommission(&self, broker: u32) -> Result<Vec<v1::PlannedMove>, Error> {
-        self.decommission(broker, true).await
-    }
-
-    async fn decommission(
-        &self,
-        broker_id: u32,
-        validate_only: bool,
-    ) -> Result<Vec<v1::PlannedMove>, Error> {
-        let request = v1::DecommissionBrokerRequest {
-            broker_id,
-            validate_only,
-        };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.decommission_broker,
-            request,
-            Repeat::Safe
-        )?;
-        Ok(answer.moves)
-    }
-
-    /// Cancels the decommissioning of a broker, and the moves that it started.
-    ///
-    /// # Errors
-    /// `POLICY_VIOLATION` if the broker is not being decommissioned.
-    pub async fn cancel_decommission(&self, broker: u32) -> Result<Vec<v1::PlannedMove>, Error> {
-        let request = v1::CancelDecommissionRequest { broker_id: broker };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.cancel_decommission,
-            request,
-            Repeat::Unsafe
-        )?;
-        Ok(answer.moves)
     }
 
     /// Allows a broker whose data directory is lost to start again with an empty one. With

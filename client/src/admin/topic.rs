@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
 
-use super::Admin;
+use super::{Admin, BrokerDescription};
 use crate::Error;
 
 /// A topic in a list, from [`Admin::topics`].
@@ -76,6 +76,21 @@ impl Admin {
     pub async fn topic(&self, name: &str) -> Result<TopicDescription, Error> {
         self.describe_topic(name).await?.try_into()
     }
+
+    /// Describes a topic from the view of one broker. Answers or fails quickly, even while
+    /// partitions or the controller have no leader.
+    ///
+    /// # Errors
+    /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub async fn topic_on(
+        &self,
+        broker: &BrokerDescription,
+        name: &str,
+    ) -> Result<TopicDescription, Error> {
+        self.describe_topic_at(&broker.address, name)
+            .await?
+            .try_into()
+    }
 }
 
 impl TryFrom<v1::TopicMetadata> for TopicSummary {
@@ -119,7 +134,7 @@ impl From<v1::PartitionDescription> for PartitionDescription {
     }
 }
 
-fn id(bytes: &[u8]) -> Result<TopicId, Error> {
+pub(super) fn id(bytes: &[u8]) -> Result<TopicId, Error> {
     TopicId::from_slice(bytes).ok_or_else(|| {
         let problem = "the broker described a topic without an id";
         Error::Api(ApiError::new(Reason::UnknownServerError, problem))

@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use highwater_testscript::{Command, Stage};
-
 use highwater_storage::SplitMix64;
+use highwater_testscript::{Command, Stage};
 
 use super::cluster::Cluster;
 

@@ -367,7 +367,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
 
     let cancel = |scene: &Scene, partition| {
         scene.wait_for("an answer", || {
-            let cancelling = admin.cancel_moves(Some("events"), Some(partition));
+            let cancelling = admin.cancel_reassignments(Some("events"), Some(partition));
             match scene.runtime.block_on(cancelling) {
                 Ok(_) => Some(Ok(())),
                 Err(error) if error.is_retriable() => None,

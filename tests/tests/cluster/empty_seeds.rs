@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use highwater_client::{Admin, Client, Record, Start};
+use highwater_client::{Admin, Client, Reassignment, Record, Start};
 use highwater_tests::cluster::Cluster;
 
 use crate::controller_damage::{offline_recover, reasons};
@@ -135,7 +135,7 @@ fn seeds_that_come_back_empty_found_nothing_beside_the_cluster_and_find_back_int
     }
     recover_partitions(&scene, &admin);
     scene.wait_for("replicas that can be made anew", || {
-        let growing = admin.set_replication_factor("events", 3);
+        let growing = admin.reassign(Reassignment::replication_factor("events", 3));
         scene.runtime.block_on(growing).ok()
     });
     scene.until_in_sync(&admin, "events", 3);

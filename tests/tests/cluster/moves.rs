@@ -1,6 +1,6 @@
 //! Replicas move, and brokers come and go, while records go in and out and brokers are killed.
 
-use highwater_client::{Admin, Moves, Reason};
+use highwater_client::{Admin, Moves, Reason, Reassignment};
 use highwater_tests::cluster::Cluster;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -28,7 +28,7 @@ impl Scene {
     /// Begins moves, however often that takes on a busy machine.
     pub(crate) fn begin_moves(&self, admin: &Admin, moves: &Moves) {
         self.wait_for("moves to begin", || {
-            let moving = admin.move_replicas(moves.clone());
+            let moving = admin.reassign(moves.clone());
             match self.runtime.block_on(moving) {
                 Ok(_) => Some(()),
                 // An earlier try of which nothing was heard.
@@ -102,7 +102,7 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
         let victim = scene.leader(places[0]);
         // It may be over already. Of what was not answered in time nobody knows whether it was
         // done.
-        let cancelling = admin.cancel_moves(Some(TOPIC), Some(0));
+        let cancelling = admin.cancel_reassignments(Some(TOPIC), Some(0));
         let cancelled = match scene.runtime.block_on(cancelling) {
             Ok(_) => true,
             Err(error) => error.reason() != Reason::NoReassignmentInProgress,
@@ -126,7 +126,9 @@ fn a_broker_is_decommissioned_under_load() {
     let admin = scene.admin();
     wait_for_acks_in(&load, &places, 20);
     let leaving = scene.leader(places[0]);
-    let moved = scene.runtime.block_on(admin.decommission_broker(leaving));
+    let moved = scene
+        .runtime
+        .block_on(admin.reassign(Reassignment::decommission(leaving)));
     assert_eq!(moved.unwrap().len(), 3);
     // One of the others restarts meanwhile.
     let other = (1..=BROKERS).find(|id| *id != leaving).unwrap();

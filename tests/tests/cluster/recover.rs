@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 
-use highwater_client::{Admin, Client, LostPartition, Offset, Producer, Reason, Record, Start};
+use highwater_client::{
+    Admin, Client, LostPartition, Offset, Producer, Reason, Reassignment, Record, Start,
+};
 use highwater_proto::v1;
 use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, files};
@@ -151,7 +153,7 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
     });
     wait_for_acks_in(&load, &places, 50);
 
-    let growing = admin.set_replication_factor("events", REPLICAS);
+    let growing = admin.reassign(Reassignment::replication_factor("events", REPLICAS));
     scene.runtime.block_on(growing).unwrap();
     scene.wait_for("all replicas again", || {
         findings(&scene, "PARTITION_RECOVERED")
@@ -268,7 +270,7 @@ fn one_of_two_replicas_that_is_damaged_is_given_up_by_the_command_that_health_na
     }
     wait_for_acks_in(&load, &places, 50);
     scene.wait_for("replicas that can be made anew", || {
-        let growing = admin.set_replication_factor("events", REPLICAS);
+        let growing = admin.reassign(Reassignment::replication_factor("events", REPLICAS));
         scene.runtime.block_on(growing).ok()
     });
     scene.wait_for("all replicas again", || {
@@ -374,7 +376,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     scene.wait_for("replicas that nothing places there", || {
         (findings(&scene, "UNKNOWN_REPLICA").len() == doomed.len()).then_some(())
     });
-    let growing = admin.set_replication_factor("events", 3);
+    let growing = admin.reassign(Reassignment::replication_factor("events", 3));
     scene.runtime.block_on(growing).unwrap();
     scene.wait_for("all replicas again", || {
         let told = findings(&scene, "PARTITION_RECOVERED");

@@ -1,6 +1,6 @@
 //! Brokers that were removed from the cluster end by themselves, and say what is to be done.
 
-use highwater_client::Admin;
+use highwater_client::{Admin, Reassignment};
 use highwater_tests::cluster::Cluster;
 use highwater_tests::workload::PATIENCE;
 
@@ -11,7 +11,9 @@ const REMOVED_STATUS: i32 = 3;
 
 impl Scene {
     fn decommission(&self, admin: &Admin, number: u32) {
-        let begun = self.runtime.block_on(admin.decommission_broker(number));
+        let begun = self
+            .runtime
+            .block_on(admin.reassign(Reassignment::decommission(number)));
         begun.unwrap();
         self.until_removed(admin, number);
     }

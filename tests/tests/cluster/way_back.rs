@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use highwater_client::{Admin, Client, LostPartition, Offset, Producer, Record};
+use highwater_client::{Admin, Client, LostPartition, Offset, Producer, Reassignment, Record};
 use highwater_tests::stamp::Place;
 
 use crate::controller_damage::offline_recover;
@@ -52,7 +52,7 @@ fn read(scene: &Scene, client: &Client, group: &str, value: &str, count: u32) {
 
 /// Gives every partition so many replicas, and waits until it has them.
 fn set_replicas(scene: &Scene, admin: &Admin, replicas: u32) {
-    let setting = admin.set_replication_factor(TOPIC, replicas);
+    let setting = admin.reassign(Reassignment::replication_factor(TOPIC, replicas));
     scene.runtime.block_on(setting).unwrap();
     scene.wait_for("other replicas", || {
         let moves = scene.runtime.block_on(admin.moves(None)).ok()?;
@@ -126,7 +126,7 @@ fn records_and_groups_go_on_after_two_of_three_disks_are_gone() {
         scene.cluster.start(broker).unwrap();
     }
     scene.wait_for("all replicas of the topic to be made", || {
-        let growing = admin.set_replication_factor(TOPIC, BROKERS);
+        let growing = admin.reassign(Reassignment::replication_factor(TOPIC, BROKERS));
         scene.runtime.block_on(growing).ok()
     });
     // Those of the coordinators are made by themselves.

@@ -2,6 +2,8 @@
 //! one, and does the same. New variants of an enum that programs may match on break it as much as a
 //! changed signature.
 
+#![allow(deprecated, reason = "the program is older than their successors")]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -36,7 +36,7 @@ impl Wanderer {
         self.runtime.block_on(async {
             let admin = self.client.admin();
             let moves = Moves::new().partition(TOPIC, 0, &[broker]);
-            admin.move_replicas(moves).await.unwrap();
+            admin.reassign(moves).await.unwrap();
             let deadline = Instant::now() + PATIENCE;
             while !admin.moves(Some(TOPIC)).await.unwrap().is_empty() {
                 assert!(Instant::now() < deadline, "it does not get to {broker}");

@@ -46,10 +46,10 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     const WHAT: &str = "cannot cancel";
     let admin = context.connect(WHAT).await?.admin();
     let undone = match options.broker {
-        Some(broker) => admin.cancel_decommission(broker).await,
+        Some(broker) => admin.recommission_broker(broker).await,
         None => {
             let topic = options.topic.as_deref();
-            admin.cancel_moves(topic, options.partition).await
+            admin.cancel_reassignments(topic, options.partition).await
         }
     };
     let undone = undone.map_err(|error| explain(WHAT, &error))?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::Admin;
+use highwater_client::{Admin, Reassignment};
 use highwater_terminal::{Progress, counted};
 
 use super::moves::{Planned, planned_table, summary};
@@ -43,7 +43,9 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     let broker = options.broker;
     let what = format!("cannot decommission broker {broker}");
     let admin = context.connect(&what).await?.admin();
-    let planned = admin.validate_decommission(broker).await;
+    let planned = admin
+        .reassign(Reassignment::decommission(broker).validate_only())
+        .await;
     let planned = planned.map_err(|error| explain(&what, &error))?;
     let mut planned: Vec<_> = planned.into_iter().map(Planned::from).collect();
     if options.dry_run {
@@ -53,7 +55,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     let replicas = counted(planned.len() as u64, "replica");
     let deed = format!("move {replicas} off broker {broker} and remove it from the cluster");
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    let begun = admin.decommission_broker(broker).await;
+    let begun = admin.reassign(Reassignment::decommission(broker)).await;
     let begun = begun.map_err(|error| explain(&what, &error))?;
     planned = begun.into_iter().map(Planned::from).collect();
     if options.wait {
@@ -66,16 +68,16 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
     let progress = Progress::open_ended();
     loop {
-        let metadata = admin.metadata(&[]).await;
-        let metadata = metadata.map_err(|error| explain(what, &error))?;
-        let mut brokers = metadata.brokers.iter();
-        if !brokers.any(|known| known.broker_id == broker) {
+        let topology = admin.topology(&[]).await;
+        let topology = topology.map_err(|error| explain(what, &error))?;
+        let mut brokers = topology.brokers.iter();
+        if !brokers.any(|known| known.id == broker) {
             progress.finish();
             return Ok(());
         }
-        let moves = admin.moves(None).await;
+        let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
-        moves.retain(|moving| moving.removing_broker_ids.contains(&broker));
+        moves.retain(|moving| moving.removing.contains(&broker));
         progress.draw(summary(&moves));
         tokio::time::sleep(LOOK_INTERVAL).await;
     }

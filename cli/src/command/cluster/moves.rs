@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::protocol::{CopyProgress, Move, PlannedMove};
-use highwater_client::{Admin, Moves};
+use highwater_client::protocol::Move;
+use highwater_client::{Admin, Moves, OngoingMove, PlannedMove};
 use highwater_terminal::{Progress, Table, parse_partition};
 use serde::Serialize;
 
@@ -61,8 +61,8 @@ impl From<PlannedMove> for Planned {
         Self {
             topic: planned.topic,
             partition: planned.partition,
-            from: planned.from_broker_ids,
-            to: planned.to_broker_ids,
+            from: planned.from,
+            to: planned.to,
         }
     }
 }
@@ -82,7 +82,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     if dry_run {
         moves = moves.validate_only();
     }
-    let planned = match admin.move_replicas(moves).await {
+    let planned = match admin.reassign(moves).await {
         Ok(planned) => planned,
         Err(error) => return Err(explain_topic(&admin, what, &topic, &error).await),
     };
@@ -99,8 +99,8 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 
 impl Planned {
     /// Whether a move that is under way is this one.
-    pub(super) fn is(&self, moving: &Move) -> bool {
-        (&self.topic, self.partition) == (&moving.topic, moving.partition)
+    pub(super) fn is(&self, moving: &OngoingMove) -> bool {
+        (&self.topic, self.partition) == (&moving.plan.topic, moving.plan.partition)
     }
 }
 
@@ -126,11 +126,11 @@ pub(crate) async fn wait<T>(
     admin: &Admin,
     what: &str,
     awaited: &[T],
-    is: impl Fn(&T, &Move) -> bool,
+    is: impl Fn(&T, &OngoingMove) -> bool,
 ) -> Result<(), Failure> {
     let progress = Progress::open_ended();
     loop {
-        let moves = admin.moves(None).await;
+        let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
         moves.retain(|moving| awaited.iter().any(|one| is(one, moving)));
         if moves.is_empty() {
@@ -143,7 +143,7 @@ pub(crate) async fn wait<T>(
 }
 
 /// How far moves are, in one line.
-pub(super) fn summary(moves: &[Move]) -> String {
+pub(super) fn summary(moves: &[OngoingMove]) -> String {
     let known = moves.iter().filter_map(|moving| moving.progress);
     let (copied, entries) = known.fold((0, 0), |(copied, entries), progress| {
         (copied + progress.entries_copied, entries + progress.entries)
@@ -180,7 +180,7 @@ impl From<Move> for Moving {
             adding: moving.adding_broker_ids,
             removing: moving.removing_broker_ids,
             cancelled: moving.is_cancelled,
-            entries_copied: progress.map(|progress: CopyProgress| progress.entries_copied),
+            entries_copied: progress.map(|progress| progress.entries_copied),
             entries: progress.map(|progress| progress.entries),
         }
     }

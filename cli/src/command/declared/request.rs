@@ -1,6 +1,6 @@
 //! The request to the cluster that a step is.
 
-use highwater_client::{Admin, ConfigChanges, Error, NewTopic};
+use highwater_client::{Admin, ConfigChanges, Error, NewTopic, Reassignment};
 
 use super::plan::{Action, Step};
 
@@ -60,10 +60,14 @@ pub(super) async fn request(admin: &Admin, step: &mut Step, mode: Mode) -> Resul
         }
         (Action::AddPartitions { to, .. }, Mode::Take) => admin.add_partitions(topic, *to).await?,
         (Action::SetReplicas { to, .. }, Mode::Check) => {
-            admin.validate_replication_factor(topic, *to).await?;
+            admin
+                .reassign(Reassignment::replication_factor(topic, *to).validate_only())
+                .await?;
         }
         (Action::SetReplicas { to, .. }, Mode::Take) => {
-            admin.set_replication_factor(topic, *to).await?;
+            admin
+                .reassign(Reassignment::replication_factor(topic, *to))
+                .await?;
         }
         (Action::Delete { .. }, Mode::Check) => {}
         (Action::Delete { id, .. }, Mode::Take) => admin.delete_topic(topic, *id).await?,

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use highwater_client::protocol::DescribeTopicResponse;
-use highwater_client::{Admin, ConfigChanges};
+use highwater_client::{Admin, ConfigChanges, Reassignment};
 use highwater_terminal::{Table, counted, parse_at_least_one};
 use serde::Serialize;
 
@@ -115,7 +115,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
             &admin,
             "cannot wait for the replicas",
             &changed,
-            |change, moved| change.config == REPLICAS && change.topic == moved.topic,
+            |change, moved| change.config == REPLICAS && change.topic == moved.plan.topic,
         )
         .await?;
     }
@@ -141,11 +141,11 @@ async fn alter(admin: &Admin, name: &str, options: &Changes) -> Result<Vec<Chang
         altered.map_err(|error| explain(&what, &error))?;
     }
     if let Some(replicas) = options.replicas {
-        let set = if options.dry_run {
-            admin.validate_replication_factor(name, replicas).await
-        } else {
-            admin.set_replication_factor(name, replicas).await
-        };
+        let mut change = Reassignment::replication_factor(name, replicas);
+        if options.dry_run {
+            change = change.validate_only();
+        }
+        let set = admin.reassign(change).await;
         set.map_err(|error| explain(&what, &error))?;
     }
     Ok(options.compared_with(&before))

@@ -1,0 +1,109 @@
+//! Which brokers hold and lead the partitions of topics.
+
+use highwater_proto::{TopicId, v1};
+
+use super::{Admin, BrokerDescription, topic};
+use crate::Error;
+
+/// The brokers of a cluster and where its partitions are, from [`Admin::topology`].
+///
+/// ```no_run
+/// # async fn example(admin: highwater_client::Admin) -> Result<(), highwater_client::Error> {
+/// for topic in admin.topology(&[]).await?.topics {
+///     let offline = topic.partitions.iter().filter(|partition| partition.leader.is_none());
+///     println!("{}: {} partitions have no leader", topic.name, offline.count());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Topology {
+    /// The brokers by id.
+    pub brokers: Vec<BrokerDescription>,
+    /// Id of the broker that leads the controller, if one does.
+    pub controller: Option<u32>,
+    /// The requested topics that exist, by name.
+    pub topics: Vec<TopicPlacement>,
+}
+
+/// Where the partitions of a topic are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicPlacement {
+    /// Name.
+    pub name: String,
+    /// Identity, which a topic of the same name that is created later does not share.
+    pub id: TopicId,
+    /// The partitions by number.
+    pub partitions: Vec<PartitionPlacement>,
+}
+
+/// Where the replicas of a partition are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionPlacement {
+    /// Number of the partition, from 0.
+    pub partition: u32,
+    /// Id of the broker that leads it, if one does.
+    pub leader: Option<u32>,
+    /// Grows with each election of a leader.
+    pub leader_epoch: u64,
+    /// Ids of the brokers with a replica.
+    pub replicas: Vec<u32>,
+}
+
+impl Admin {
+    /// The brokers and the named topics, or all topics if none is named, as one broker knows them.
+    /// Recent changes may be missing; [`Admin::linearizable_topology`] includes them.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub async fn topology(&self, topics: &[String]) -> Result<Topology, Error> {
+        self.metadata(topics).await?.try_into()
+    }
+
+    /// As [`Admin::topology`], including every change acknowledged before the call.
+    ///
+    /// # Errors
+    /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
+    pub async fn linearizable_topology(&self, topics: &[String]) -> Result<Topology, Error> {
+        self.linearizable_metadata(topics).await?.try_into()
+    }
+}
+
+impl TryFrom<v1::ClusterMetadata> for Topology {
+    type Error = Error;
+
+    fn try_from(metadata: v1::ClusterMetadata) -> Result<Self, Error> {
+        let topics = metadata.topics.into_iter().map(TopicPlacement::try_from);
+        Ok(Self {
+            brokers: metadata.brokers.into_iter().map(Into::into).collect(),
+            controller: metadata.controller_broker_id,
+            topics: topics.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl TryFrom<v1::TopicMetadata> for TopicPlacement {
+    type Error = Error;
+
+    fn try_from(topic: v1::TopicMetadata) -> Result<Self, Error> {
+        Ok(Self {
+            id: topic::id(&topic.topic_id)?,
+            name: topic.name,
+            partitions: topic.partitions.into_iter().map(Into::into).collect(),
+        })
+    }
+}
+
+impl From<v1::PartitionMetadata> for PartitionPlacement {
+    fn from(partition: v1::PartitionMetadata) -> Self {
+        Self {
+            partition: partition.partition,
+            leader: partition.leader_broker_id,
+            leader_epoch: partition.leader_epoch,
+            replicas: partition.replica_broker_ids,
+        }
+    }
+}
