@@ -8,10 +8,12 @@
 
 mod arguments;
 mod broker_address;
+mod broker_watch;
 mod command;
 mod completer;
 mod config_value;
 mod confirm;
+mod consume_limits;
 mod context;
 mod early_timestamps;
 mod escape;
@@ -43,8 +45,6 @@ mod tls_options;
 mod topic_names;
 mod verdict_table;
 mod view;
-mod vigil;
-mod wanted;
 
 use std::process::ExitCode;
 

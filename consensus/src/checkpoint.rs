@@ -1,8 +1,9 @@
 //! When checkpoints are made, and by whom.
 //!
 //! The checkpoint thread rolls the journal, syncs the segments (the long part, during which the
-//! shards go on, at a [`Pace`]), has each shard capture its changed replicas between two turns, and
-//! writes the checkpoint. Without all captures there is none; one that failed is tried again.
+//! shards go on, at a [`CheckpointThrottle`]), has each shard capture its changed replicas between
+//! two turns, and writes the checkpoint. Without all captures there is none; one that failed is
+//! tried again.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -12,10 +13,10 @@ use std::time::{Duration, Instant};
 use highwater_storage::{LogId, Store};
 use tokio::sync::{oneshot, watch};
 
+use super::checkpoint_throttle::CheckpointThrottle;
 use super::instruments::Instruments;
 use super::journal::Journal;
 use super::machine::Machine;
-use super::pace::Pace;
 use super::request::Operation;
 use super::thread::ShardPort;
 use super::{Error, ReplicaId};
@@ -158,8 +159,8 @@ impl<M: Machine> Checkpointer<M> {
         let (began, written) = (Instant::now(), self.store.written_bytes());
         let (last_began, last_written) = self.last.get();
         let bytes = written.saturating_sub(last_written);
-        let pace = Pace::after(began.duration_since(last_began), bytes);
-        let done = self.checkpoint(&pace);
+        let throttle = CheckpointThrottle::after(began.duration_since(last_began), bytes);
+        let done = self.checkpoint(&throttle);
         self.report_failures();
         match done {
             Ok(()) => {
@@ -171,13 +172,13 @@ impl<M: Machine> Checkpointer<M> {
         done
     }
 
-    fn checkpoint(&self, pace: &Pace) -> Result<(), Error> {
+    fn checkpoint(&self, throttle: &CheckpointThrottle) -> Result<(), Error> {
         let mut checkpoint = self.store.begin_checkpoint()?;
         let (began, written) = (Instant::now(), self.store.written_bytes());
         checkpoint.sync_segments_as_due(|done, all| {
             loop {
                 let bytes = self.store.written_bytes().saturating_sub(written);
-                let due = pace.due(done, all, began.elapsed(), bytes);
+                let due = throttle.due(done, all, began.elapsed(), bytes);
                 if due > 0 {
                     return due;
                 }

@@ -15,9 +15,9 @@ pub struct Config {
     /// Largest number of ticks by which a group's random draw prolongs its election timeout
     /// (exclusive).
     pub election_jitter_ticks: u32,
-    /// Ticks without anything to do after which a leader puts its group to sleep; with 0 no group
-    /// sleeps.
-    pub sleep_ticks: u32,
+    /// Ticks without anything to do after which a leader quiesces its group; with 0 no group
+    /// quiesces.
+    pub quiesce_ticks: u32,
     /// Ticks without an end of the oldest sync after which the disk counts as stuck: leaders then
     /// step down.
     pub sync_stall_ticks: u32,
@@ -43,11 +43,12 @@ pub struct Config {
     pub snapshot_bytes: usize,
     /// Ticks after which a snapshot that was not answered is taken for lost.
     pub snapshot_ticks: u32,
-    /// Ticks without a sign of a follower that is seeded after which its seeding is taken for lost.
-    pub seeding_ticks: u32,
+    /// Ticks without a sign of a follower that copies the log after which its log copy is taken for
+    /// lost.
+    pub log_copy_ticks: u32,
     /// Bytes that a follower may lack and is sent entry after entry, where its leader has them. One
-    /// that lacks more than this, and more than half of the log, is seeded.
-    pub seeding_bytes: u64,
+    /// that lacks more than this, and more than half of the log, copies the log.
+    pub log_copy_bytes: u64,
     /// Bytes of applied entries that a log keeps for followers that are a little behind, where a
     /// snapshot would do: sending entries again is cheaper.
     pub catchup_bytes: u64,
@@ -74,7 +75,7 @@ impl Default for Config {
             election_ticks: 10,
             heartbeat_ticks: 2,
             election_jitter_ticks: 10,
-            sleep_ticks: 20,
+            quiesce_ticks: 20,
             sync_stall_ticks: 50,
             tick_interval_ms: 100,
             append_message_bytes: MIB,
@@ -85,8 +86,8 @@ impl Default for Config {
             catch_ups: 4,
             snapshot_bytes: 32 << 20,
             snapshot_ticks: 30,
-            seeding_ticks: 100,
-            seeding_bytes: 256 * MIB,
+            log_copy_ticks: 100,
+            log_copy_bytes: 256 * MIB,
             catchup_bytes: MIB,
             reader_threads: 2,
             term_jump: 1 << 20,
@@ -153,8 +154,8 @@ impl Config {
         if self.snapshot_ticks == 0 {
             return refuse("snapshot_ticks", "must be at least 1");
         }
-        if self.seeding_ticks == 0 {
-            return refuse("seeding_ticks", "must be at least 1");
+        if self.log_copy_ticks == 0 {
+            return refuse("log_copy_ticks", "must be at least 1");
         }
         if self.mailbox_messages == 0 {
             return refuse("mailbox_messages", "must be at least 1");

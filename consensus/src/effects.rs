@@ -21,7 +21,7 @@ pub(super) struct Effects {
     pub(super) apply: Vec<Applicable>,
     /// Reads that may go on once what stands up to their index is applied, in order of both.
     pub(super) reads: Vec<(ReadNumber, RaftIndex)>,
-    /// Cold entries that Raft waits for.
+    /// Entries on disk that Raft waits for.
     pub(super) fetch: Vec<Fetch>,
     /// Followers that need a snapshot.
     pub(super) snapshots: Vec<ReplicaId>,

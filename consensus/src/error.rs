@@ -67,9 +67,9 @@ pub enum Error {
         /// What the machine said.
         reason: String,
     },
-    /// The replica is not being seeded, or no longer so.
-    #[error("replica {} is not being seeded", replica.0)]
-    NotSeeded {
+    /// The replica is not copying the log, or no longer so.
+    #[error("replica {} is not copying the log", replica.0)]
+    NotCopyingLog {
         /// The replica.
         replica: ReplicaId,
     },

@@ -10,9 +10,9 @@ use raft::eraftpb::{ConfChangeV2, Message};
 
 use super::ReplicaId;
 use super::effects::{ReadNumber, WriteNumber};
+use super::log_copy::LogCopyProgress;
 use super::machine::NewEntry;
 use super::message::Unacceptable;
-use super::seeding::SeedingProgress;
 
 /// What happens to a group.
 pub(super) enum Event {
@@ -44,7 +44,7 @@ pub(super) enum Event {
     Synced(WriteNumber),
     /// All that was handed out is applied.
     Applied,
-    /// Cold entries that Raft asked for, perhaps for several followers, were read.
+    /// Entries on disk that Raft asked for, perhaps for several followers, were read.
     Fetched(Vec<GetEntriesContext>, Vec<Frame>),
     /// A snapshot that a follower needs was made: the machine as of [`Group::applied`].
     ///
@@ -58,15 +58,16 @@ pub(super) enum Event {
         log_start: Offset,
     },
     /// All frames are there that a snapshot needs which a peer sent: Raft is to take it.
-    Seeded(Box<Message>),
+    LogCopied(Box<Message>),
     /// A follower pulls what it needs for a snapshot that it was sent.
-    SeedingProgress(ReplicaId, SeedingProgress),
+    LogCopyProgress(ReplicaId, LogCopyProgress),
     /// A follower cannot get what it needs for a snapshot that it was sent: it needs a later one.
-    SeedingFailed(ReplicaId),
+    LogCopyFailed(ReplicaId),
 }
 
 impl Event {
-    /// Whether a group that sleeps wakes of it, whatever it is about. Of messages only some do.
+    /// Whether a group that is quiescent wakes of it, whatever it is about. Of messages only some
+    /// do.
     pub(super) fn wakes(&self) -> bool {
         match self {
             Self::Campaign
@@ -84,9 +85,9 @@ impl Event {
             | Self::Applied
             | Self::Fetched(..)
             | Self::Snapshot { .. }
-            | Self::Seeded(_)
-            | Self::SeedingProgress(..)
-            | Self::SeedingFailed(_) => false,
+            | Self::LogCopied(_)
+            | Self::LogCopyProgress(..)
+            | Self::LogCopyFailed(_) => false,
         }
     }
 }

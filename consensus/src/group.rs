@@ -18,7 +18,7 @@
 //!   points above the log.
 //! - A membership change takes effect where it is applied. A joint configuration that does not
 //!   leave by itself is pushed.
-//! - An idle group sleeps: time does not matter to it until something comes.
+//! - An idle group is quiescent: time does not matter to it until something comes.
 //! - A leader whose disk is stuck steps down, and nobody with a stuck disk campaigns.
 //! - The crate's own election jitter is off; ours is drawn from a seed, so a run can be repeated.
 //!
@@ -27,9 +27,9 @@
 mod check;
 mod in_sync;
 mod leadership;
+mod log_copy;
+mod quiescence;
 mod ready;
-mod seeding;
-mod sleep;
 mod snapshot;
 mod unapplied;
 
@@ -77,7 +77,7 @@ pub(super) struct Group {
     next_offset: Offset,
     unapplied: unapplied::Unapplied,
     followers: in_sync::Followers,
-    sleep: sleep::Sleep,
+    quiescence: quiescence::Quiescence,
     /// Whether the disk has not finished a sync for too long.
     is_disk_stalled: bool,
     /// Messages whose time to leave has come.
@@ -89,7 +89,7 @@ pub(super) struct Group {
     restoring: Option<WriteNumber>,
     /// A snapshot that came and needs entries that are not here.
     offer: Option<Box<Message>>,
-    seeding: seeding::Seeding,
+    log_copy: log_copy::LogCopy,
 }
 
 /// A write that is not known to be durable, and the messages that wait for it.
@@ -101,7 +101,7 @@ struct Unsynced {
 
 /// What a replica is in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum ElectionState {
     Leader,
     Follower { leader: Option<ReplicaId> },
     Candidate,
@@ -151,13 +151,13 @@ impl Group {
             next_offset,
             unapplied: unapplied::Unapplied::default(),
             followers: in_sync::Followers::default(),
-            sleep: sleep::Sleep::default(),
+            quiescence: quiescence::Quiescence::default(),
             is_disk_stalled: false,
             outbox: Vec::new(),
             takes_snapshots,
             restoring: None,
             offer: None,
-            seeding: seeding::Seeding::default(),
+            log_copy: log_copy::LogCopy::default(),
         })
     }
 
@@ -178,7 +178,7 @@ impl Group {
             Event::MembersLost(lost) => self.members_lost(&lost),
             Event::MembersBack(back) => {
                 self.members_back(&back);
-                self.seedings_lost(&back);
+                self.log_copies_lost(&back);
             }
             Event::DiskStalled(is_stalled) => self.disk_stalled(is_stalled),
             Event::Synced(number) => self.synced(number),
@@ -191,9 +191,9 @@ impl Group {
                 machine,
                 log_start,
             } => self.send_snapshot(to, &machine, log_start),
-            Event::Seeded(offer) => self.seeded(*offer),
-            Event::SeedingProgress(to, progress) => self.seeding_goes_on(to, progress),
-            Event::SeedingFailed(to) => self.seeding_failed(to),
+            Event::LogCopied(offer) => self.log_copied(*offer),
+            Event::LogCopyProgress(to, progress) => self.log_copy_progressed(to, progress),
+            Event::LogCopyFailed(to) => self.log_copy_failed(to),
         }
         self.settle();
         Ok(())
@@ -228,13 +228,13 @@ impl Group {
         failure.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Whether time matters to this replica: not while it sleeps, nor where there is nobody to hear
-    /// from and nothing left to tell those who could never lead. To one of these it matters until
-    /// it has not heard its leader for an election timeout: for so long it votes for nobody else,
-    /// and others may know of a change that makes it a voter.
+    /// Whether time matters to this replica: not while it is quiescent, nor where there is nobody
+    /// to hear from and nothing left to tell those who could never lead. To one of these it matters
+    /// until it has not heard its leader for an election timeout: for so long it votes for nobody
+    /// else, and others may know of a change that makes it a voter.
     pub(super) fn wants_ticks(&self) -> bool {
         let raft = &self.node.raft;
-        if self.is_asleep() {
+        if self.is_quiescent() {
             false
         } else if raft.state == StateRole::Leader {
             let is_alone = self.members.is_alone(self.replica);
@@ -276,14 +276,14 @@ impl Group {
         self.members.is_sole_voter(self.replica)
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn election_state(&self) -> ElectionState {
         let raft = &self.node.raft;
         match raft.state {
-            StateRole::Leader => Standing::Leader,
-            StateRole::Follower => Standing::Follower {
+            StateRole::Leader => ElectionState::Leader,
+            StateRole::Follower => ElectionState::Follower {
                 leader: (raft.leader_id != raft::INVALID_ID).then_some(ReplicaId(raft.leader_id)),
             },
-            StateRole::Candidate | StateRole::PreCandidate => Standing::Candidate,
+            StateRole::Candidate | StateRole::PreCandidate => ElectionState::Candidate,
         }
     }
 
@@ -389,7 +389,7 @@ impl Group {
             self.ask_for_snapshot(&message);
             return Err(Ignored::NoMembers);
         }
-        let lulled = self.hear(&mut message);
+        let agreed = self.hear(&mut message);
         if message.get_msg_type() == MessageType::MsgRequestPreVote {
             self.asked_before_vote(&message);
         }
@@ -398,24 +398,24 @@ impl Group {
             return Ok(());
         }
         self.step_raft(message);
-        self.fall_asleep(lulled);
+        self.quiesce(agreed);
         Ok(())
     }
 
     fn tick(&mut self) {
-        if self.is_asleep() {
+        if self.is_quiescent() {
             return;
         }
         let leads = self.node.raft.state == StateRole::Leader;
         if leads && self.is_disk_stalled {
-            // It slept when the disk got stuck.
+            // It was quiescent when the disk got stuck.
             self.disk_stalled(true);
             return;
         }
         if leads {
-            self.tick_sleep();
+            self.tick_quiescence();
             self.tick_followers();
-            self.tick_seedings();
+            self.tick_log_copies();
         }
         let is_due = leads || (self.clock.tick(&mut self.node.raft) && self.may_campaign());
         if is_due {
@@ -523,7 +523,7 @@ impl Group {
         self.clock.observe(&mut self.node.raft);
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader {
-            self.seeding.clear();
+            self.log_copy.clear();
             return;
         }
         let is_joint = !self.conf_state.voters_outgoing.is_empty();

@@ -24,33 +24,33 @@
 //! ends all, for good.
 //!
 //! A replica that lacks what no log has any more takes a snapshot; where the log is the data,
-//! `seeding` says how. The network between brokers stands behind [`PeerTransport`].
+//! `log_copy` says how. The network between brokers stands behind [`PeerTransport`].
 
-mod ailment;
-mod catching_up;
+mod catch_up_scheduler;
 mod checkpoint;
-mod cold_read;
+mod checkpoint_throttle;
 mod config;
 mod counters;
+mod disk_read;
 mod effects;
 mod election;
 mod entry;
 mod error;
 mod event;
+mod failure_kind;
 mod group;
 mod instruments;
 mod journal;
+mod log_copy;
 mod logger;
 pub mod machine;
 mod mailbox;
 mod membership;
 mod message;
-mod pace;
 mod registry;
 mod replica;
 mod reply;
 mod request;
-mod seeding;
 mod shard;
 mod shards;
 mod snapshot;
@@ -61,24 +61,24 @@ mod thread;
 mod waiters;
 mod wall_clock;
 
-pub use ailment::Ailment;
-pub use cold_read::{ColdRead, FinishedRead};
 pub use config::{Config, TERM_LIMIT};
 pub use counters::ShardCounters;
+pub use disk_read::{DiskRead, FinishedRead};
 pub use entry::{from_peer as entry_from_peer, kind_of as kind_of_entry};
 pub use error::Error;
+pub use failure_kind::FailureKind;
 pub use instruments::Instruments;
 pub use mailbox::{Inbox, MailboxLevel};
 pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
-    Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, Operation, Origin,
+    Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, Operation,
     ReplicaStatus, Request, Started,
 };
 
-pub use seeding::{
-    BadPiece, Pull, Pulled, ReceiveError, Receiving, SeedingProgress, Source, SourceRefusal,
+pub use log_copy::{
+    BadPiece, LogCopyProgress, Pull, Pulled, ReceiveError, Receiving, Source, SourceRefusal,
 };
 pub use shard::{Shard, TurnReport};
 pub use shards::{ShardThreads, Shards, ShardsSpec};

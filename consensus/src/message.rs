@@ -4,7 +4,7 @@ use highwater_storage::Term;
 use raft::eraftpb::{Message, MessageType};
 
 use super::config::{Config, TERM_LIMIT};
-use super::seeding::Pull;
+use super::log_copy::Pull;
 use super::{GroupId, ReplicaId, entry, snapshot};
 
 /// A Raft message on its way between two replicas of a group; both stand in it.

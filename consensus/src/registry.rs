@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::machine::Machine;
-use super::replica::Replica;
+use super::replica::GroupReplica;
 use super::{GroupId, ReplicaId};
 
 /// The replicas of one shard. A slot keeps its number while its replica is here.
@@ -11,7 +11,7 @@ use super::{GroupId, ReplicaId};
 /// Invariant: a replica id stands in it at most once, and a group has at most one replica that is
 /// not laid aside.
 pub(super) struct Registry<M: Machine> {
-    slots: Vec<Option<Box<Replica<M>>>>,
+    slots: Vec<Option<Box<GroupReplica<M>>>>,
     free: Vec<Slot>,
     by_group: HashMap<GroupId, Slot>,
     by_replica: HashMap<ReplicaId, Slot>,
@@ -37,7 +37,7 @@ impl<M: Machine> Registry<M> {
     }
 
     /// Adds a replica whose group and id are not taken.
-    pub(super) fn insert(&mut self, replica: Replica<M>) -> Slot {
+    pub(super) fn insert(&mut self, replica: GroupReplica<M>) -> Slot {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             Slot(self.slots.len() - 1)
@@ -48,7 +48,7 @@ impl<M: Machine> Registry<M> {
         slot
     }
 
-    pub(super) fn remove(&mut self, slot: Slot) -> Option<Box<Replica<M>>> {
+    pub(super) fn remove(&mut self, slot: Slot) -> Option<Box<GroupReplica<M>>> {
         let replica = self.slots[slot.0].take()?;
         self.release_group(replica.group_id(), slot);
         self.by_replica.remove(&replica.id());
@@ -59,7 +59,7 @@ impl<M: Machine> Registry<M> {
     /// Makes room for another replica of the same group. This one keeps its slot, and checkpoints
     /// still count it.
     pub(super) fn lay_aside(&mut self, slot: Slot) {
-        if let Some(group) = self.get(slot).map(Replica::group_id) {
+        if let Some(group) = self.get(slot).map(GroupReplica::group_id) {
             self.release_group(group, slot);
         }
     }
@@ -67,7 +67,7 @@ impl<M: Machine> Registry<M> {
     /// Makes a replica that was laid aside the one of its group again. False where another one is
     /// that.
     pub(super) fn take_up(&mut self, slot: Slot) -> bool {
-        let Some(group) = self.get(slot).map(Replica::group_id) else {
+        let Some(group) = self.get(slot).map(GroupReplica::group_id) else {
             return false;
         };
         *self.by_group.entry(group).or_insert(slot) == slot
@@ -87,15 +87,15 @@ impl<M: Machine> Registry<M> {
         self.by_replica.get(&replica).copied()
     }
 
-    pub(super) fn get(&self, slot: Slot) -> Option<&Replica<M>> {
+    pub(super) fn get(&self, slot: Slot) -> Option<&GroupReplica<M>> {
         self.slots.get(slot.0)?.as_deref()
     }
 
-    pub(super) fn get_mut(&mut self, slot: Slot) -> Option<&mut Replica<M>> {
+    pub(super) fn get_mut(&mut self, slot: Slot) -> Option<&mut GroupReplica<M>> {
         self.slots.get_mut(slot.0)?.as_deref_mut()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Replica<M>)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &GroupReplica<M>)> {
         self.slots
             .iter()
             .enumerate()

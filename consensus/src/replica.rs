@@ -1,9 +1,9 @@
 //! One replica: its Raft state, its machine, and the callers in between.
 //!
-//! A shard gives it events ([`Replica::message`], [`Replica::command`] ...), then lets it
-//! [`drive`](Replica::drive) until it has nothing more to do in this turn. What it writes gathers
-//! in the shard's one journal turn; the shard says with [`Replica::submitted`] which ticket that
-//! became and with [`Replica::synced`] when it is done.
+//! A shard gives it events ([`GroupReplica::message`], [`GroupReplica::command`] ...), then lets it
+//! [`drive`](GroupReplica::drive) until it has nothing more to do in this turn. What it writes
+//! gathers in the shard's one journal turn; the shard says with [`GroupReplica::submitted`] which
+//! ticket that became and with [`GroupReplica::synced`] when it is done.
 //!
 //! A replica whose log or machine failed is quarantined: it keeps its log and its applied state for
 //! readers, takes no part in its group, and refuses every command.
@@ -14,38 +14,38 @@ mod change;
 mod decide;
 mod fetch;
 mod leadership;
+mod log_copy;
 mod quarantine;
 mod read;
-mod refound;
-mod seeding;
 mod snapshot;
 mod start;
 mod status;
+mod unclean_recovery;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use highwater_storage::{AppliedState, Log, Offset, RaftIndex, Term, Ticket, Turn};
 
-use super::ailment::Ailment;
-use super::catching_up::CatchingUp;
-use super::cold_read::ColdRead;
+use super::catch_up_scheduler::CatchUpScheduler;
 use super::counters::ShardCounters;
+use super::disk_read::DiskRead;
 use super::effects::{Applicable, Effects, Write, WriteNumber};
 use super::entry::Committed;
 use super::event::{Event, Ignored};
+use super::failure_kind::FailureKind;
 use super::group::Group;
+use super::log_copy::Pull;
 use super::machine::{Machine, Refusal, Role, Timestamp};
 use super::message::{Leadership, PeerMessage};
 use super::request::Request;
-use super::seeding::Pull;
 use super::waiters::Waiters;
 use super::{Error, GroupId, ReplicaId};
 
 pub(super) use self::start::Start;
 
 /// One replica. See the module's documentation.
-pub(super) struct Replica<M: Machine> {
+pub(super) struct GroupReplica<M: Machine> {
     group_id: GroupId,
     id: ReplicaId,
     machine: M,
@@ -61,9 +61,9 @@ pub(super) struct Replica<M: Machine> {
     reads: read::Reads,
     change: Option<change::PendingChange>,
     /// Entries for followers that are being read.
-    cold_reads: fetch::ColdReads,
+    disk_reads: fetch::DiskReads,
     /// What it needs to begin anew, where it has to.
-    seeding: Option<seeding::Seeding>,
+    log_copy: Option<log_copy::LogCopy>,
     /// The last index of proposals that are in the log before Raft hands them out.
     written_ahead: Option<RaftIndex>,
     /// Effects whose write waits for room on the disk, or for a file handle. Raft is not asked for
@@ -95,7 +95,7 @@ enum Consensus {
     Quarantined {
         /// `None` once it is taken for deletion.
         log: Option<Box<Log>>,
-        ailment: Ailment,
+        failure_kind: FailureKind,
         reason: String,
     },
 }
@@ -113,9 +113,9 @@ pub(super) struct TurnContext<'a> {
     /// Leaderships that began to serve.
     pub(super) leaderships: Vec<Leadership>,
     /// Which groups' followers are sent what they lack.
-    pub(super) catching_up: CatchingUp<ColdRead>,
+    pub(super) catch_up_scheduler: CatchUpScheduler<DiskRead>,
     /// Entries that have to be read elsewhere.
-    pub(super) cold_reads: Vec<ColdRead>,
+    pub(super) disk_reads: Vec<DiskRead>,
     /// Frames that have to come from another broker.
     pub(super) pulls: Vec<Pull>,
     /// Commands decided or refused, and the bytes they held.
@@ -142,7 +142,7 @@ impl Released {
     }
 }
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// A peer's message. What is not for this replica or from no honest peer is dropped.
     pub(super) fn message(&mut self, message: PeerMessage) -> Result<(), Error> {
         let from = message.from();
@@ -255,7 +255,7 @@ impl<M: Machine> Replica<M> {
     /// What ends this replica: it is to be quarantined.
     pub(super) fn drive(&mut self, context: &mut TurnContext<'_>) -> Result<(), Error> {
         self.check_readers()?;
-        self.take_seeded()?;
+        self.take_copied()?;
         loop {
             while let Some(effects) = self.next_effects()? {
                 if !self.carry_out(effects, context)? {
@@ -271,8 +271,8 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// What [`Replica::drive`] wrote was submitted as `ticket`. Answers the ticket to wait for, if
-    /// any.
+    /// What [`GroupReplica::drive`] wrote was submitted as `ticket`. Answers the ticket to wait
+    /// for, if any.
     pub(super) fn submitted(&mut self, ticket: Ticket) -> Option<Ticket> {
         let Consensus::Running(group) = &mut self.consensus else {
             return None;
@@ -412,7 +412,7 @@ impl<M: Machine> Replica<M> {
             Err(other) => ignored(other),
         }
         self.observe_role();
-        self.watch_seeding();
+        self.watch_log_copy();
         Ok(())
     }
 

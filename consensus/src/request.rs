@@ -11,12 +11,12 @@ use highwater_storage::{
 };
 use tokio::sync::oneshot;
 
-use super::ailment::Ailment;
-use super::cold_read::FinishedRead;
+use super::disk_read::FinishedRead;
+use super::failure_kind::FailureKind;
+use super::log_copy::{LogCopyProgress, Pulled, Source, SourceRefusal};
 use super::machine::{Machine, Role};
 use super::membership::{MemberChange, Members};
 use super::reply::Reply;
-use super::seeding::{Pulled, SeedingProgress, Source, SourceRefusal};
 use super::{Error, GroupId, ReplicaId};
 
 /// When the caller of a command that writes is told that it is done. What stands in the log and how
@@ -108,12 +108,12 @@ impl FoundLog {
 
 /// Where a replica's log comes from.
 #[derive(Debug)]
-pub enum Origin {
+pub enum LogSource {
     /// Found at start.
     Recovered(FoundLog),
     /// Found at start, or given away by another start. The majority of its group is lost for good,
     /// and it begins again as the only member of another group.
-    Refounded(FoundLog),
+    UncleanRecovery(FoundLog),
     /// Created now.
     New {
         /// How the log is kept.
@@ -137,7 +137,7 @@ pub enum Operation<M: Machine> {
         /// This replica.
         replica: ReplicaId,
         /// Its log.
-        origin: Origin,
+        origin: LogSource,
         /// Makes its machine.
         build: BuildMachine<M>,
         /// Answered when it runs. The start of a damaged replica succeeds: its role says what it
@@ -172,7 +172,7 @@ pub enum Operation<M: Machine> {
         answer: Answer<Result<Option<FoundLog>, Error>>,
     },
     /// Stops a replica and gives its log away, to be started again in this process.
-    Release {
+    Unload {
         /// The group.
         group: GroupId,
         /// The replica.
@@ -268,7 +268,7 @@ pub enum Operation<M: Machine> {
     },
     /// The same for every group of the shard that follows one of these replicas. Those that these
     /// replicas are members of note that they are gone: they are not in sync, and a leader that
-    /// sleeps wakes when too few voters are left.
+    /// is quiescent wakes when too few voters are left.
     LeadersLost {
         /// The replicas of a broker that is gone.
         replicas: Arc<HashSet<ReplicaId>>,
@@ -299,7 +299,7 @@ pub enum Operation<M: Machine> {
     Stage {
         /// The group.
         group: GroupId,
-        /// The replica that is seeded.
+        /// The replica that copies the log.
         replica: ReplicaId,
         /// Where the log begins that they come from.
         from: StagedFrom,
@@ -307,31 +307,31 @@ pub enum Operation<M: Machine> {
         answer: Answer<Result<Staging, Error>>,
     },
     /// All frames of a pull are there.
-    Seeded(Pulled),
+    LogCopied(Pulled),
     /// Asks a replica for what another one pulls.
     Source {
         /// The group.
         group: GroupId,
         /// The replica that is asked.
         replica: ReplicaId,
-        /// The replica that is seeded.
+        /// The replica that copies the log.
         to: ReplicaId,
         /// The last index that it needs.
         upto: RaftIndex,
         /// Answered with what reads it.
         answer: Answer<Result<Source, SourceRefusal>>,
     },
-    /// Tells a leader that a follower is being seeded.
-    SeedingProgress {
+    /// Tells a leader that a follower is copying the log.
+    LogCopyProgress {
         /// The group.
         group: GroupId,
         /// The follower.
         to: ReplicaId,
         /// How far it is.
-        progress: SeedingProgress,
+        progress: LogCopyProgress,
     },
-    /// Tells a leader that a follower cannot be seeded by the snapshot that it was sent.
-    SeedingFailed {
+    /// Tells a leader that a follower cannot copy the log by the snapshot that it was sent.
+    LogCopyFailed {
         /// The group.
         group: GroupId,
         /// The follower.
@@ -382,19 +382,19 @@ pub struct ReplicaStatus {
     pub members_since: RaftIndex,
     /// Whether a change of the members is on its way: proposed or joint.
     pub is_changing: bool,
-    /// Whether it sleeps: it is idle, and counts no ticks.
-    pub is_asleep: bool,
+    /// Whether it is quiescent: it is idle, and counts no ticks.
+    pub is_quiescent: bool,
     /// The other members as a leader sees them, in order; empty where this replica does not lead.
     pub followers: Vec<FollowerStatus>,
-    /// How far it is, where it is being seeded.
-    pub seeding: Option<SeedingProgress>,
+    /// How far it is, where it is copying the log.
+    pub log_copy: Option<LogCopyProgress>,
 }
 
 /// Why a replica is quarantined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// What is wrong with it.
-    pub ailment: Ailment,
+    pub failure_kind: FailureKind,
     /// The same for people.
     pub reason: String,
 }
@@ -412,8 +412,8 @@ pub struct FollowerStatus {
     pub committed: RaftIndex,
     /// Whether it has no vote.
     pub is_learner: bool,
-    /// How far it is, where it is being seeded.
-    pub seeding: Option<SeedingProgress>,
+    /// How far it is, where it is copying the log.
+    pub log_copy: Option<LogCopyProgress>,
 }
 
 impl<M: Machine> fmt::Debug for Operation<M> {
@@ -423,7 +423,7 @@ impl<M: Machine> fmt::Debug for Operation<M> {
             Self::Stop { group, .. } => ("Stop", group),
             Self::LayAside { group, .. } => ("LayAside", group),
             Self::TakeUp { group, .. } => ("TakeUp", group),
-            Self::Release { group, .. } => ("Release", group),
+            Self::Unload { group, .. } => ("Unload", group),
             Self::Delete { group, .. } => ("Delete", group),
             Self::SetLogConfig { group, .. } => ("SetLogConfig", group),
             Self::Roll { group } => ("Roll", group),
@@ -436,9 +436,9 @@ impl<M: Machine> fmt::Debug for Operation<M> {
             Self::Status { group, .. } => ("Status", group),
             Self::Stage { group, .. } => ("Stage", group),
             Self::Source { group, .. } => ("Source", group),
-            Self::SeedingProgress { group, .. } => ("SeedingProgress", group),
-            Self::SeedingFailed { group, .. } => ("SeedingFailed", group),
-            Self::Seeded(pulled) => ("Seeded", &pulled.pull.group),
+            Self::LogCopyProgress { group, .. } => ("LogCopyProgress", group),
+            Self::LogCopyFailed { group, .. } => ("LogCopyFailed", group),
+            Self::LogCopied(pulled) => ("LogCopied", &pulled.pull.group),
             Self::TransferAway { .. } => return f.write_str("TransferAway"),
             Self::MembersBack { .. } => return f.write_str("MembersBack"),
             Self::LeadersLost { .. } => return f.write_str("LeadersLost"),

@@ -19,16 +19,16 @@ use highwater_storage::{Store, Ticket};
 
 use self::leaving::Leaving;
 use self::stall::StallClock;
-use super::catching_up::CatchingUp;
-use super::cold_read::ColdRead;
+use super::catch_up_scheduler::CatchUpScheduler;
 use super::counters::ShardCounters;
+use super::disk_read::DiskRead;
+use super::log_copy::Pull;
 use super::machine::{Machine, Refusal, Timestamp};
 use super::mailbox::Inbox;
 use super::message::{Leadership, PeerMessage};
 use super::registry::{Registry, Slot};
-use super::replica::{Released, Replica, TurnContext};
+use super::replica::{GroupReplica, Released, TurnContext};
 use super::request::{Answer, ReplicaStatus};
-use super::seeding::Pull;
 use super::{Config, Error, GroupId};
 
 /// The groups of one thread. See the module's documentation.
@@ -47,11 +47,11 @@ pub struct Shard<M: Machine> {
     /// Deletions of this turn, whose ticket is not known yet.
     deleting: Vec<Answer<Result<(), Error>>>,
     /// What leaders that failed since the last report have to say to their successors.
-    farewells: Vec<PeerMessage>,
+    step_down_notices: Vec<PeerMessage>,
     /// Leaderships that are to go elsewhere.
     leaving: Vec<Leaving>,
     /// Whose followers are sent what they lack.
-    catching_up: CatchingUp<ColdRead>,
+    catch_up_scheduler: CatchUpScheduler<DiskRead>,
     stall: StallClock,
     /// Whether the disk counts as stuck.
     is_stalled: bool,
@@ -72,9 +72,9 @@ pub struct TurnReport {
     /// Leaderships that began to serve, or whose voters in sync changed, for
     /// [`PeerTransport::announce`](super::PeerTransport::announce).
     pub leaderships: Vec<Leadership>,
-    /// Entries that have to be read elsewhere: the operation that [`ColdRead::run`] answers belongs
+    /// Entries that have to be read elsewhere: the operation that [`DiskRead::run`] answers belongs
     /// into the mailbox.
-    pub cold_reads: Vec<ColdRead>,
+    pub disk_reads: Vec<DiskRead>,
     /// Frames that are to be pulled from other brokers: [`Pull`] says how.
     pub pulls: Vec<Pull>,
     /// Requests that no longer wait in the shard.
@@ -98,7 +98,7 @@ impl<M: Machine> Shard<M> {
         random: Box<dyn FnMut() -> u64 + Send>,
     ) -> Self {
         Self {
-            catching_up: CatchingUp::new(config.catch_ups),
+            catch_up_scheduler: CatchUpScheduler::new(config.catch_ups),
             store,
             config,
             random,
@@ -107,7 +107,7 @@ impl<M: Machine> Shard<M> {
             unsynced: VecDeque::new(),
             deleted: VecDeque::new(),
             deleting: Vec::new(),
-            farewells: Vec::new(),
+            step_down_notices: Vec::new(),
             leaving: Vec::new(),
             stall: StallClock::default(),
             is_stalled: false,
@@ -133,8 +133,8 @@ impl<M: Machine> Shard<M> {
             is_disk_full: !inbox.requests.is_empty() && self.store.space().refusing,
             outbox: Vec::new(),
             leaderships: Vec::new(),
-            catching_up: std::mem::take(&mut self.catching_up),
-            cold_reads: Vec::new(),
+            catch_up_scheduler: std::mem::take(&mut self.catch_up_scheduler),
+            disk_reads: Vec::new(),
             pulls: Vec::new(),
             released: Released::default(),
             counters: &counters,
@@ -145,7 +145,7 @@ impl<M: Machine> Shard<M> {
         }
         for _ in 0..std::mem::take(&mut inbox.ticks) {
             self.tick();
-            context.catching_up.tick();
+            context.catch_up_scheduler.tick();
         }
         for message in inbox.messages.drain(..) {
             context.released.add(message.bytes());
@@ -167,8 +167,8 @@ impl<M: Machine> Shard<M> {
         self.drive(&mut context);
         self.go_on_catching_up(&mut context);
         self.answer_leaving();
-        context.outbox.append(&mut self.farewells);
-        self.catching_up = context.catching_up;
+        context.outbox.append(&mut self.step_down_notices);
+        self.catch_up_scheduler = context.catch_up_scheduler;
         let mut released = std::mem::take(&mut self.released);
         released.merge(context.released);
         let wants_ticks = !(self.ticking.is_empty() && self.leaving.is_empty()) || self.is_stalled;
@@ -176,7 +176,7 @@ impl<M: Machine> Shard<M> {
         TurnReport {
             messages: context.outbox,
             leaderships: context.leaderships,
-            cold_reads: context.cold_reads,
+            disk_reads: context.disk_reads,
             pulls: context.pulls,
             released_messages: released.messages,
             released_bytes: released.bytes,
@@ -238,11 +238,11 @@ impl<M: Machine> Shard<M> {
     /// Reads for the followers of the next groups, in place of those that have caught up.
     fn go_on_catching_up(&mut self, context: &mut TurnContext<'_>) {
         let replicas = &self.replicas;
-        context.catching_up.end(|group, upto| {
+        context.catch_up_scheduler.end(|group, upto| {
             let replica = replicas.slot(group).and_then(|slot| replicas.get(slot));
             replica.is_none_or(|replica| replica.has_everywhere(upto))
         });
-        while let Some((group, read)) = context.catching_up.next() {
+        while let Some((group, read)) = context.catch_up_scheduler.next() {
             self.with_group(group, |replica| replica.read(read, context));
         }
         if !self.active.is_empty() {
@@ -300,14 +300,14 @@ impl<M: Machine> Shard<M> {
         self.tick_stall();
         self.tick_leaving();
         for slot in self.ticking.clone() {
-            self.with(slot, Replica::tick);
+            self.with(slot, GroupReplica::tick);
         }
     }
 
     fn with_group(
         &mut self,
         group: GroupId,
-        event: impl FnOnce(&mut Replica<M>) -> Result<(), Error>,
+        event: impl FnOnce(&mut GroupReplica<M>) -> Result<(), Error>,
     ) {
         if let Some(slot) = self.replicas.slot(group) {
             self.with(slot, event);
@@ -315,7 +315,7 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Gives a replica an event and marks it active. What fails in it stays in it.
-    fn with(&mut self, slot: Slot, event: impl FnOnce(&mut Replica<M>) -> Result<(), Error>) {
+    fn with(&mut self, slot: Slot, event: impl FnOnce(&mut GroupReplica<M>) -> Result<(), Error>) {
         let Some(replica) = self.replicas.get_mut(slot) else {
             return;
         };
@@ -331,17 +331,17 @@ impl<M: Machine> Shard<M> {
     fn quarantine(&mut self, slot: Slot, error: &Error) {
         self.ticking.remove(&slot);
         if let Some(replica) = self.replicas.get_mut(slot) {
-            let (released, farewell) = replica.quarantine(error);
+            let (released, step_down_notice) = replica.quarantine(error);
             self.released.merge(released);
-            self.farewells.extend(farewell);
+            self.step_down_notices.extend(step_down_notice);
         }
     }
 }
 
 /// Lets nothing that goes wrong in one replica reach another: a panic becomes its error.
 fn contained<M: Machine, T>(
-    replica: &mut Replica<M>,
-    work: impl FnOnce(&mut Replica<M>) -> Result<T, Error>,
+    replica: &mut GroupReplica<M>,
+    work: impl FnOnce(&mut GroupReplica<M>) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let id = replica.id();
     match catch_unwind(AssertUnwindSafe(|| work(replica))) {

@@ -10,8 +10,8 @@ use highwater_storage::Store;
 use tokio::sync::oneshot;
 
 use super::checkpoint::{CheckpointSignal, Checkpointer};
-use super::cold_read::ReadPool;
 use super::counters::ShardCounters;
+use super::disk_read::DiskReadPool;
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncClock, SyncWaiter};
 use super::machine::{Machine, Refusal};
@@ -39,7 +39,7 @@ pub struct ShardThreads<M: Machine> {
     shard_threads: Vec<JoinHandle<()>>,
     journal_thread: JoinHandle<()>,
     checkpoint_thread: JoinHandle<()>,
-    readers: Arc<ReadPool<M>>,
+    readers: Arc<DiskReadPool<M>>,
     reader_threads: Vec<JoinHandle<()>>,
 }
 
@@ -92,7 +92,7 @@ impl<M: Machine> Shards<M> {
             spec.instruments.clone(),
         ));
         let checkpoints = Arc::new(CheckpointSignal::default());
-        let readers = Arc::new(ReadPool::default());
+        let readers = Arc::new(DiskReadPool::default());
 
         let mut counters = Vec::new();
         let mut shard_threads = Vec::new();

@@ -38,7 +38,7 @@ pub(super) struct LogStorage {
     /// What the log could not give. Raft takes an error for the end of the world and panics, so it
     /// hears of none.
     failure: RefCell<Option<highwater_storage::Error>>,
-    /// Cold entries that were read for Raft, while it asks for them again.
+    /// Entries on disk that were read for Raft, while it asks for them again.
     fetched: Vec<Entry>,
     /// The last snapshot that was taken: its index and term. The log itself may not begin after it
     /// yet.
@@ -48,12 +48,12 @@ pub(super) struct LogStorage {
     /// The snapshot that was made for one of them.
     offered: Option<Snapshot>,
     /// Followers that lack entries below are sent a snapshot, though the log has them.
-    seed_below: RaftIndex,
+    copy_below: RaftIndex,
     /// Whether that holds, for the moment, for a follower that has nothing at all.
-    seeds_newcomer: bool,
+    newcomer_copies: bool,
 }
 
-/// A range of cold entries that Raft waits for.
+/// A range of entries on disk that Raft waits for.
 #[derive(Debug)]
 pub(super) struct Fetch {
     /// The first index wanted.
@@ -81,8 +81,8 @@ impl LogStorage {
             base: None,
             wanted: RefCell::default(),
             offered: None,
-            seed_below: RaftIndex(0),
-            seeds_newcomer: false,
+            copy_below: RaftIndex(0),
+            newcomer_copies: false,
         }
     }
 
@@ -128,19 +128,19 @@ impl LogStorage {
     }
 
     /// From now on followers that lack entries below `index` are sent a snapshot in their place.
-    pub(super) fn set_seed_below(&mut self, index: RaftIndex) {
-        self.seed_below = index;
+    pub(super) fn set_copy_below(&mut self, index: RaftIndex) {
+        self.copy_below = index;
     }
 
     /// Whether, until this is said again, a follower that lacks the first entry is sent a snapshot
     /// in its place.
-    pub(super) fn set_seeds_newcomer(&mut self, seeds_newcomer: bool) {
-        self.seeds_newcomer = seeds_newcomer;
+    pub(super) fn set_newcomer_copies(&mut self, newcomer_copies: bool) {
+        self.newcomer_copies = newcomer_copies;
     }
 
     /// Whether a follower that lacks the entry at `low` is not to be sent it.
     fn is_for_snapshot(&self, low: u64) -> bool {
-        self.offered.is_some() || low < self.seed_below.0 || self.seeds_newcomer && low == 1
+        self.offered.is_some() || low < self.copy_below.0 || self.newcomer_copies && low == 1
     }
 
     /// Forgets entries up to `applied`: the log has them, and nobody needs them soon.

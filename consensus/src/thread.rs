@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use highwater_storage::{Pressure, Store};
 
 use super::checkpoint::CheckpointSignal;
-use super::cold_read::ReadPool;
+use super::disk_read::DiskReadPool;
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncWaiter};
 use super::machine::{Machine, Timestamp};
@@ -69,7 +69,7 @@ pub(super) struct ShardThread<M: Machine> {
     pub(super) journal: Arc<Journal>,
     pub(super) checkpoints: Arc<CheckpointSignal>,
     pub(super) transport: Box<dyn PeerTransport>,
-    pub(super) readers: Arc<ReadPool<M>>,
+    pub(super) readers: Arc<DiskReadPool<M>>,
     pub(super) instruments: Instruments,
     pub(super) clock: Clock,
     pub(super) tick_interval: Duration,
@@ -125,7 +125,7 @@ impl<M: Machine> ShardThread<M> {
         if !report.pulls.is_empty() {
             self.transport.pull(report.pulls);
         }
-        for read in report.cold_reads {
+        for read in report.disk_reads {
             self.readers.submit(read, &self.port);
         }
         let mailbox = &self.port.mailbox;

@@ -18,7 +18,7 @@ pub(crate) struct Finding {
 
 /// A replica, as its broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum ReplicaHealth {
     /// It leads and serves.
     Leads,
     /// It votes and does not lead.
@@ -37,9 +37,9 @@ pub(crate) enum Standing {
 
 /// A replica on a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Replica {
+pub(crate) struct ReplicaFacts {
     pub(crate) broker: u32,
-    pub(crate) standing: Standing,
+    pub(crate) health: ReplicaHealth,
 }
 
 /// A change of replicas that is under way.
@@ -78,7 +78,7 @@ pub(crate) struct PartitionFacts {
     pub(crate) epoch: u64,
     /// Of the replicas that know no leader, the one that has known none for longest.
     pub(crate) leaderless: Option<Leaderless>,
-    pub(crate) replicas: Vec<Replica>,
+    pub(crate) replicas: Vec<ReplicaFacts>,
     /// Brokers whose replica keeps up, as the leader said last.
     pub(crate) in_sync: Vec<u32>,
     /// How many of them `acks=quorum` needs (`min.insync.replicas`).

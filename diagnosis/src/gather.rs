@@ -14,7 +14,7 @@ use highwater_client::{Admin, Error, Offset, Reason};
 
 use crate::facts::{
     CommittedFacts, FencedFacts, Finding, GroupFacts, Leaderless, MemberFacts, Moving,
-    PartitionFacts, Place, Replica, RequestMemory, Standing,
+    PartitionFacts, Place, ReplicaFacts, ReplicaHealth, RequestMemory,
 };
 use crate::question::{self, ANSWER_LIMIT, Silence};
 
@@ -22,7 +22,7 @@ use crate::question::{self, ANSWER_LIMIT, Silence};
 #[derive(Debug)]
 pub struct Brokers {
     /// Each with what it says of itself, or how its replicas stand where it says nothing.
-    brokers: Vec<(Broker, Result<DescribeClusterResponse, Standing>)>,
+    brokers: Vec<(Broker, Result<DescribeClusterResponse, ReplicaHealth>)>,
     /// The topics, as one of them knows them.
     topics: Vec<TopicMetadata>,
     moves: Vec<Move>,
@@ -30,7 +30,7 @@ pub struct Brokers {
 
 /// What brokers say of a topic: each its partitions, or how its replicas stand where it says
 /// nothing.
-type Said = BTreeMap<u32, Result<DescribeTopicResponse, Standing>>;
+type Said = BTreeMap<u32, Result<DescribeTopicResponse, ReplicaHealth>>;
 
 /// Now, in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
@@ -49,7 +49,7 @@ impl Brokers {
         let brokers = question::describe_brokers(admin, &metadata.brokers).await;
         let brokers: Vec<_> = brokers
             .into_iter()
-            .map(|(broker, said)| (broker, said.map_err(Standing::from)))
+            .map(|(broker, said)| (broker, said.map_err(ReplicaHealth::from)))
             .collect();
         let mut answers = brokers.iter().filter_map(|(_, said)| said.as_ref().ok());
         let mut moves = Vec::new();
@@ -76,7 +76,7 @@ impl Brokers {
                 }
             };
             let said = question::ask(broker, described).await;
-            let said = said.map_err(Standing::from).transpose()?;
+            let said = said.map_err(ReplicaHealth::from).transpose()?;
             Some((broker.broker_id, said))
         });
         let said = join_all(asked).await.into_iter().flatten().collect();
@@ -157,9 +157,9 @@ impl Brokers {
         let replicas: Vec<_> = newest
             .replica_broker_ids
             .iter()
-            .map(|broker| Replica {
+            .map(|broker| ReplicaFacts {
                 broker: *broker,
-                standing: self.standing(*broker, view_of(*broker), said),
+                health: self.standing(*broker, view_of(*broker), said),
             })
             .collect();
         let leader = newest.leader_broker_id;
@@ -213,11 +213,16 @@ impl Brokers {
         said.as_ref().ok()
     }
 
-    fn standing(&self, broker: u32, seen: Option<&PartitionDescription>, said: &Said) -> Standing {
+    fn standing(
+        &self,
+        broker: u32,
+        seen: Option<&PartitionDescription>,
+        said: &Said,
+    ) -> ReplicaHealth {
         let of_broker = self.brokers.iter().find(|(one, _)| one.broker_id == broker);
         match of_broker {
-            None => return Standing::Down,
-            Some((one, Err(Standing::Silent(_)))) if !one.alive => return Standing::Down,
+            None => return ReplicaHealth::Down,
+            Some((one, Err(ReplicaHealth::Silent(_)))) if !one.alive => return ReplicaHealth::Down,
             Some((_, Err(unanswered))) => return unanswered.clone(),
             Some((_, Ok(_))) => {}
         }
@@ -225,25 +230,25 @@ impl Brokers {
             return unanswered.clone();
         }
         let Some(replica) = seen.and_then(|seen| seen.replica.as_ref()) else {
-            return Standing::Starting;
+            return ReplicaHealth::Starting;
         };
         // What is damaged and goes on being read takes no records all the same.
         let takes_none = |finding: &&HealthFinding| {
             matches!(finding.reason.as_str(), "LOG_DAMAGED" | "LOG_FAILED")
         };
         if let Some(finding) = replica.finding.as_ref().filter(takes_none) {
-            return Standing::Failed(Finding::from(finding));
+            return ReplicaHealth::Failed(Finding::from(finding));
         }
         match replica.standing() {
-            ReplicaStanding::Leading => Standing::Leads,
+            ReplicaStanding::Leading => ReplicaHealth::Leads,
             ReplicaStanding::Opening | ReplicaStanding::Following | ReplicaStanding::Leaderless => {
-                Standing::Votes
+                ReplicaHealth::Votes
             }
             ReplicaStanding::Failed => {
                 let finding = replica.finding.as_ref();
-                Standing::Failed(finding.map(Finding::from).unwrap_or_default())
+                ReplicaHealth::Failed(finding.map(Finding::from).unwrap_or_default())
             }
-            ReplicaStanding::Starting | ReplicaStanding::Unspecified => Standing::Starting,
+            ReplicaStanding::Starting | ReplicaStanding::Unspecified => ReplicaHealth::Starting,
         }
     }
 
@@ -260,7 +265,7 @@ impl Brokers {
 }
 
 /// How the replicas of a broker stand that does not say what it was asked.
-impl From<Silence> for Standing {
+impl From<Silence> for ReplicaHealth {
     fn from(silence: Silence) -> Self {
         let why = silence.why().to_owned();
         match silence {
@@ -343,7 +348,7 @@ impl GroupFacts {
             let mut partitions = of.iter();
             let facts =
                 partitions.find(|facts| (&facts.topic, facts.partition) == (&place.0, place.1))?;
-            let leads = |replica: &Replica| replica.standing == Standing::Leads;
+            let leads = |replica: &ReplicaFacts| replica.health == ReplicaHealth::Leads;
             let is_readable = facts.replicas.iter().any(leads);
             (is_readable && committed.offset < facts.end).then_some((place, committed))
         });
@@ -433,7 +438,7 @@ mod tests {
     const WORDS: &str = "as the broker says";
 
     /// Two brokers, of which the second says this of itself; it leads the only partition of `t`.
-    fn brokers(second: Result<DescribeClusterResponse, Standing>) -> Brokers {
+    fn brokers(second: Result<DescribeClusterResponse, ReplicaHealth>) -> Brokers {
         let broker = |broker_id| Broker {
             broker_id,
             alive: true,
@@ -482,7 +487,7 @@ mod tests {
             (Silence::Refusing(WORDS.to_owned()), Cause::Throttled),
             (Silence::Failed(WORDS.to_owned()), Cause::LeaderUnreachable),
         ] {
-            let unanswered = || Standing::from(silence.clone());
+            let unanswered = || ReplicaHealth::from(silence.clone());
             // It says nothing of itself, or nothing of the topic, or nobody does.
             let of_itself = verdict(
                 &brokers(Err(unanswered())),
@@ -503,7 +508,7 @@ mod tests {
     #[test]
     fn a_topic_that_a_broker_does_not_know_is_unknown_where_nobody_else_does() {
         let well = brokers(Ok(DescribeClusterResponse::default()));
-        let refused = Standing::Refusing(WORDS.to_owned());
+        let refused = ReplicaHealth::Refusing(WORDS.to_owned());
         assert_eq!(well.combine("t", &Said::from([(2, Err(refused))])), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::age::{since, span};
 use crate::cause::{Cause, Verdict};
-use crate::facts::{Finding, Leaderless, PartitionFacts, Replica, Standing};
+use crate::facts::{Finding, Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
 
 /// What is said of a partition at `now_ms`.
 pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
@@ -14,17 +14,17 @@ pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
 }
 
 impl PartitionFacts {
-    fn leading(&self) -> Option<&Replica> {
+    fn leading(&self) -> Option<&ReplicaFacts> {
         let leader = self.leader?;
         self.replicas.iter().find(|one| one.broker == leader)
     }
 
     /// Replicas that do not vote.
-    fn missing(&self) -> Vec<&Replica> {
-        let is_missing = |replica: &&Replica| {
+    fn missing(&self) -> Vec<&ReplicaFacts> {
+        let is_missing = |replica: &&ReplicaFacts| {
             matches!(
-                replica.standing,
-                Standing::Failed(_) | Standing::Down | Standing::Silent(_)
+                replica.health,
+                ReplicaHealth::Failed(_) | ReplicaHealth::Down | ReplicaHealth::Silent(_)
             )
         };
         self.replicas.iter().filter(is_missing).collect()
@@ -36,14 +36,14 @@ impl PartitionFacts {
 
     /// What is said where those that are there, or about to be, are enough to elect a leader.
     fn electing(&self) -> String {
-        let votes = |standing: &Standing| {
+        let votes = |health: &ReplicaHealth| {
             matches!(
-                standing,
-                Standing::Leads | Standing::Votes | Standing::Refusing(_)
+                health,
+                ReplicaHealth::Leads | ReplicaHealth::Votes | ReplicaHealth::Refusing(_)
             )
         };
         let voting = self.brokers_where(votes);
-        let starting = self.brokers_where(|standing| matches!(standing, Standing::Starting));
+        let starting = self.brokers_where(|health| matches!(health, ReplicaHealth::Starting));
         let what = if voting.len() < self.majority() {
             format!(
                 "it has no leader before the replicas on {} have started, which takes a second or two",
@@ -62,12 +62,12 @@ impl PartitionFacts {
     /// Whether its leader has no memory for those who ask: nothing else is known of it then.
     pub(crate) fn is_refused(&self) -> bool {
         let leading = self.leading();
-        leading.is_some_and(|leading| matches!(leading.standing, Standing::Refusing(_)))
+        leading.is_some_and(|leading| matches!(leading.health, ReplicaHealth::Refusing(_)))
     }
 
-    fn brokers_where(&self, is_meant: impl Fn(&Standing) -> bool) -> Vec<String> {
+    fn brokers_where(&self, is_meant: impl Fn(&ReplicaHealth) -> bool) -> Vec<String> {
         let replicas = self.replicas.iter();
-        let meant = replicas.filter(|one| is_meant(&one.standing));
+        let meant = replicas.filter(|one| is_meant(&one.health));
         meant.map(|one| one.broker.to_string()).collect()
     }
 
@@ -84,11 +84,11 @@ impl PartitionFacts {
 /// Nobody can be read from, or asked.
 fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let count = facts.replicas.len();
-    match facts.leading().map(|leader| &leader.standing) {
-        Some(Standing::Leads | Standing::Failed(_)) => return None,
+    match facts.leading().map(|leader| &leader.health) {
+        Some(ReplicaHealth::Leads | ReplicaHealth::Failed(_)) => return None,
         // A sole replica elects itself when it is first needed.
-        Some(Standing::Votes) if count == 1 => return None,
-        Some(Standing::Silent(problem)) => {
+        Some(ReplicaHealth::Votes) if count == 1 => return None,
+        Some(ReplicaHealth::Silent(problem)) => {
             let leader = facts.leader.unwrap_or_default();
             return Some(Verdict::new(
                 Cause::LeaderUnreachable,
@@ -98,7 +98,7 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
                 ),
             ));
         }
-        Some(Standing::Refusing(problem)) => {
+        Some(ReplicaHealth::Refusing(problem)) => {
             let leader = facts.leader.unwrap_or_default();
             return Some(Verdict::new(
                 Cause::Throttled,
@@ -108,13 +108,13 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
                 ),
             ));
         }
-        Some(Standing::Votes | Standing::Down | Standing::Starting) | None => {}
+        Some(ReplicaHealth::Votes | ReplicaHealth::Down | ReplicaHealth::Starting) | None => {}
     }
     let missing = facts.missing();
     if missing.len() == count
         && let [
-            Replica {
-                standing: Standing::Failed(_),
+            ReplicaFacts {
+                health: ReplicaHealth::Failed(_),
                 ..
             },
         ] = &facts.replicas[..]
@@ -149,7 +149,7 @@ fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         _ => None,
     });
     let leading = leading?;
-    let Standing::Failed(finding) = &leading.standing else {
+    let ReplicaHealth::Failed(finding) = &leading.health else {
         return None;
     };
     let of_directory = facts.finding("DIRECTORY_FAILED");
@@ -266,7 +266,7 @@ impl PartitionFacts {
 
     /// Which replicas do not keep up and, where that is known, why; followed by "do" or "does".
     fn lagging(&self) -> String {
-        let is_lagging = |replica: &&Replica| !self.in_sync.contains(&replica.broker);
+        let is_lagging = |replica: &&ReplicaFacts| !self.in_sync.contains(&replica.broker);
         let lagging: Vec<_> = self.replicas.iter().filter(is_lagging).collect();
         match &lagging[..] {
             [one] => format!("the one on {} does", placed(one)),
@@ -294,12 +294,14 @@ impl Finding {
 }
 
 /// What is wrong with a replica.
-fn told(replica: &Replica, now_ms: i64) -> String {
+fn told(replica: &ReplicaFacts, now_ms: i64) -> String {
     let broker = replica.broker;
-    match &replica.standing {
-        Standing::Down => format!("broker {broker} is down"),
-        Standing::Silent(problem) => format!("broker {broker} does not answer here ({problem})"),
-        Standing::Failed(finding) => {
+    match &replica.health {
+        ReplicaHealth::Down => format!("broker {broker} is down"),
+        ReplicaHealth::Silent(problem) => {
+            format!("broker {broker} does not answer here ({problem})")
+        }
+        ReplicaHealth::Failed(finding) => {
             let ago = finding.since_ms.map_or(String::new(), |since_ms| {
                 format!(" {} ago", span(since(since_ms, now_ms)))
             });
@@ -308,22 +310,22 @@ fn told(replica: &Replica, now_ms: i64) -> String {
                 finding.text()
             )
         }
-        Standing::Leads | Standing::Votes | Standing::Refusing(_) => {
+        ReplicaHealth::Leads | ReplicaHealth::Votes | ReplicaHealth::Refusing(_) => {
             format!("broker {broker} is there")
         }
-        Standing::Starting => format!("the replica on broker {broker} is starting"),
+        ReplicaHealth::Starting => format!("the replica on broker {broker} is starting"),
     }
 }
 
 /// Where a replica is, and in which trouble.
-fn placed(replica: &Replica) -> String {
-    let trouble = match &replica.standing {
-        Standing::Down => " (down)",
-        Standing::Silent(_) => " (unreachable)",
-        Standing::Refusing(_) => " (without memory for requests)",
-        Standing::Failed(_) => " (failed)",
-        Standing::Starting => " (starting)",
-        Standing::Leads | Standing::Votes => "",
+fn placed(replica: &ReplicaFacts) -> String {
+    let trouble = match &replica.health {
+        ReplicaHealth::Down => " (down)",
+        ReplicaHealth::Silent(_) => " (unreachable)",
+        ReplicaHealth::Refusing(_) => " (without memory for requests)",
+        ReplicaHealth::Failed(_) => " (failed)",
+        ReplicaHealth::Starting => " (starting)",
+        ReplicaHealth::Leads | ReplicaHealth::Votes => "",
     };
     format!("broker {}{trouble}", replica.broker)
 }

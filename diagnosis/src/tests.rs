@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cause::{Cause, Verdict};
 use crate::facts::{
     CommittedFacts, FencedFacts, Finding, GroupFacts, Leaderless, MemberFacts, Moving,
-    PartitionFacts, Place, Replica, RequestMemory, Standing,
+    PartitionFacts, Place, ReplicaFacts, ReplicaHealth, RequestMemory,
 };
 use crate::group::explain_partition;
 use crate::partition;
@@ -18,12 +18,12 @@ fn place() -> Place {
 
 /// A partition on brokers 1 to 3 that 1 leads, with the offsets 10 to 20.
 fn replicated() -> PartitionFacts {
-    let replica = |broker| Replica {
+    let replica = |broker| ReplicaFacts {
         broker,
-        standing: if broker == 1 {
-            Standing::Leads
+        health: if broker == 1 {
+            ReplicaHealth::Leads
         } else {
-            Standing::Votes
+            ReplicaHealth::Votes
         },
     };
     PartitionFacts {
@@ -41,12 +41,9 @@ fn replicated() -> PartitionFacts {
 }
 
 /// The same on broker 1 only.
-fn sole(standing: Standing) -> PartitionFacts {
+fn sole(health: ReplicaHealth) -> PartitionFacts {
     PartitionFacts {
-        replicas: vec![Replica {
-            broker: 1,
-            standing,
-        }],
+        replicas: vec![ReplicaFacts { broker: 1, health }],
         in_sync: vec![1],
         min_in_sync: 1,
         ..replicated()
@@ -132,7 +129,7 @@ fn a_leader_that_serves_is_named_with_the_age_of_its_newest_record() {
     );
     let mut lagging = replicated();
     lagging.in_sync = vec![1, 2];
-    lagging.replicas[2].standing = Standing::Down;
+    lagging.replicas[2].health = ReplicaHealth::Down;
     let words = ["the one on broker 3 (down) does not"];
     assert_said(&of_topic(&lagging), Cause::UnderReplicated, &words);
 }
@@ -141,8 +138,8 @@ fn a_leader_that_serves_is_named_with_the_age_of_its_newest_record() {
 fn a_majority_that_is_missing_is_told_by_replica() {
     let mut facts = replicated();
     facts.leader = None;
-    facts.replicas[0].standing = Standing::Down;
-    facts.replicas[1].standing = Standing::Failed(old_finding("LOG_DAMAGED", "a hole."));
+    facts.replicas[0].health = ReplicaHealth::Down;
+    facts.replicas[1].health = ReplicaHealth::Failed(old_finding("LOG_DAMAGED", "a hole."));
     facts.leaderless = Some(Leaderless {
         broker: 3,
         for_ms: 5_000,
@@ -155,14 +152,18 @@ fn a_majority_that_is_missing_is_told_by_replica() {
     ];
     assert_said(&of_topic(&facts), Cause::NoQuorum, &words);
     let words = ["because its only replica is missing: broker 1 is down; bring broker 1 back"];
-    assert_said(&of_topic(&sole(Standing::Down)), Cause::NoQuorum, &words);
+    assert_said(
+        &of_topic(&sole(ReplicaHealth::Down)),
+        Cause::NoQuorum,
+        &words,
+    );
 }
 
 #[test]
 fn replicas_that_are_there_elect_a_leader() {
     let mut facts = replicated();
     facts.leader = None;
-    facts.replicas[0].standing = Standing::Down;
+    facts.replicas[0].health = ReplicaHealth::Down;
     facts.leaderless = Some(Leaderless {
         broker: 3,
         for_ms: 700,
@@ -170,21 +171,21 @@ fn replicas_that_are_there_elect_a_leader() {
     let since = "; broker 3 has known no leader for 700 ms; if it stays so";
     let words = ["brokers 2, 3 elect one", since];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
-    facts.replicas[1].standing = Standing::Starting;
+    facts.replicas[1].health = ReplicaHealth::Starting;
     let words = ["before the replicas on broker 2 have started", since];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
     // Who is said to lead says otherwise.
     let mut facts = replicated();
-    facts.replicas[0].standing = Standing::Votes;
+    facts.replicas[0].health = ReplicaHealth::Votes;
     assert_said(&of_topic(&facts), Cause::Electing, &["brokers 1, 2, 3"]);
     // A sole replica elects itself when somebody needs it.
-    assert_said(&of_topic(&sole(Standing::Votes)), Cause::Serving, &[]);
+    assert_said(&of_topic(&sole(ReplicaHealth::Votes)), Cause::Serving, &[]);
 }
 
 #[test]
 fn a_leader_that_does_not_answer_here_is_not_down() {
     let mut facts = replicated();
-    facts.replicas[0].standing = Standing::Silent("timed out".to_owned());
+    facts.replicas[0].health = ReplicaHealth::Silent("timed out".to_owned());
     let words = ["broker 1 leads it and does not answer here (timed out)"];
     assert_said(&of_topic(&facts), Cause::LeaderUnreachable, &words);
 }
@@ -192,7 +193,7 @@ fn a_leader_that_does_not_answer_here_is_not_down() {
 #[test]
 fn a_leader_that_refuses_to_be_asked_has_no_memory() {
     let mut facts = replicated();
-    facts.replicas[0].standing = Standing::Refusing("THROTTLED".to_owned());
+    facts.replicas[0].health = ReplicaHealth::Refusing("THROTTLED".to_owned());
     let words = [
         "broker 1, which leads it, has no memory left for requests and refused to be asked, too (THROTTLED)",
         "requests.memory_bytes",
@@ -204,10 +205,10 @@ fn a_leader_that_refuses_to_be_asked_has_no_memory() {
     assert_said(&verdict, Cause::Throttled, &words);
     // A follower that refuses votes all the same.
     let mut facts = replicated();
-    facts.replicas[1].standing = Standing::Refusing("THROTTLED".to_owned());
+    facts.replicas[1].health = ReplicaHealth::Refusing("THROTTLED".to_owned());
     assert_said(&of_topic(&facts), Cause::Serving, &[]);
     facts.leader = None;
-    facts.replicas[0].standing = Standing::Down;
+    facts.replicas[0].health = ReplicaHealth::Down;
     let words = ["its replicas on brokers 2, 3 elect one"];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
 }
@@ -218,7 +219,7 @@ fn the_only_replica_that_failed_says_how() {
         ("LOG_DAMAGED", Cause::Quarantined),
         ("LOG_FAILED", Cause::LogFailed),
     ] {
-        let facts = sole(Standing::Failed(finding(reason, "log 7 is bad")));
+        let facts = sole(ReplicaHealth::Failed(finding(reason, "log 7 is bad")));
         let words = ["its replica on broker 1 takes no records: log 7 is bad"];
         assert_said(&of_topic(&facts), cause, &words);
         let leaderless = PartitionFacts {
@@ -227,10 +228,13 @@ fn the_only_replica_that_failed_says_how() {
         };
         assert_said(&of_topic(&leaderless), cause, &words);
     }
-    let facts = sole(Standing::Failed(old_finding("LOG_FAILED", "log 7 is bad")));
+    let facts = sole(ReplicaHealth::Failed(old_finding(
+        "LOG_FAILED",
+        "log 7 is bad",
+    )));
     let words = ["its replica on broker 1 has taken no records for 5 min: log 7 is bad"];
     assert_said(&of_topic(&facts), Cause::LogFailed, &words);
-    let mut facts = sole(Standing::Failed(finding("LOG_FAILED", "of all")));
+    let mut facts = sole(ReplicaHealth::Failed(finding("LOG_FAILED", "of all")));
     facts.leader_findings = vec![finding("DIRECTORY_FAILED", "the disk is gone.")];
     assert_said(
         &of_topic(&facts),
@@ -355,7 +359,7 @@ fn what_cannot_be_read_comes_first() {
     let mut facts = replicated();
     facts.leader = None;
     for replica in &mut facts.replicas {
-        replica.standing = Standing::Down;
+        replica.health = ReplicaHealth::Down;
     }
     assert_eq!(
         explain_partition(&group(owner(), 15, 0), &facts).cause,

@@ -367,7 +367,7 @@ fn describe(record: &Record) -> String {
                 applied.index
             )
         }
-        Record::LogSeeded {
+        Record::LogCopied {
             applied,
             start,
             segments,

@@ -86,7 +86,7 @@ impl ShardsConfig {
             mailbox_messages: self.mailbox_requests,
             mailbox_bytes: self.mailbox_bytes.max(entry_bytes),
             uncommitted_bytes: self.max_uncommitted_bytes,
-            seeding_bytes: self.seeding_bytes,
+            log_copy_bytes: self.seeding_bytes,
             entry_bytes,
             ..others
         }

@@ -28,7 +28,7 @@ use uuid::Uuid;
 use self::replacing::Replaced;
 use super::founding::{self, Course, Myself};
 use super::joining::Registered;
-use super::{Error, joining, steward};
+use super::{Error, controller_membership, joining};
 use crate::cluster::ControllerClient;
 use crate::config::Config;
 use crate::controller::{
@@ -38,7 +38,7 @@ use crate::controller::{
 use crate::health::{HealthFinding, Readiness};
 use crate::peer::Peers;
 use crate::raft::machine::Role;
-use crate::raft::{FoundLog, Members, Operation, Origin, ReplicaId, Shards};
+use crate::raft::{FoundLog, LogSource, Members, Operation, ReplicaId, Shards};
 use crate::replica::Replica;
 
 /// The controller's log is rolled at this size; its snapshot replaces what is older.
@@ -147,7 +147,7 @@ impl ControllerStart<'_> {
     /// `replaced` is one: a cluster that says it is ready outlives any one of its brokers.
     async fn await_voters(&self, replaced: &[Replaced]) -> Result<(), Error> {
         let seeds = self.config.cluster.seeds().len();
-        let wanted = steward::voters(self.config.cluster.controller_voters, seeds);
+        let wanted = controller_membership::voters(self.config.cluster.controller_voters, seeds);
         let deadline = Instant::now() + VOTERS_TIMEOUT;
         loop {
             let status = self.shards.status(CONTROLLER_GROUP).await?;
@@ -245,8 +245,8 @@ impl ControllerStart<'_> {
         self.start_from(
             replica,
             match log {
-                Some(log) => Origin::Recovered(log),
-                None => Origin::New {
+                Some(log) => LogSource::Recovered(log),
+                None => LogSource::New {
                     spec: LogSpec {
                         directory: format!("{DIRECTORY}{}", replica.0),
                         max_segment_bytes: SEGMENT_BYTES,
@@ -260,7 +260,7 @@ impl ControllerStart<'_> {
         .await
     }
 
-    async fn start_from(&self, replica: ReplicaId, origin: Origin) -> Result<(), Error> {
+    async fn start_from(&self, replica: ReplicaId, origin: LogSource) -> Result<(), Error> {
         let topics = &self.config.topics;
         let limits = Limits {
             max_partitions_per_topic: topics.max_partitions_per_topic,

@@ -54,7 +54,7 @@ pub(super) enum Course {
 /// are missing. What it waits for is said in the log and in `readiness`.
 pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) -> Course {
     let began = Instant::now();
-    let mut told = Told::default();
+    let mut told = SeedReply::default();
     loop {
         let seeds = me.seeds.iter().map(|seed| see(peers, seed));
         let seen: BTreeMap<_, _> = join_all(seeds).await.into_iter().collect();
@@ -79,12 +79,12 @@ pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) ->
 
 /// What was said of the obstacles last.
 #[derive(Default)]
-struct Told {
+struct SeedReply {
     last: Vec<Obstacle>,
     at: Option<Instant>,
 }
 
-impl Told {
+impl SeedReply {
     /// Says what the start waits for when that is new, and from time to time.
     fn tell(&mut self, obstacles: Vec<Obstacle>, readiness: &Readiness) {
         let is_due = self.at.is_none_or(|at| at.elapsed() >= REMINDER);

@@ -7,6 +7,7 @@
 //! [`upkeep`] what happens by the clock.
 
 mod balance;
+mod controller_membership;
 mod controller_service;
 mod controller_start;
 mod data_directory;
@@ -16,14 +17,13 @@ mod error;
 mod founding;
 mod group_upkeep;
 mod joining;
-mod mending;
-mod mover;
+mod reassignment;
 mod reconciler;
 mod removal;
+mod replica_repair;
 mod room;
-mod set_back;
+mod stale_directory;
 mod start;
-mod steward;
 mod strangers;
 mod tasks;
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! tried again, because most failures here (a full disk) clear by themselves.
 
 mod laying_aside;
-mod refounding;
+mod unclean_recovery;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::coordinator::{self, CoordinatorReplica, CoordinatorView};
 use crate::health::Health;
 use crate::partition::{self, PartitionReplica, PartitionShared};
 use crate::raft::{
-    self, BuildMachine, FoundLog, GroupId, Members, Operation, Origin, ReplicaId, Shards,
+    self, BuildMachine, FoundLog, GroupId, LogSource, Members, Operation, ReplicaId, Shards,
 };
 use crate::replica::{
     Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic, Replica,
@@ -134,13 +134,13 @@ impl Reconciler {
             .set_unknown_replicas(self.unknown(&plan.unknown, image));
         let mut starts = Vec::new();
         let mut take_ups = Vec::new();
-        let mut refounds = Vec::new();
+        let mut unclean_recoveries = Vec::new();
         let mut others = Vec::new();
         for action in plan.actions {
             match action {
                 Action::StartReplica(start) => starts.push(start),
                 Action::TakeUp(start) => take_ups.push(start),
-                Action::Refound(start) => refounds.push(start),
+                Action::Refound(start) => unclean_recoveries.push(start),
                 other => others.push(other),
             }
         }
@@ -169,9 +169,9 @@ impl Reconciler {
             }
         }
         let mut begun = Vec::new();
-        for start in refounds {
+        for start in unclean_recoveries {
             let (location, group) = (start.location, start.group);
-            if let Err(error) = self.refound(start).await {
+            if let Err(error) = self.recover_as_sole_voter(start).await {
                 error!(topic = %location.topic_id, partition = %location.partition, %error, "a partition cannot begin again");
                 is_done = false;
             } else if self.runs_in(location, group) {
@@ -180,7 +180,7 @@ impl Reconciler {
         }
         is_done &= self.start_all(starts).await;
         self.publish(image);
-        is_done &= self.report_refounded(&begun).await;
+        is_done &= self.report_unclean_recovery(&begun).await;
         for action in others {
             is_done &= self.carry_out(action).await;
         }
@@ -305,8 +305,8 @@ impl Reconciler {
         } = &start;
         let log = LogId(location.replica.0);
         let origin = match self.parts.recovered.get(&log) {
-            Some(found) => Origin::Recovered(found.clone()),
-            None => Origin::New {
+            Some(found) => LogSource::Recovered(found.clone()),
+            None => LogSource::New {
                 spec: LogSpec {
                     directory: format!(
                         "topics/{}/{}-{}",
@@ -326,7 +326,7 @@ impl Reconciler {
     fn start_from(
         &self,
         start: StartReplica,
-        origin: Origin,
+        origin: LogSource,
     ) -> impl Future<Output = Result<(Location, Running), (Location, raft::Error)>> + use<> {
         let StartReplica {
             location,
@@ -345,7 +345,7 @@ impl Reconciler {
         let shards = self.parts.shards.clone();
         // Who is to lead first need not wait until it is sure that nobody else does: the group is
         // new.
-        let leads_first = matches!(origin, Origin::New { .. })
+        let leads_first = matches!(origin, LogSource::New { .. })
             && founders.len() > 1
             && founders[0] == location.replica;
         async move {

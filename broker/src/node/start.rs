@@ -15,14 +15,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::balance::Balance;
+use super::controller_membership::ControllerMembership;
 use super::controller_start::ControllerStart;
 use super::data_directory::Recovered;
 use super::engine::Engine;
-use super::mending::Mending;
-use super::mover::Mover;
+use super::reassignment::Reassigner;
 use super::reconciler::{self, Reconciler};
+use super::replica_repair::ReplicaRepair;
 use super::room::Room;
-use super::steward::Steward;
 use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::{
@@ -36,7 +36,7 @@ use crate::health::{Health, Readiness};
 use crate::metrics::Metrics;
 use crate::net::Listener;
 use crate::partition::Leaderships;
-use crate::peer::{self, Me, Peers, PeersSpec};
+use crate::peer::{self, LocalBroker, Peers, PeersSpec};
 use crate::raft::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
 use crate::replica::{Hosted, Replica};
 use crate::trusted_clock::TrustedClock;
@@ -156,13 +156,13 @@ impl Running {
         };
         let begun = start.begin_again(&mut logs).await?;
         // Nobody may become a member before it is durable that the controller begins again.
-        let steward = Steward {
+        let controller_membership = ControllerMembership {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
             controller: self.controller.clone(),
             wanted_voters: self.config.cluster.controller_voters,
         };
-        self.tasks.spawn(steward.run());
+        self.tasks.spawn(controller_membership.run());
         let is_removed = |error: &Error| match error {
             Error::Join(refused) => refused.metadata.contains_key(REMOVED_BROKER),
             _ => false,
@@ -242,15 +242,15 @@ impl Running {
             Arc::clone(coordination),
             Arc::clone(&self.clock),
         ));
-        let mover = Mover {
+        let reassigner = Reassigner {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
             hosted: Arc::clone(&self.hosted),
             controller: self.controller.clone(),
             at_once: self.config.cluster.moves_at_once,
         };
-        self.tasks.spawn(mover.run());
-        let mending = Mending {
+        self.tasks.spawn(reassigner.run());
+        let replica_repair = ReplicaRepair {
             me: BrokerId(self.config.broker_id),
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
@@ -259,7 +259,7 @@ impl Running {
             controller: self.controller.clone(),
             health: Arc::clone(health),
         };
-        self.tasks.spawn(mending.run());
+        self.tasks.spawn(replica_repair.run());
         self.tasks.spawn(upkeep::run(
             Arc::clone(&self.config),
             Arc::clone(&self.hosted),
@@ -297,9 +297,9 @@ impl Running {
 }
 
 /// This broker as it meets others.
-fn me(config: &Config, recovered: &Recovered) -> Me {
+fn me(config: &Config, recovered: &Recovered) -> LocalBroker {
     let identity = &recovered.identity;
-    Me {
+    LocalBroker {
         broker: BrokerId(config.broker_id),
         incarnation_id: identity.incarnation,
         run_id: rand::rng().random(),

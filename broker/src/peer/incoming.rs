@@ -14,8 +14,8 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::me::Sender;
-use super::seeding::{Given, give};
+use super::local_broker::Sender;
+use super::log_copy::{Given, give};
 use super::shared::{Groups, Shared};
 use super::speaker::check_speaker;
 use super::wire;
@@ -108,7 +108,7 @@ impl PeerService for Incoming {
         self.admit_pull(&sender, &request)?;
         let permit = Arc::clone(&self.shared.givers).try_acquire_owned();
         let permit = permit.map_err(|_| {
-            Status::resource_exhausted("too many replicas are seeded from here; ask again later")
+            Status::resource_exhausted("too many replicas copy logs from here; ask again later")
         })?;
         let given = give(
             Arc::clone(&self.shared),
@@ -131,7 +131,7 @@ impl Incoming {
         let refused = match holder {
             Some(holder) if is_known && holder == sender.broker => return Ok(()),
             Some(holder) if holder != sender.broker => {
-                Status::permission_denied("the replica to be seeded is not on that broker")
+                Status::permission_denied("the replica that copies the log is not on that broker")
             }
             // The image may be behind.
             _ => Status::unavailable("the broker, or its replica, is not known here yet"),

@@ -10,13 +10,13 @@
 //! - [`Routes`] says which broker holds a replica and where each broker is.
 //! - `transport` sorts what comes out of a shard's turn into the `outbox` of each broker, which
 //!   loses what is too much.
-//! - `link` keeps the connection to one broker and empties its outbox into it; `supervisor` keeps
-//!   the links.
+//! - `connection` keeps the connection to one broker and empties its outbox into it; `supervisor`
+//!   keeps the links.
 //! - `incoming` checks what arrives and hands it to the shards. `wire` is the form of messages on
 //!   the network.
 //! - `speaker` holds what somebody says of itself against the certificate on the other end, where
 //!   there is TLS.
-//! - `seeding` carries the frames of whole logs, for replicas that begin anew, over calls of their
+//! - `log_copy` carries the frames of whole logs, for replicas that begin anew, over calls of their
 //!   own.
 //! - `strangers` remembers brokers of other clusters that were met.
 //! - `liveness` judges who is up; [`LeaderTable`] remembers who leads.
@@ -24,17 +24,17 @@
 //! Nothing here is stored, and everything may be lost: what matters is repeated by Raft, by the
 //! next heartbeat, or when the next connection is made.
 
+mod connection;
 mod counting;
 mod endpoint;
 mod incoming;
 mod leaders;
-mod link;
 mod listener;
 mod liveness;
-mod me;
+mod local_broker;
+mod log_copy;
 mod outbox;
 mod routes;
-mod seeding;
 mod shared;
 mod speaker;
 mod strangers;
@@ -69,7 +69,7 @@ use crate::trusted_clock::{Doubt, TrustedClock};
 pub(crate) use counting::{CountedChannel, Counting};
 pub(crate) use leaders::LeaderTable;
 pub(crate) use listener::serve;
-pub(crate) use me::Me;
+pub(crate) use local_broker::LocalBroker;
 pub(crate) use routes::{Address, PEER_LISTENER, Routes};
 pub(crate) use shared::Groups;
 pub(crate) use speaker::{check_member, check_speaker};
@@ -78,8 +78,8 @@ pub(crate) use strangers::Stranger;
 use endpoint::Way;
 use incoming::Incoming;
 use liveness::Liveness;
-use me::Identity;
-use seeding::{Pulls, PullsSpec, Throttle};
+use local_broker::Identity;
+use log_copy::{Pulls, PullsSpec, Throttle};
 use shared::{Lost, Shared};
 use strangers::Strangers;
 use supervisor::Supervisor;
@@ -98,16 +98,16 @@ pub(crate) struct Peers {
     counting: Counting,
     /// What replicas here want pulled, until somebody does it.
     wanted: Arc<Mutex<Option<mpsc::Receiver<Pull>>>>,
-    limits: SeedingLimits,
+    limits: LogCopyLimits,
     /// Whether others can connect. Without that there are none, and nothing is kept for them.
     is_reachable: bool,
     /// Whether they may know where from before this start: the port is always the same.
     is_known: bool,
 }
 
-/// What seeding is held to.
+/// The limits of log copies.
 #[derive(Clone, Copy, Debug)]
-struct SeedingLimits {
+struct LogCopyLimits {
     at_once: usize,
     bytes_per_second: u64,
 }
@@ -131,7 +131,7 @@ pub(crate) struct PeersSpec<'a> {
     /// The seeds and the limits.
     pub(crate) config: &'a Config,
     /// Who this broker is.
-    pub(crate) me: Me,
+    pub(crate) me: LocalBroker,
     /// The cluster that it belongs to, if it does already.
     pub(crate) cluster_id: Option<Uuid>,
     /// Whether others can connect.
@@ -168,7 +168,7 @@ impl Peers {
             .to_raft(spec.config.requests.max_produce_bytes);
         let (wanted, to_pull) = mpsc::channel(MAX_WANTED);
         let counting = Counting::new(spec.metrics.refused.clone());
-        let limits = SeedingLimits {
+        let limits = LogCopyLimits {
             at_once: cluster.seedings,
             bytes_per_second: cluster.seeding_bytes_per_second,
         };
@@ -212,7 +212,7 @@ impl Peers {
     }
 
     /// Who this broker is.
-    pub(crate) fn me(&self) -> &Me {
+    pub(crate) fn me(&self) -> &LocalBroker {
         &self.shared.identity.me
     }
 

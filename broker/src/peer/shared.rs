@@ -15,15 +15,15 @@ use tracing::{debug, info, warn};
 
 use super::leaders::LeaderTable;
 use super::liveness::{Cause, Change, Liveness, Pulse};
-use super::me::{Identity, Sender, uuid_bytes};
+use super::local_broker::{Identity, Sender, uuid_bytes};
+use super::log_copy::Throttle;
 use super::outbox::Outbox;
 use super::routes::Routes;
-use super::seeding::Throttle;
 use super::strangers::Strangers;
 use super::{outbox, wire};
 use crate::metrics;
 use crate::raft::{
-    self, GroupId, Operation, PeerMessage, Pull, Pulled, ReplicaId, SeedingProgress, Shards,
+    self, GroupId, LogCopyProgress, Operation, PeerMessage, Pull, Pulled, ReplicaId, Shards,
     Source, SourceRefusal,
 };
 use crate::replica::Replica;
@@ -68,11 +68,11 @@ pub(crate) trait Groups: Send + Sync + 'static {
     /// brokers is not among them.
     fn written_bytes(&self) -> u64;
 
-    /// A replica on another broker is being seeded.
-    fn seeding_goes_on(&self, group: GroupId, to: ReplicaId, progress: SeedingProgress);
+    /// A replica on another broker is copying the log.
+    fn log_copy_progressed(&self, group: GroupId, to: ReplicaId, progress: LogCopyProgress);
 
-    /// A replica on another broker cannot be seeded with the snapshot that it was sent.
-    fn seeding_failed(&self, group: GroupId, to: ReplicaId);
+    /// A replica on another broker cannot copy the log with the snapshot that it was sent.
+    fn log_copy_failed(&self, group: GroupId, to: ReplicaId);
 }
 
 /// An answer that comes, unless a shard has no room for the question or stops.
@@ -157,11 +157,11 @@ impl Groups for Shards<Replica> {
 
     fn pulled(&self, pulled: Pulled) {
         let group = pulled.group();
-        tell(self, group, Operation::Seeded(pulled));
+        tell(self, group, Operation::LogCopied(pulled));
     }
 
-    fn seeding_goes_on(&self, group: GroupId, to: ReplicaId, progress: SeedingProgress) {
-        let progress = Operation::SeedingProgress {
+    fn log_copy_progressed(&self, group: GroupId, to: ReplicaId, progress: LogCopyProgress) {
+        let progress = Operation::LogCopyProgress {
             group,
             to,
             progress,
@@ -169,8 +169,8 @@ impl Groups for Shards<Replica> {
         tell(self, group, progress);
     }
 
-    fn seeding_failed(&self, group: GroupId, to: ReplicaId) {
-        tell(self, group, Operation::SeedingFailed { group, to });
+    fn log_copy_failed(&self, group: GroupId, to: ReplicaId) {
+        tell(self, group, Operation::LogCopyFailed { group, to });
     }
 }
 
@@ -187,7 +187,7 @@ fn ask<T>(
 
 fn tell(shards: &Shards<Replica>, group: GroupId, operation: Operation<Replica>) {
     if let Err(error) = shards.operate(group, operation) {
-        debug!(group = group.0, %error, "a shard did not hear of a seeding; it begins again");
+        debug!(group = group.0, %error, "a shard did not hear of a log copy; it begins again");
     }
 }
 

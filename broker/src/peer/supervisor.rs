@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::link::Link;
+use super::connection::PeerConnection;
 use super::outbox::{Lane, Outbox};
 use super::routes::Address;
 use super::shared::{Groups, Outboxes, Shared};
@@ -137,10 +137,14 @@ impl Supervisor {
         self.shared.tell(changes, &*self.groups);
     }
 
-    fn prepare(&self, broker: BrokerId, address: Address) -> (Running, Link, CancellationToken) {
+    fn prepare(
+        &self,
+        broker: BrokerId,
+        address: Address,
+    ) -> (Running, PeerConnection, CancellationToken) {
         let outbox = Arc::new(Outbox::new(self.shared.outbox_limits));
         let stop = CancellationToken::new();
-        let link = Link {
+        let link = PeerConnection {
             shared: Arc::clone(&self.shared),
             broker,
             address: address.clone(),

@@ -61,7 +61,7 @@ impl PeerTransport for Transport {
         for pull in pulls {
             let group = pull.group().0;
             if self.shared.wanted.try_send(pull).is_err() {
-                debug!(group, "too much is to be seeded; it is offered again");
+                debug!(group, "too much is to be copied; it is offered again");
             }
         }
     }

@@ -10,6 +10,8 @@ use jiff::Timestamp;
 
 use super::consume_group::{self, Job};
 use crate::arguments::Format;
+use crate::broker_watch::{self, Activity};
+use crate::consume_limits::ConsumeLimits;
 use crate::context::{Context, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -23,8 +25,6 @@ use crate::positions::{self, Position};
 use crate::printer::{Form, Printer, Reader};
 use crate::record::Record;
 use crate::topic_names;
-use crate::vigil::{self, Look};
-use crate::wanted::Wanted;
 
 /// As many records are printed at a time, where they are at hand, before signals and progress get
 /// their turn.
@@ -112,34 +112,34 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     for position in &positions {
         note_what_is_not_held(context, &options.topic, position);
     }
-    let mut wanted = Wanted::new(&positions, options.count, options.exit);
+    let mut limits = ConsumeLimits::new(&positions, options.count, options.exit);
     let follows = options.partitions.is_empty() && !options.exit;
     if follows {
-        wanted = wanted.and_new_partitions();
+        limits = limits.and_new_partitions();
     }
-    if wanted.is_satisfied() {
+    if limits.is_satisfied() {
         return Ok(());
     }
-    let building = options.consumer(&client, &positions, &wanted, follows);
+    let building = options.consumer(&client, &positions, &limits, follows);
     let consumer = building
         .build()
         .await
         .map_err(|error| explain(&what, &error))?;
-    let progress = progress(&wanted);
+    let progress = progress(&limits);
     let mut interrupts = Interrupts::listen()?;
     let mut printer = Printer::new(io::stdout().lock(), form);
-    let look = || Look {
+    let activity = || Activity {
         done: progress.position(),
         owed: None,
         message: "records".into(),
     };
     let printed = tokio::select! {
-        printed = print(consumer, &options.topic, &mut wanted, &mut printer, &progress) => printed,
+        printed = print(consumer, &options.topic, &mut limits, &mut printer, &progress) => printed,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(())
         }
-        never = vigil::keep(context, &options.topic, &progress, look) => match never {},
+        never = broker_watch::keep(context, &options.topic, &progress, activity) => match never {},
     };
     progress.finish();
     // What was read is worth printing, whatever ended the reading.
@@ -152,11 +152,11 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 }
 
 /// How far reading is. Not shown beside records that go to the terminal: they show it themselves.
-fn progress(wanted: &Wanted) -> Progress {
+fn progress(limits: &ConsumeLimits) -> Progress {
     if io::stdout().is_terminal() {
         return Progress::hidden();
     }
-    match wanted.total() {
+    match limits.total() {
         Some(records) => Progress::of_items(records),
         None => Progress::open_ended(),
     }
@@ -204,7 +204,7 @@ impl Options {
         &self,
         client: &Client,
         positions: &[Position],
-        wanted: &Wanted,
+        limits: &ConsumeLimits,
         follows: bool,
     ) -> ConsumerBuilder {
         let mut consumer = self.consumer_in_rack(client);
@@ -216,7 +216,7 @@ impl Options {
         }
         for position in positions
             .iter()
-            .filter(|position| wanted.reads(position.partition))
+            .filter(|position| limits.reads(position.partition))
         {
             let start = Start::Offset(Offset(position.nearest_held()));
             consumer = consumer.assign(&self.topic, position.partition, start);
@@ -273,13 +273,13 @@ enum Error {
 async fn print(
     mut consumer: Consumer,
     topic: &str,
-    wanted: &mut Wanted,
+    limits: &mut ConsumeLimits,
     printer: &mut Printer<impl io::Write>,
     progress: &Progress,
 ) -> Result<(), Error> {
     let mut reader_gone = std::pin::pin!(reader_gone());
     let mut headers = Vec::new();
-    while !wanted.is_satisfied() {
+    while !limits.is_satisfied() {
         let received = match consumer.recv_or_gap().now_or_never() {
             Some(received) => received,
             None => {
@@ -294,10 +294,10 @@ async fn print(
         };
         let Some(received) = received.map_err(Error::Read)? else {
             let position = |partition| consumer.position(topic, partition);
-            wanted.reach_all(|partition| position(partition).map(|offset| offset.0));
+            limits.reach_all(|partition| position(partition).map(|offset| offset.0));
             continue;
         };
-        if !wanted.take(received.partition, received.offset) {
+        if !limits.take(received.partition, received.offset) {
             continue;
         }
         let printed = print_record(&received, &mut headers, printer).map_err(Error::Write)?;

@@ -246,7 +246,7 @@ impl Output {
             match ended {
                 Ok(ended) => return ended,
                 // A slow reader goes on meanwhile, and what it is done with is not to come again.
-                Err(_) => self.look(false),
+                Err(_) => self.activity(false),
             }
             ended = timeout(LOOK_INTERVAL, self.writer.finish()).await;
         }
@@ -255,19 +255,19 @@ impl Output {
     /// Names to the consumer what the reader is done with: all that was written, where it
     /// `has_taken_all`.
     fn settle(&mut self, consumer: &mut GroupConsumer, has_taken_all: bool) {
-        self.look(has_taken_all);
+        self.activity(has_taken_all);
         for record in self.reader.take_done() {
             consumer.done(&record);
         }
     }
 
-    fn look(&mut self, has_taken_all: bool) {
+    fn activity(&mut self, has_taken_all: bool) {
         // In this order: what is written between the two counts as not read.
         let written_bytes = self.writer.written_bytes();
         match self.writer.unread_bytes() {
             Some(unread_bytes) if !has_taken_all => {
                 let now = Instant::now();
-                self.reader.look(now, written_bytes, unread_bytes);
+                self.reader.activity(now, written_bytes, unread_bytes);
             }
             _ => self.reader.arrived(written_bytes),
         }

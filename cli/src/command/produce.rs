@@ -13,6 +13,7 @@ use highwater_terminal::{Progress, counted, parse_partition};
 use tokio::sync::mpsc;
 
 use crate::arguments::Format;
+use crate::broker_watch::{self, Activity};
 use crate::context::{Context, explain_topic};
 use crate::early_timestamps::EarlyTimestamps;
 use crate::exit_status::ExitStatus;
@@ -26,7 +27,6 @@ use crate::lines::{self, Block};
 use crate::pair;
 use crate::separator::Separator;
 use crate::topic_names;
-use crate::vigil::{self, Look};
 
 /// Options of `highwater produce`.
 #[derive(Debug, Args)]
@@ -150,7 +150,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     };
     let ending = tokio::select! {
         ending = sending.run(blocks, interrupts, context) => ending,
-        never = vigil::keep(context, &options.topic, &progress, || counts.look()) => match never {},
+        never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => match never {},
     };
     progress.finish();
     let (refusal, interrupted) = match ending {
@@ -247,10 +247,10 @@ impl Counts {
         self.sent.get() - self.acknowledged.get() - self.refused.get()
     }
 
-    fn look(&self) -> Look {
+    fn activity(&self) -> Activity {
         let done = self.acknowledged.get() + self.refused.get();
         let outstanding = self.outstanding();
-        Look {
+        Activity {
             done,
             owed: (outstanding > 0)
                 .then(|| format!("{} not acknowledged yet", counted(outstanding, "record"))),

@@ -1,14 +1,14 @@
 //! Processing many records at a time, those of one key in order.
 
-mod crew;
-mod lanes;
+mod key_queues;
+mod running;
 
 use std::future::Future;
 use std::sync::Arc;
 
 use highwater_proto::Offset;
 
-pub(crate) use self::crew::Crew;
+pub(crate) use self::running::RunningHandlers;
 use super::{ConsumedRecord, Consumer};
 use crate::{Error, Start};
 
@@ -80,20 +80,20 @@ pub enum ProcessingError<E> {
 pub struct ByKey<'c, H, E> {
     consumer: &'c mut Consumer,
     handler: H,
-    crew: Crew<E>,
+    handlers: RunningHandlers<E>,
 }
 
 impl<H, E> std::fmt::Debug for ByKey<'_, H, E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ByKey")
-            .field("crew", &self.crew)
+            .field("handlers", &self.handlers)
             .finish_non_exhaustive()
     }
 }
 
 impl<H, E> Drop for ByKey<'_, H, E> {
     fn drop(&mut self) {
-        for (topic, partition, offset) in self.crew.unfinished() {
+        for (topic, partition, offset) in self.handlers.unfinished() {
             let sought = self.consumer.seek(topic, partition, Start::Offset(offset));
             sought.expect("what was received is assigned as long as the consumer is borrowed");
         }
@@ -133,7 +133,7 @@ impl Consumer {
         ByKey {
             consumer: self,
             handler,
-            crew: Crew::new(concurrency),
+            handlers: RunningHandlers::new(concurrency),
         }
     }
 }
@@ -156,20 +156,20 @@ where
     /// [`ProcessingError::HeldUp`] after two seconds.
     pub async fn next(&mut self) -> Result<Processed, ProcessingError<E>> {
         loop {
-            self.crew.begin(&self.handler);
-            let time_to_look = self.crew.time_to_look();
-            let (ended, has_room) = self.crew.at_work();
+            self.handlers.begin(&self.handler);
+            let time_to_look = self.handlers.time_to_look();
+            let (ended, has_room) = self.handlers.at_work();
             tokio::select! {
                 ended = ended => {
-                    if let Some(processed) = self.crew.follow(ended)? {
+                    if let Some(processed) = self.handlers.follow(ended)? {
                         return Ok(processed);
                     }
                 }
                 record = self.consumer.recv_of(has_room) => {
                     let record = record.map_err(|error| ProcessingError::Reading(error.into()))?;
-                    self.crew.take_in(record);
+                    self.handlers.take_in(record);
                 }
-                () = time_to_look => self.crew.held_up()?,
+                () = time_to_look => self.handlers.held_up()?,
             }
         }
     }

@@ -4,13 +4,13 @@
 //! brokers, which asks
 //! [`Core::poll`] what to do and reports what came of it.
 //!
-//! Each broker that leads an assigned partition is read through one subscription, a [`Feed`]. The
-//! broker pushes batches as long as it has credit; credit is what the buffer has room for. A change
-//! of what is read there is a new assignment of all its partitions, each from behind the last batch
-//! that came: what still comes of an older one is dropped.
+//! Each broker that leads an assigned partition is read through one
+//! [`BrokerSubscription`]. The broker pushes batches as long as it has credit; credit is what the
+//! buffer has room for. A change of what is read there is a new assignment of all its partitions,
+//! each from behind the last batch that came: what still comes of an older one is dropped.
 //!
 //! Credit says nothing of partitions, so one that is much busier than the others of its broker
-//! would take it all. What one may take is its [`Share`]: credit ends where it does, and a
+//! would take it all. What one may take is its [`PartitionQuota`]: credit ends where it does, and a
 //! partition that keeps the others from going on is left out of the assignment until most of what
 //! was fetched of it is taken out.
 //!
@@ -20,8 +20,8 @@
 //! beside it is bounded by how many are held back.
 
 mod arriving;
+mod flow_control;
 mod following;
-mod sharing;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ use std::time::{Duration, Instant};
 
 use highwater_proto::{ApiError, BrokerId, Offset, Reason, TopicId};
 
-use super::feed::{Feed, FeedId};
+use super::broker_subscription::{BrokerSubscription, SubscriptionId};
 use super::partition::{Partition, State};
 use super::plan::{Ask, Cursor, Locate, Open, Plan, Pushed, Read};
 use super::prefetched::{Content, Item, Prefetched};
-use crate::doubt::{Doubt, FEED_PATIENCE};
+use crate::leader_probe::{SUBSCRIPTION_PATIENCE, LeaderProbe};
 use crate::metadata::Metadata;
 use crate::retry::{Backoff, wants_metadata};
 use crate::{Error, Start};
@@ -101,8 +101,8 @@ const WELL_AFTER: Duration = Duration::from_secs(5);
 
 /// See the module.
 ///
-/// Invariants: `places` names every partition; each feed that a partition is read through is in
-/// `feeds`; a partition's batches and gaps in `prefetched` end where its `offset` is.
+/// Invariants: `places` names every partition; each subscription that a partition is read through
+/// is in `subscriptions`; a partition's batches and gaps in `prefetched` end where its `offset` is.
 pub(crate) struct Core {
     rules: Rules,
     partitions: Vec<Partition>,
@@ -110,12 +110,12 @@ pub(crate) struct Core {
     /// Topics whose partitions are read as they are made.
     followed: Vec<(Arc<str>, TopicId)>,
     next_generation: u64,
-    feeds: Vec<Feed>,
-    next_feed: u64,
+    subscriptions: Vec<BrokerSubscription>,
+    next_subscription: u64,
     prefetched: Prefetched,
     metadata_is_stale: bool,
     /// Of the brokers that send nothing.
-    doubt: Doubt,
+    leader_probe: LeaderProbe,
     /// Others are read than when this was last told.
     topics_changed: bool,
     /// Where the consumer stands, if it reads from followers there.
@@ -131,11 +131,11 @@ impl Core {
             places: HashMap::new(),
             followed: Vec::new(),
             next_generation: 0,
-            feeds: Vec::new(),
-            next_feed: 0,
+            subscriptions: Vec::new(),
+            next_subscription: 0,
             prefetched: Prefetched::default(),
             metadata_is_stale: false,
-            doubt: Doubt::new(FEED_PATIENCE),
+            leader_probe: LeaderProbe::new(SUBSCRIPTION_PATIENCE),
             topics_changed: false,
             rack: None,
             random,
@@ -152,7 +152,9 @@ impl Core {
         self.prefetched.clear();
         self.followed.clear();
         self.topics_changed = true;
-        self.feeds.iter_mut().for_each(Feed::set_stale);
+        self.subscriptions
+            .iter_mut()
+            .for_each(BrokerSubscription::set_stale);
         let starts: Vec<Start> = assigned.iter().map(|(_, _, _, start)| *start).collect();
         self.partitions = assigned
             .into_iter()
@@ -318,18 +320,21 @@ impl Core {
         for place in 0..self.partitions.len() {
             self.poll_partition(now, place, metadata, &mut plan);
         }
-        self.close_feeds(&mut plan);
+        self.close_subscriptions(&mut plan);
         self.share_out();
-        self.doubt_the_silent(now, &mut plan);
-        let feeds = self.feeds.iter();
-        plan.asks = feeds
-            .filter(|feed| feed.is_stale() || self.credit_due(feed).is_some())
-            .map(|feed| feed.id)
+        self.probe_silent_leaders(now, &mut plan);
+        let subscriptions = self.subscriptions.iter();
+        plan.asks = subscriptions
+            .filter(|subscription| {
+                subscription.is_stale() || self.credit_due(subscription).is_some()
+            })
+            .map(|subscription| subscription.id)
             .collect();
         plan
     }
 
-    /// What one partition wants: to be looked up, or to be read through the feed of its leader.
+    /// What one partition wants: to be looked up, or to be read through the subscription of its
+    /// leader.
     fn poll_partition(&mut self, now: Instant, place: usize, metadata: &Metadata, plan: &mut Plan) {
         let cursor = self.cursor(place);
         let partition = &mut self.partitions[place];
@@ -358,7 +363,7 @@ impl Core {
         if let State::Reading { leader: old, .. } = partition.state
             && leader.is_some_and(|(new, _)| new.epoch > old.epoch)
         {
-            self.leave_feed(place);
+            self.leave_subscription(place);
         }
         if self.partitions[place].state != State::ToRead {
             return;
@@ -369,11 +374,11 @@ impl Core {
         };
         let near = self.near(place, metadata);
         let (broker, address) = near.unwrap_or((leader.broker, address));
-        let feed = self.feed_of(now, broker, address, plan);
-        // The credit of the feed was given without regard to it.
-        let is_full = self.share().is_full(self.prefetched.bytes_at(place));
+        let subscription = self.subscription_of(now, broker, address, plan);
+        // The credit of the subscription was given without regard to it.
+        let is_full = self.quota().is_full(self.prefetched.bytes_at(place));
         self.partitions[place].state = State::Reading {
-            feed,
+            subscription,
             assignment_id: None,
             leader,
             is_near: near.is_some(),
@@ -389,36 +394,40 @@ impl Core {
         metadata.near(&partition.topic, partition.partition, rack)
     }
 
-    /// The feed of a broker, told that there is more to read of it.
-    fn feed_of(
+    /// The subscription of a broker, told that there is more to read of it.
+    fn subscription_of(
         &mut self,
         now: Instant,
         broker: BrokerId,
         address: &str,
         plan: &mut Plan,
-    ) -> FeedId {
-        let at = |feed: &&mut Feed| feed.broker == broker && feed.address == address;
-        if let Some(feed) = self.feeds.iter_mut().find(at) {
-            feed.set_stale();
-            return feed.id;
+    ) -> SubscriptionId {
+        let at = |subscription: &&mut BrokerSubscription| {
+            subscription.broker == broker && subscription.address == address
+        };
+        if let Some(subscription) = self.subscriptions.iter_mut().find(at) {
+            subscription.set_stale();
+            return subscription.id;
         }
-        let id = FeedId(self.next_feed);
-        self.next_feed += 1;
-        self.feeds
-            .push(Feed::new(id, broker, address.to_owned(), now));
+        let id = SubscriptionId(self.next_subscription);
+        self.next_subscription += 1;
+        self.subscriptions
+            .push(BrokerSubscription::new(id, broker, address.to_owned(), now));
         plan.opens.push(Open {
-            feed: id,
+            subscription: id,
             address: address.to_owned(),
         });
         id
     }
 
-    fn close_feeds(&mut self, plan: &mut Plan) {
+    fn close_subscriptions(&mut self, plan: &mut Plan) {
         let partitions = &self.partitions;
-        self.feeds.retain(|feed| {
-            let is_used = partitions.iter().any(|partition| partition.is_in(feed.id));
+        self.subscriptions.retain(|subscription| {
+            let is_used = partitions
+                .iter()
+                .any(|partition| partition.is_in(subscription.id));
             if !is_used {
-                plan.closes.push(feed.id);
+                plan.closes.push(subscription.id);
             }
             is_used
         });
@@ -426,39 +435,47 @@ impl Core {
 
     /// Asks for the metadata when a broker sends nothing: it may be frozen, and the watch kept open
     /// by the same one.
-    fn doubt_the_silent(&mut self, now: Instant, plan: &mut Plan) {
-        let Some(heard_at) = self.feeds.iter().map(|feed| feed.heard_at).min() else {
+    fn probe_silent_leaders(&mut self, now: Instant, plan: &mut Plan) {
+        let Some(heard_at) = self
+            .subscriptions
+            .iter()
+            .map(|subscription| subscription.heard_at)
+            .min()
+        else {
             return;
         };
-        match self.doubt.weigh(now, heard_at) {
+        match self.leader_probe.weigh(now, heard_at) {
             Some(at) => plan.wake_by(at),
-            None => plan.doubts = true,
+            None => plan.leader_probes = true,
         }
     }
 
-    /// The next thing to tell the broker of a feed. An assignment comes before credit.
-    pub(crate) fn ask(&mut self, id: FeedId) -> Option<Ask> {
-        let place = self.feeds.iter().position(|feed| feed.id == id)?;
-        if self.feeds[place].is_stale() {
-            let id = self.feeds[place].assign();
-            let reads = self.assign_to(self.feeds[place].id, id);
+    /// The next thing to tell the broker of a subscription. An assignment comes before credit.
+    pub(crate) fn ask(&mut self, id: SubscriptionId) -> Option<Ask> {
+        let place = self
+            .subscriptions
+            .iter()
+            .position(|subscription| subscription.id == id)?;
+        if self.subscriptions[place].is_stale() {
+            let id = self.subscriptions[place].assign();
+            let reads = self.assign_to(self.subscriptions[place].id, id);
             return Some(Ask::Assign {
                 id,
                 allow_follower: self.rack.is_some(),
                 reads,
             });
         }
-        let bytes = self.credit_due(&self.feeds[place])?;
-        self.feeds[place].add_credit(bytes);
+        let bytes = self.credit_due(&self.subscriptions[place])?;
+        self.subscriptions[place].add_credit(bytes);
         Some(Ask::Credit { bytes })
     }
 
-    fn assign_to(&mut self, feed: FeedId, id: u64) -> Vec<Read> {
+    fn assign_to(&mut self, subscription: SubscriptionId, id: u64) -> Vec<Read> {
         let max_bytes = self.rules.partition_fetch_bytes;
         let mut reads = Vec::new();
         for partition in &mut self.partitions {
             let State::Reading {
-                feed: of,
+                subscription: of,
                 assignment_id,
                 leader,
                 is_full,
@@ -468,7 +485,7 @@ impl Core {
                 continue;
             };
             // What is on its way of one that is full stays welcome: its number is not changed.
-            if *of == feed && !*is_full {
+            if *of == subscription && !*is_full {
                 *assignment_id = Some(id);
                 reads.push(Read {
                     topic: Arc::clone(&partition.topic),
@@ -484,13 +501,17 @@ impl Core {
     }
 
     /// A broker has sent a message.
-    pub(crate) fn pushed(&mut self, now: Instant, id: FeedId, pushed: Pushed) {
-        let Some(feed) = self.feeds.iter_mut().find(|feed| feed.id == id) else {
+    pub(crate) fn pushed(&mut self, now: Instant, id: SubscriptionId, pushed: Pushed) {
+        let Some(subscription) = self
+            .subscriptions
+            .iter_mut()
+            .find(|subscription| subscription.id == id)
+        else {
             return;
         };
-        feed.heard_at = now;
-        feed.spend(pushed.credit_used_bytes);
-        let broker = feed.broker;
+        subscription.heard_at = now;
+        subscription.spend(pushed.credit_used_bytes);
+        let broker = subscription.broker;
         for of_partition in pushed.partitions {
             let named = (of_partition.topic_id, of_partition.partition);
             let Some(place) = self.places.get(&named).copied() else {
@@ -506,10 +527,11 @@ impl Core {
         }
     }
 
-    /// A feed has ended: what was read through it goes on through another, from behind the last
-    /// batch that came.
-    pub(crate) fn ended(&mut self, now: Instant, id: FeedId, error: &ApiError) {
-        self.feeds.retain(|feed| feed.id != id);
+    /// A subscription has ended: what was read through it goes on through another, from behind the
+    /// last batch that came.
+    pub(crate) fn ended(&mut self, now: Instant, id: SubscriptionId, error: &ApiError) {
+        self.subscriptions
+            .retain(|subscription| subscription.id != id);
         // One wait for all, so that they are assigned together.
         let random = (self.random)();
         for place in 0..self.partitions.len() {
@@ -550,7 +572,7 @@ impl Core {
         if let State::Reading { is_near: true, .. } = partition.state {
             // Only a leader's word counts.
             partition.avoids_near = true;
-            return self.leave_feed(place);
+            return self.leave_subscription(place);
         }
         let start = match (error.reason, self.rules.reset) {
             (_, OffsetReset::Fail) => None,
@@ -606,7 +628,7 @@ impl Core {
 
     /// Ends the reading of a partition, and says so behind what was fetched of it.
     fn give_up(&mut self, cursor: Cursor, error: ApiError) {
-        self.leave_feed(cursor.place);
+        self.leave_subscription(cursor.place);
         let partition = &mut self.partitions[cursor.place];
         partition.state = State::Halted;
         let content = Content::Failure(Error::Partition {
@@ -633,7 +655,7 @@ impl Core {
 
     /// Gives the partition a new generation and drops what was fetched in the old one.
     fn renew(&mut self, place: usize) -> u64 {
-        self.leave_feed(place);
+        self.leave_subscription(place);
         let generation = self.next_generation;
         self.next_generation += 1;
         self.partitions[place].generation = generation;
@@ -641,13 +663,15 @@ impl Core {
         generation
     }
 
-    /// Takes a partition out of the feed it is read through: its broker is to push it no longer.
-    fn leave_feed(&mut self, place: usize) {
+    /// Takes a partition out of the subscription it is read through: its broker is to push it no
+    /// longer.
+    fn leave_subscription(&mut self, place: usize) {
         let partition = &mut self.partitions[place];
-        if let State::Reading { feed, .. } = partition.state {
+        if let State::Reading { subscription, .. } = partition.state {
             partition.state = State::ToRead;
-            if let Some(feed) = self.feeds.iter_mut().find(|f| f.id == feed) {
-                feed.set_stale();
+            if let Some(subscription) = self.subscriptions.iter_mut().find(|f| f.id == subscription)
+            {
+                subscription.set_stale();
             }
         }
     }
@@ -773,8 +797,8 @@ mod tests {
     fn poll(core: &mut Core, now: Instant) -> (Plan, Option<Assigned>, u64) {
         let plan = core.poll(now, &metadata());
         let (mut assigned, mut credit) = (None, 0);
-        for feed in &plan.asks {
-            while let Some(ask) = core.ask(*feed) {
+        for subscription in &plan.asks {
+            while let Some(ask) = core.ask(*subscription) {
                 match ask {
                     Ask::Assign { id, reads, .. } => {
                         let offsets = reads.iter().map(|r| (r.partition, r.offset.0));
@@ -791,7 +815,7 @@ mod tests {
         poll(core, now).1
     }
 
-    /// What the broker of the only feed sends in an assignment.
+    /// What the broker of the only subscription sends in an assignment.
     fn push(
         core: &mut Core,
         now: Instant,
@@ -809,8 +833,8 @@ mod tests {
                 result,
             }],
         };
-        let feed = FeedId(core.next_feed - 1);
-        core.pushed(now, feed, pushed);
+        let subscription = SubscriptionId(core.next_subscription - 1);
+        core.pushed(now, subscription, pushed);
     }
 
     fn at(offset: u64) -> Start {
@@ -818,7 +842,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_goes_on_after_the_last_batch_when_the_feed_ends() {
+    fn reading_goes_on_after_the_last_batch_when_the_subscription_ends() {
         let mut core = core(&[at(5)]);
         let now = Instant::now();
         let (plan, assignment, credit) = poll(&mut core, now);
@@ -826,13 +850,13 @@ mod tests {
         assert_eq!((assignment, credit), (Some((1, vec![(0, 5)])), 1_000));
         assert_eq!(assigned(&mut core, now), None);
         push(&mut core, now, 1, 0, fetched(vec![batch(3, 4, 10)]));
-        core.ended(now, FeedId(0), &error(Reason::NetworkException));
+        core.ended(now, SubscriptionId(0), &error(Reason::NetworkException));
         let (plan, assignment, _) = poll(&mut core, now);
         assert!(plan.wants_metadata && plan.opens.is_empty() && assignment.is_none());
         core.refreshed(&metadata());
         let (plan, assignment, credit) = poll(&mut core, plan.wake_at.unwrap());
         assert!(!plan.wants_metadata);
-        assert_eq!(plan.opens[0].feed, FeedId(1));
+        assert_eq!(plan.opens[0].subscription, SubscriptionId(1));
         assert_eq!(assignment, Some((1, vec![(0, 7)])));
         assert!(credit < 1_000);
         let batch = core.take(|_| true).unwrap().content.batch();
@@ -925,16 +949,19 @@ mod tests {
     }
 
     #[test]
-    fn a_feed_that_nothing_is_read_through_is_closed() {
+    fn a_subscription_that_nothing_is_read_through_is_closed() {
         let mut core = core(&[at(0)]);
         let now = Instant::now();
         assigned(&mut core, now);
         core.pause(0, None);
-        assert_eq!(core.poll(now, &metadata()).closes, [FeedId(0)]);
+        assert_eq!(core.poll(now, &metadata()).closes, [SubscriptionId(0)]);
         core.resume(0);
-        assert_eq!(core.poll(now, &metadata()).opens[0].feed, FeedId(1));
+        assert_eq!(
+            core.poll(now, &metadata()).opens[0].subscription,
+            SubscriptionId(1)
+        );
         core.assign(Vec::new());
-        assert_eq!(core.poll(now, &metadata()).closes, [FeedId(1)]);
+        assert_eq!(core.poll(now, &metadata()).closes, [SubscriptionId(1)]);
     }
 
     #[test]
@@ -988,12 +1015,12 @@ mod tests {
         let now = Instant::now();
         let mut split = metadata_led_by([1, 1, 1], 4);
         let plan = core.poll(now, &split);
-        let asks = std::iter::from_fn(|| core.ask(plan.opens[0].feed)).count();
+        let asks = std::iter::from_fn(|| core.ask(plan.opens[0].subscription)).count();
         assert_eq!(asks, 2);
         // The first broker has all the credit when the second comes.
         split = metadata_led_by([1, 2, 1], 5);
         let plan = core.poll(now, &split);
-        let second = plan.opens[0].feed;
+        let second = plan.opens[0].subscription;
         assert!(matches!(core.ask(second), Some(Ask::Assign { .. })));
         assert_eq!(core.ask(second), Some(Ask::Credit { bytes: 500 }));
     }
@@ -1007,9 +1034,9 @@ mod tests {
         let plan = core.poll(now, &metadata_led_by([2, 2, 2], 3));
         assert!(plan.opens.is_empty() && plan.asks.is_empty());
         let plan = core.poll(now, &metadata_led_by([2, 2, 2], 5));
-        assert_eq!(plan.closes, [FeedId(0)]);
+        assert_eq!(plan.closes, [SubscriptionId(0)]);
         assert_eq!(plan.opens[0].address, "c:1");
-        let Some(Ask::Assign { reads, .. }) = core.ask(plan.opens[0].feed) else {
+        let Some(Ask::Assign { reads, .. }) = core.ask(plan.opens[0].subscription) else {
             panic!("{plan:?}");
         };
         assert_eq!((reads[0].offset, reads[0].leader_epoch), (Offset(7), 5));
@@ -1020,19 +1047,19 @@ mod tests {
         let mut core = core(&[at(7)]);
         let now = Instant::now();
         let (plan, _, _) = poll(&mut core, now);
-        assert!(!plan.doubts);
-        assert_eq!(plan.wake_at, Some(now + FEED_PATIENCE));
-        let heard_at = now + FEED_PATIENCE / 2;
+        assert!(!plan.leader_probes);
+        assert_eq!(plan.wake_at, Some(now + SUBSCRIPTION_PATIENCE));
+        let heard_at = now + SUBSCRIPTION_PATIENCE / 2;
         push(&mut core, heard_at, 1, 0, fetched(vec![batch(7, 1, 10)]));
-        let (plan, _, _) = poll(&mut core, now + FEED_PATIENCE);
-        assert!(!plan.doubts);
-        assert_eq!(plan.wake_at, Some(heard_at + FEED_PATIENCE));
-        let (plan, _, _) = poll(&mut core, heard_at + FEED_PATIENCE);
-        assert!(plan.doubts);
+        let (plan, _, _) = poll(&mut core, now + SUBSCRIPTION_PATIENCE);
+        assert!(!plan.leader_probes);
+        assert_eq!(plan.wake_at, Some(heard_at + SUBSCRIPTION_PATIENCE));
+        let (plan, _, _) = poll(&mut core, heard_at + SUBSCRIPTION_PATIENCE);
+        assert!(plan.leader_probes);
         // The question is under way.
-        let (plan, _, _) = poll(&mut core, heard_at + FEED_PATIENCE);
-        assert!(!plan.doubts);
-        assert_eq!(plan.wake_at, Some(heard_at + 2 * FEED_PATIENCE));
+        let (plan, _, _) = poll(&mut core, heard_at + SUBSCRIPTION_PATIENCE);
+        assert!(!plan.leader_probes);
+        assert_eq!(plan.wake_at, Some(heard_at + 2 * SUBSCRIPTION_PATIENCE));
     }
 
     #[test]
@@ -1052,14 +1079,14 @@ mod tests {
                 })
             )
         };
-        assert!(allowed(core.ask(plan.opens[0].feed)));
+        assert!(allowed(core.ask(plan.opens[0].subscription)));
         // It lies to nobody: whether the offset is there, the leader says.
         push(&mut core, now, 1, 0, Err(error(Reason::OffsetOutOfRange)));
         assert!(core.take(|_| true).is_none());
         let plan = core.poll(now, &led_elsewhere);
         assert_eq!(plan.opens[0].address, "c:1");
         // With another leader it has another chance.
-        core.ask(plan.opens[0].feed);
+        core.ask(plan.opens[0].subscription);
         let plan = core.poll(now, &metadata_led_by([2, 2, 2], 5));
         assert_eq!(plan.opens[0].address, "b:1");
     }
@@ -1175,7 +1202,7 @@ mod tests {
                 ..
             }
         ));
-        assert_eq!(core.poll(now, &metadata()).closes, [FeedId(0)]);
+        assert_eq!(core.poll(now, &metadata()).closes, [SubscriptionId(0)]);
     }
 
     #[test]
@@ -1188,6 +1215,6 @@ mod tests {
         let cursor = core.take(|_| true).unwrap().cursor;
         core.halt(cursor);
         assert!(core.take(|_| true).is_none());
-        assert_eq!(core.poll(now, &metadata()).closes, [FeedId(0)]);
+        assert_eq!(core.poll(now, &metadata()).closes, [SubscriptionId(0)]);
     }
 }

@@ -1,13 +1,13 @@
 //! Reading records.
 
+mod broker_subscription;
 mod builder;
 mod by_key;
 mod core;
-mod feed;
 mod partition;
+mod partition_quota;
 mod plan;
 mod prefetched;
-mod share;
 mod subscription;
 mod task;
 
@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::builder::ConsumerBuilder;
-pub(crate) use self::by_key::Crew;
+pub(crate) use self::by_key::RunningHandlers;
 pub use self::by_key::{ByKey, Processed, ProcessingError};
 use self::core::Core;
 pub use self::core::OffsetReset;

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use highwater_proto::{Offset, TopicId};
 
-use super::feed::FeedId;
+use super::broker_subscription::SubscriptionId;
 use crate::Start;
 use crate::metadata::Leader;
 
@@ -18,13 +18,13 @@ pub(super) enum State {
     Locating(Start),
     /// It is to be read, from its offset on.
     ToRead,
-    /// It is part of what is read through a feed.
+    /// It is part of what is read through a subscription.
     Reading {
-        feed: FeedId,
+        subscription: SubscriptionId,
         /// The broker was told so in this assignment; `None` as long as it is not.
         assignment_id: Option<u64>,
         leader: Leader,
-        /// Whether the feed is that of a follower nearby.
+        /// Whether the subscription is that of a follower nearby.
         is_near: bool,
         /// It has its share of the buffer, and is left out of what the broker is to push.
         is_full: bool,
@@ -95,8 +95,8 @@ impl Partition {
         }
     }
 
-    pub(super) fn is_in(&self, id: FeedId) -> bool {
-        matches!(self.state, State::Reading { feed, .. } if feed == id)
+    pub(super) fn is_in(&self, id: SubscriptionId) -> bool {
+        matches!(self.state, State::Reading { subscription, .. } if subscription == id)
     }
 
     /// Whether it is left out of what its broker is to push, because it has its share of the
@@ -106,10 +106,10 @@ impl Partition {
     }
 
     /// Whether what its broker sends in an assignment is what is wanted of it now.
-    pub(super) fn follows(&self, id: FeedId, assignment: u64) -> bool {
+    pub(super) fn follows(&self, id: SubscriptionId, assignment: u64) -> bool {
         matches!(
             self.state,
-            State::Reading { feed, assignment_id, .. } if feed == id && assignment_id == Some(assignment)
+            State::Reading { subscription, assignment_id, .. } if subscription == id && assignment_id == Some(assignment)
         )
     }
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use highwater_proto::{ApiError, Offset, TopicId};
 
-use super::feed::FeedId;
+use super::broker_subscription::SubscriptionId;
 use crate::Start;
 
 /// A partition as of one assignment or seek: results that name another are too late.
@@ -29,7 +29,7 @@ pub(crate) struct Read {
     pub(crate) leader_epoch: u64,
 }
 
-/// What to tell the broker of a feed.
+/// What to tell the broker of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ask {
     Assign {
@@ -42,10 +42,10 @@ pub(crate) enum Ask {
     },
 }
 
-/// A feed to open.
+/// A subscription to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Open {
-    pub(crate) feed: FeedId,
+    pub(crate) subscription: SubscriptionId,
     pub(crate) address: String,
 }
 
@@ -63,14 +63,14 @@ pub(crate) struct Locate {
 pub(crate) struct Plan {
     pub(crate) opens: Vec<Open>,
     /// Feeds that nothing is read through any more.
-    pub(crate) closes: Vec<FeedId>,
+    pub(crate) closes: Vec<SubscriptionId>,
     /// Feeds for whose broker there is something: see [`super::core::Core::ask`].
-    pub(crate) asks: Vec<FeedId>,
+    pub(crate) asks: Vec<SubscriptionId>,
     pub(crate) locates: Vec<Locate>,
     pub(crate) wants_metadata: bool,
     /// Whether metadata is wanted that is not older than half of
-    /// [`FEED_PATIENCE`](crate::doubt::FEED_PATIENCE).
-    pub(crate) doubts: bool,
+    /// [`SUBSCRIPTION_PATIENCE`](crate::leader_probe::SUBSCRIPTION_PATIENCE).
+    pub(crate) leader_probes: bool,
     /// The topics to watch from now on, when these have changed.
     pub(crate) watch: Option<Vec<String>>,
     /// When to ask again, if nothing happens before.

@@ -13,7 +13,7 @@ use v1::fetch_service_client::FetchServiceClient;
 use v1::subscribe_request::Request as Asked;
 
 use super::Shared;
-use super::feed::FeedId;
+use super::broker_subscription::SubscriptionId;
 use super::plan::{Ask, Fetched, Open, Pushed, PushedPartition, Read};
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES};
 
@@ -36,8 +36,10 @@ impl Subscription {
             Err(error) => error,
         };
         tracing::debug!(address = self.open.address, %error, "subscription ended");
-        let feed = self.open.feed;
-        self.shared.core().ended(Instant::now(), feed, &error);
+        let subscription = self.open.subscription;
+        self.shared
+            .core()
+            .ended(Instant::now(), subscription, &error);
         self.shared.arrived.wake();
         self.shared.wake.notify_one();
     }
@@ -54,8 +56,12 @@ impl Subscription {
         // more.
         let over = CancellationToken::new();
         let _over = over.clone().drop_guard();
-        let asks = asks(Arc::clone(&self.shared), self.open.feed, self.news.clone())
-            .take_until(over.cancelled_owned());
+        let asks = asks(
+            Arc::clone(&self.shared),
+            self.open.subscription,
+            self.news.clone(),
+        )
+        .take_until(over.cancelled_owned());
         let mut messages = client.subscribe(asks).await?.into_inner();
         while let Some(message) = messages.message().await? {
             self.take_hints(&message);
@@ -63,7 +69,7 @@ impl Subscription {
             let had_errors = pushed.partitions.iter().any(|p| p.result.is_err());
             let has_room = {
                 let mut core = self.shared.core();
-                core.pushed(Instant::now(), self.open.feed, pushed);
+                core.pushed(Instant::now(), self.open.subscription, pushed);
                 // What was dropped has used credit, and nobody will take it out to make room.
                 core.has_room()
             };
@@ -92,12 +98,12 @@ impl Subscription {
 /// it is never outdated.
 fn asks(
     shared: Arc<Shared>,
-    feed: FeedId,
+    subscription: SubscriptionId,
     news: Arc<Notify>,
 ) -> impl Stream<Item = v1::SubscribeRequest> + Send + 'static {
     futures::stream::unfold((shared, news), move |(shared, news)| async move {
         loop {
-            let ask = shared.core().ask(feed);
+            let ask = shared.core().ask(subscription);
             match ask {
                 Some(ask) => return Some((request(ask), (shared, news))),
                 None => news.notified().await,

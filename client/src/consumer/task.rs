@@ -11,11 +11,11 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Shared;
-use super::feed::FeedId;
+use super::broker_subscription::SubscriptionId;
 use super::plan::{Locate, Open};
 use super::subscription::Subscription;
 use crate::cluster::Cluster;
-use crate::doubt::FEED_PATIENCE;
+use crate::leader_probe::SUBSCRIPTION_PATIENCE;
 use crate::metadata::Metadata;
 use crate::watch::Watch;
 use crate::{Error, offsets};
@@ -24,7 +24,7 @@ use crate::{Error, offsets};
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A subscription that is open. Dropping it ends it.
-struct Feed {
+struct OpenSubscription {
     news: Arc<Notify>,
     task: AbortOnDropHandle<()>,
 }
@@ -33,7 +33,7 @@ struct Feed {
 pub(super) struct Task {
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
-    feeds: HashMap<FeedId, Feed>,
+    subscriptions: HashMap<SubscriptionId, OpenSubscription>,
     /// The last lookup for each place among the assigned partitions. A new one ends the one before.
     locates: HashMap<usize, AbortOnDropHandle<()>>,
     /// A request for metadata, while one is under way.
@@ -47,7 +47,7 @@ impl Task {
         Self {
             shared,
             cluster,
-            feeds: HashMap::new(),
+            subscriptions: HashMap::new(),
             locates: HashMap::new(),
             refresh: None,
             refreshed_at: Instant::now(),
@@ -74,7 +74,7 @@ impl Task {
         if self.refresh.is_none() {
             if plan.wants_metadata {
                 self.start_refresh();
-            } else if plan.doubts {
+            } else if plan.leader_probes {
                 self.start_shared_refresh();
             }
         }
@@ -87,16 +87,17 @@ impl Task {
             });
         }
         // Those that have ended by themselves are gone from the core.
-        self.feeds.retain(|_, feed| !feed.task.is_finished());
-        for feed in plan.closes {
-            self.feeds.remove(&feed);
+        self.subscriptions
+            .retain(|_, subscription| !subscription.task.is_finished());
+        for subscription in plan.closes {
+            self.subscriptions.remove(&subscription);
         }
         for open in plan.opens {
             self.open(open);
         }
-        for feed in plan.asks {
-            if let Some(feed) = self.feeds.get(&feed) {
-                feed.news.notify_one();
+        for subscription in plan.asks {
+            if let Some(subscription) = self.subscriptions.get(&subscription) {
+                subscription.news.notify_one();
             }
         }
         self.locates.retain(|_, task| !task.is_finished());
@@ -110,7 +111,7 @@ impl Task {
     }
 
     fn open(&mut self, open: Open) {
-        let feed = open.feed;
+        let id = open.subscription;
         let news = Arc::new(Notify::new());
         let subscription = Subscription {
             shared: Arc::clone(&self.shared),
@@ -119,7 +120,8 @@ impl Task {
             news: Arc::clone(&news),
         };
         let task = AbortOnDropHandle::new(tokio::spawn(subscription.run()));
-        self.feeds.insert(feed, Feed { news, task });
+        self.subscriptions
+            .insert(id, OpenSubscription { news, task });
     }
 
     fn start_refresh(&mut self) {
@@ -138,7 +140,7 @@ impl Task {
         let cluster = Arc::clone(&self.cluster);
         let topics = self.shared.core().topics();
         self.refreshed_at = Instant::now();
-        let since = self.refreshed_at.checked_sub(FEED_PATIENCE / 2);
+        let since = self.refreshed_at.checked_sub(SUBSCRIPTION_PATIENCE / 2);
         let since = since.unwrap_or(self.refreshed_at);
         self.refresh = Some(Box::pin(async move {
             cluster.refresh_unless_since(&topics, since).await

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use crate::consumer::Crew;
+use crate::consumer::RunningHandlers;
 use crate::{ConsumedRecord, Error, GroupConsumer, Processed, ProcessingError, Start};
 
 use super::Turn;
@@ -16,20 +16,20 @@ use super::membership::Owned;
 pub struct GroupByKey<'c, H, E> {
     consumer: &'c mut GroupConsumer,
     handler: H,
-    crew: Crew<E>,
+    handlers: RunningHandlers<E>,
 }
 
 impl<H, E> std::fmt::Debug for GroupByKey<'_, H, E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("GroupByKey")
-            .field("crew", &self.crew)
+            .field("handlers", &self.handlers)
             .finish_non_exhaustive()
     }
 }
 
 impl<H, E> Drop for GroupByKey<'_, H, E> {
     fn drop(&mut self) {
-        for (topic, partition, offset) in self.crew.unfinished() {
+        for (topic, partition, offset) in self.handlers.unfinished() {
             if self.consumer.owns(topic, partition) {
                 let sought = self.consumer.go_on(topic, partition, Start::Offset(offset));
                 sought.expect("what a member owns is assigned to its consumer");
@@ -79,7 +79,7 @@ impl GroupConsumer {
         GroupByKey {
             consumer: self,
             handler,
-            crew: Crew::new(concurrency),
+            handlers: RunningHandlers::new(concurrency),
         }
     }
 }
@@ -103,24 +103,24 @@ where
         let Self {
             consumer,
             handler,
-            crew,
+            handlers,
         } = self;
         loop {
-            crew.begin(&*handler);
-            give_away(consumer, crew);
-            let time_to_look = crew.time_to_look();
-            let (ended, has_room) = crew.at_work();
+            handlers.begin(&*handler);
+            give_away(consumer, handlers);
+            let time_to_look = handlers.time_to_look();
+            let (ended, has_room) = handlers.at_work();
             tokio::select! {
                 ended = ended => {
-                    if let Some(processed) = crew.follow(ended)? {
+                    if let Some(processed) = handlers.follow(ended)? {
                         return Ok(processed);
                     }
                 }
                 turn = consumer.turn(has_room) => {
                     let turn = turn.map_err(|error| ProcessingError::Reading(error.into()))?;
-                    follow(consumer, crew, turn);
+                    follow(consumer, handlers, turn);
                 }
-                () = time_to_look => crew.held_up()?,
+                () = time_to_look => handlers.held_up()?,
             }
         }
     }
@@ -131,22 +131,24 @@ where
     /// # Errors
     /// As [`GroupByKey::next`].
     pub async fn finish(&mut self) -> Result<Option<Processed>, ProcessingError<E>> {
-        let Self { consumer, crew, .. } = self;
+        let Self {
+            consumer, handlers, ..
+        } = self;
         loop {
-            give_away(consumer, crew);
-            if crew.is_idle() {
+            give_away(consumer, handlers);
+            if handlers.is_idle() {
                 return Ok(None);
             }
-            let (ended, _) = crew.at_work();
+            let (ended, _) = handlers.at_work();
             tokio::select! {
                 ended = ended => {
-                    if let Some(processed) = crew.follow(ended)? {
+                    if let Some(processed) = handlers.follow(ended)? {
                         return Ok(Some(processed));
                     }
                 }
                 turn = consumer.turn(|_, _| false) => {
                     let turn = turn.map_err(|error| ProcessingError::Reading(error.into()))?;
-                    follow(consumer, crew, turn);
+                    follow(consumer, handlers, turn);
                 }
             }
         }
@@ -158,49 +160,49 @@ where
     /// # Errors
     /// As [`GroupConsumer::commit`].
     pub async fn commit(&mut self) -> Result<(), Error> {
-        let crew = &self.crew;
+        let handlers = &self.handlers;
         self.consumer
-            .commit_below(|owned| unfinished(crew, owned))
+            .commit_below(|owned| unfinished(handlers, owned))
             .await
     }
 
     /// Starts [`GroupByKey::commit`] in the background. If it fails, the next commit includes the
     /// same records.
     pub fn commit_async(&mut self) {
-        let crew = &self.crew;
+        let handlers = &self.handlers;
         self.consumer
-            .commit_async_below(|owned| unfinished(crew, owned));
+            .commit_async_below(|owned| unfinished(handlers, owned));
     }
 }
 
 /// Gives away what nothing is being done with any more.
-fn give_away<E>(consumer: &mut GroupConsumer, crew: &mut Crew<E>) {
-    let at_work = &*crew;
+fn give_away<E>(consumer: &mut GroupConsumer, handlers: &mut RunningHandlers<E>) {
+    let at_work = &*handlers;
     consumer.depart(
         |owned| !at_work.is_at(&owned.topic, owned.partition),
         |owned| unfinished(at_work, owned),
     );
-    crew.forget_abandoned(|topic, partition| consumer.owns(topic, partition));
+    handlers.forget_abandoned(|topic, partition| consumer.owns(topic, partition));
 }
 
-fn follow<E>(consumer: &mut GroupConsumer, crew: &mut Crew<E>, turn: Turn) {
+fn follow<E>(consumer: &mut GroupConsumer, handlers: &mut RunningHandlers<E>, turn: Turn) {
     match turn {
-        Turn::Received(record) => crew.take_in(record),
-        Turn::CommitIsDue => consumer.commit_async_below(|owned| unfinished(crew, owned)),
+        Turn::Received(record) => handlers.take_in(record),
+        Turn::CommitIsDue => consumer.commit_async_below(|owned| unfinished(handlers, owned)),
         Turn::Revoked(leaving) => {
             for owned in leaving {
-                crew.abandon(&owned.topic, owned.partition);
+                handlers.abandon(&owned.topic, owned.partition);
             }
         }
         Turn::Lost(lost) => {
             for owned in lost {
-                crew.drop_partition(&owned.topic, owned.partition);
+                handlers.drop_partition(&owned.topic, owned.partition);
             }
         }
         Turn::CommitEnded => {}
     }
 }
 
-fn unfinished<E>(crew: &Crew<E>, owned: &Owned) -> Option<highwater_proto::Offset> {
-    crew.lowest_unfinished(&owned.topic, owned.partition)
+fn unfinished<E>(handlers: &RunningHandlers<E>, owned: &Owned) -> Option<highwater_proto::Offset> {
+    handlers.lowest_unfinished(&owned.topic, owned.partition)
 }

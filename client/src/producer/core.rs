@@ -21,7 +21,7 @@ use super::partitioner::{Sticky, partition_of_key};
 use super::pipeline::{ConnectionId, Finished, Identity, Numbering, Pipeline};
 use super::plan::{NotAppended, Resolutions};
 use crate::Error;
-use crate::doubt::{ANSWER_PATIENCE, Doubt};
+use crate::leader_probe::{ANSWER_PATIENCE, LeaderProbe};
 use crate::metadata::{Leader, Metadata};
 use crate::retry::{Backoff, wants_metadata};
 
@@ -84,7 +84,7 @@ pub(crate) struct Core {
     /// Connections that are gone since the shell asked last; see [`Core::take_ended`].
     ended: Vec<ConnectionId>,
     /// Of the brokers that do not answer.
-    doubt: Doubt,
+    leader_probe: LeaderProbe,
     /// Others are in use than when this was last told.
     topics_changed: bool,
     closed: Option<Error>,
@@ -108,7 +108,7 @@ impl Core {
             identity: None,
             metadata_is_stale: false,
             ended: Vec::new(),
-            doubt: Doubt::new(ANSWER_PATIENCE),
+            leader_probe: LeaderProbe::new(ANSWER_PATIENCE),
             topics_changed: false,
             closed: None,
             failure: None,

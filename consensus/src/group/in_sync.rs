@@ -110,7 +110,7 @@ impl Group {
                     is_in_sync: self.is_in_sync(replica),
                     committed: RaftIndex(progress.committed_index),
                     is_learner: self.members.learners.contains(&replica),
-                    seeding: self.seeding_of(*id),
+                    log_copy: self.log_copy_of(*id),
                 }
             })
             .collect();

@@ -92,19 +92,20 @@ impl Group {
         self.is_disk_stalled = is_stalled;
         let term = self.node.raft.term;
         let leads = self.node.raft.state == StateRole::Leader;
-        // Who sleeps has nothing to write; should something come, the next tick is here again.
-        if !(is_stalled && leads) || self.is_asleep() || self.successor().is_none() {
+        // A quiescent replica has nothing to write; should something come, the next tick is here
+        // again.
+        if !(is_stalled && leads) || self.is_quiescent() || self.successor().is_none() {
             return;
         }
         // Stepping down holds back, until the next sync, what Raft itself would send.
-        self.outbox.extend(self.farewell());
+        self.outbox.extend(self.step_down_notice());
         self.wake();
         self.node.raft.become_follower(term, raft::INVALID_ID);
     }
 
-    /// Asks the successor of a leader that leads no more to campaign at once. Others might sleep,
-    /// and never miss it.
-    pub(crate) fn farewell(&self) -> Option<Message> {
+    /// Asks the successor of a leader that leads no more to campaign at once. Others might be
+    /// quiescent, and never miss it.
+    pub(crate) fn step_down_notice(&self) -> Option<Message> {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader || self.durable_term < raft.term {
             return None;

@@ -32,7 +32,7 @@ impl Group {
         let mut held = ready.take_persisted_messages();
         if may_leave {
             let mut messages = ready.take_messages();
-            self.lull(&mut messages);
+            self.ask_to_quiesce(&mut messages);
             effects.send.extend(messages);
         } else {
             held.extend(ready.take_messages());

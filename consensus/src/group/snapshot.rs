@@ -9,7 +9,7 @@
 //! answer leaves when that is durable. Until then it starts no election, because Raft could not
 //! look at what it did not apply.
 //!
-//! Where the log is the data, more has to come before Raft sees the snapshot: `seeding` is about
+//! Where the log is the data, more has to come before Raft sees the snapshot: `log_copy` is about
 //! that.
 
 use bytes::Bytes;

@@ -2,10 +2,10 @@
 
 use highwater_storage::RaftIndex;
 
-use super::{Consensus, Replica};
+use super::{Consensus, GroupReplica};
 use crate::machine::Machine;
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Answers who waits for the leader's own disk, or for the disks of more voters than a
     /// majority.
     pub(super) fn answer_acks(&mut self) {

@@ -2,11 +2,11 @@
 
 use highwater_storage::{AppliedState, CapturedLog, Turn};
 
-use super::{Consensus, Replica};
+use super::{Consensus, GroupReplica};
 use crate::Error;
 use crate::machine::Machine;
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Captures applied state, members and hard state as of one index. Of a failed replica that is
     /// the last captured state: what a failed machine would say of itself counts for nothing.
     /// `None` when its log is gone.
@@ -52,7 +52,7 @@ impl<M: Machine> Replica<M> {
             };
             log.compact(kept);
         } else {
-            group.set_seed_below();
+            group.set_copy_below();
         }
         let log = group.log_mut();
         Ok(Some(log.capture(self.captured.clone())))

@@ -2,7 +2,7 @@
 
 use highwater_storage::{RaftIndex, Term};
 
-use super::{Consensus, Replica};
+use super::{Consensus, GroupReplica};
 use crate::event::{Event, Ignored};
 use crate::machine::{Machine, Refusal, Role};
 use crate::membership::{self, MemberChange, Members};
@@ -22,7 +22,7 @@ impl PendingChange {
     }
 }
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Proposes a change, in `term` where that is given. `answer` hears when it is in force, out of
     /// any joint configuration.
     pub(crate) fn change_members(

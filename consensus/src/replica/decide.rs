@@ -3,7 +3,7 @@
 use highwater_storage::fs::Shortage;
 use highwater_storage::{Error as StorageError, RaftIndex};
 
-use super::{Consensus, Replica, TurnContext};
+use super::{Consensus, GroupReplica, TurnContext};
 use crate::Error;
 use crate::entry::{self, Content};
 use crate::event::{Event, Ignored};
@@ -26,7 +26,7 @@ struct Gathered {
     bytes: usize,
 }
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Decides the queued commands, or refuses them, or lets them wait for the election of a cold
     /// group. True when Raft has something to do because of it.
     pub(super) fn decide(&mut self, context: &mut TurnContext<'_>) -> Result<bool, Error> {
@@ -248,7 +248,8 @@ impl<M: Machine> Replica<M> {
                 return Ok(false);
             }
         }
-        // Somebody needs the leader: if it is gone, this is how a follower that sleeps finds out.
+        // Somebody needs the leader: if it is gone, this is how a follower that is quiescent finds
+        // out.
         if let Consensus::Running(group) = &mut self.consensus {
             group.wake();
         }

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use highwater_storage::{Error as StorageError, Frame, RaftIndex};
 use raft::GetEntriesContext;
 
-use super::{Consensus, Replica, TurnContext};
+use super::{Consensus, GroupReplica, TurnContext};
 use crate::Error;
-use crate::cold_read::{ColdRead, FinishedRead};
+use crate::disk_read::{DiskRead, FinishedRead};
 use crate::event::Event;
 use crate::machine::Machine;
 use crate::storage::Fetch;
@@ -19,7 +19,7 @@ const MAX_WAITERS: usize = 8;
 
 /// Reads that are on their way. What finds no room in it is dropped: Raft asks again.
 #[derive(Debug, Default)]
-pub(super) struct ColdReads(Vec<Waiting>);
+pub(super) struct DiskReads(Vec<Waiting>);
 
 /// A read, and for what Raft wants it.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ struct Waiting {
     contexts: Vec<GetEntriesContext>,
 }
 
-impl ColdReads {
+impl DiskReads {
     /// Notes what Raft wants from `from` on. The ticket of a read to be made for it, if one has to
     /// be.
     fn wait(&mut self, from: RaftIndex, context: GetEntriesContext) -> Option<Arc<()>> {
@@ -61,7 +61,7 @@ impl ColdReads {
     }
 }
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Gets Raft what is at hand, and has the rest read elsewhere.
     pub(super) fn fetch(
         &mut self,
@@ -73,17 +73,17 @@ impl<M: Machine> Replica<M> {
         };
         let reader = group.log().reader();
         let waits_for_nobody = group.moves_without_laggards();
-        let ticket = self.cold_reads.wait(fetch.from, fetch.context);
+        let ticket = self.disk_reads.wait(fetch.from, fetch.context);
         if !waits_for_nobody {
             // It may have waited for its turn until the group came to need it.
-            for read in context.catching_up.withdraw(self.group_id) {
+            for read in context.catch_up_scheduler.withdraw(self.group_id) {
                 self.read(read, context)?;
             }
         }
         let Some(ticket) = ticket else {
             return Ok(());
         };
-        let read = ColdRead {
+        let read = DiskRead {
             group: self.group_id,
             replica: self.id,
             reader,
@@ -93,8 +93,8 @@ impl<M: Machine> Replica<M> {
             ticket,
         };
         let upto = read.to.previous();
-        if waits_for_nobody && !context.catching_up.admit(self.group_id, upto) {
-            context.catching_up.wait(self.group_id, upto, read);
+        if waits_for_nobody && !context.catch_up_scheduler.admit(self.group_id, upto) {
+            context.catch_up_scheduler.wait(self.group_id, upto, read);
             return Ok(());
         }
         self.read(read, context)
@@ -103,7 +103,7 @@ impl<M: Machine> Replica<M> {
     /// Reads entries for followers: at once where they are in memory, else elsewhere.
     pub(crate) fn read(
         &mut self,
-        mut read: ColdRead,
+        mut read: DiskRead,
         context: &mut TurnContext<'_>,
     ) -> Result<(), Error> {
         let Consensus::Running(group) = &self.consensus else {
@@ -127,7 +127,7 @@ impl<M: Machine> Replica<M> {
                 ticket: read.ticket,
             }),
             None => {
-                context.cold_reads.push(read);
+                context.disk_reads.push(read);
                 Ok(())
             }
         }
@@ -142,7 +142,7 @@ impl<M: Machine> Replica<M> {
         if finished.replica != self.id {
             return Ok(());
         }
-        let contexts = self.cold_reads.finish(&finished.ticket);
+        let contexts = self.disk_reads.finish(&finished.ticket);
         if contexts.is_empty() {
             return Ok(());
         }
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn followers_at_one_place_share_a_read() {
-        let mut reads = ColdReads::default();
+        let mut reads = DiskReads::default();
         let ticket = reads.wait(RaftIndex(5), context()).unwrap();
         assert!(reads.wait(RaftIndex(5), context()).is_none());
         assert_eq!(reads.finish(&ticket).len(), 2);
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn reads_are_bounded_and_a_lost_one_makes_room() {
-        let mut reads = ColdReads::default();
+        let mut reads = DiskReads::default();
         let tickets: Vec<_> = (0..9)
             .filter_map(|from| reads.wait(RaftIndex(from), context()))
             .collect();

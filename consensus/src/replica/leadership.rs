@@ -2,12 +2,12 @@
 
 use highwater_storage::RaftIndex;
 
-use super::{Consensus, Replica, TurnContext};
-use crate::group::Standing;
+use super::{Consensus, GroupReplica, TurnContext};
+use crate::group::ElectionState;
 use crate::machine::{Machine, Refusal, Role};
 use crate::message::Leadership;
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Sees to a change of role before anything else happens: who lost leadership answers nobody
     /// with success.
     pub(super) fn observe_role(&mut self) {
@@ -19,17 +19,17 @@ impl<M: Machine> Replica<M> {
             Role::Leader { term, .. } => Some(term),
             _ => None,
         };
-        let leads = group.standing() == Standing::Leader;
+        let leads = group.election_state() == ElectionState::Leader;
         if leads && led != Some(term) {
             self.serving_from = group.last_index();
         }
-        let role = match group.standing() {
-            Standing::Leader => Role::Leader {
+        let role = match group.election_state() {
+            ElectionState::Leader => Role::Leader {
                 term,
                 serving: group.applied().0 >= self.serving_from,
             },
-            Standing::Follower { leader } => Role::Follower { term, leader },
-            Standing::Candidate => Role::Follower { term, leader: None },
+            ElectionState::Follower { leader } => Role::Follower { term, leader },
+            ElectionState::Candidate => Role::Follower { term, leader: None },
         };
         let next_to_apply = group.applied().0.next();
         if led.is_some() && !(leads && led == Some(term)) {

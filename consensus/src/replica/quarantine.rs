@@ -2,12 +2,12 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::{Consensus, Released, Replica};
+use super::{Consensus, GroupReplica, Released};
 use crate::machine::{Machine, Refusal, Role};
 use crate::message::PeerMessage;
-use crate::{Ailment, Error};
+use crate::{Error, FailureKind};
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Ends the replica's part in its group. What was proposed may have committed or not; what was
     /// not is refused. Answers the room that refused commands held, and what a leader has to say to
     /// the one who is to lead next.
@@ -16,7 +16,7 @@ impl<M: Machine> Replica<M> {
         let Consensus::Running(group) = &self.consensus else {
             return (released, None);
         };
-        let farewell = group.farewell().map(|message| PeerMessage {
+        let step_down_notice = group.step_down_notice().map(|message| PeerMessage {
             group: self.group_id,
             message,
         });
@@ -27,7 +27,7 @@ impl<M: Machine> Replica<M> {
         let reason = error.to_string();
         let ended = Consensus::Quarantined {
             log: None,
-            ailment: error.into(),
+            failure_kind: error.into(),
             reason: reason.clone(),
         };
         if let Consensus::Running(group) = std::mem::replace(&mut self.consensus, ended)
@@ -36,7 +36,7 @@ impl<M: Machine> Replica<M> {
             *log = Some(Box::new(group.into_log()));
         }
         self.blocked = None;
-        self.seeding = None;
+        self.log_copy = None;
         self.unsubmitted = None;
         self.unsynced.clear();
         self.waiters.abandon();
@@ -51,7 +51,7 @@ impl<M: Machine> Replica<M> {
             });
         }
         self.show_quarantine();
-        (released, farewell)
+        (released, step_down_notice)
     }
 
     /// Whether it was stopped without having failed.
@@ -59,7 +59,7 @@ impl<M: Machine> Replica<M> {
         matches!(
             self.consensus,
             Consensus::Quarantined {
-                ailment: Ailment::Stopped,
+                failure_kind: FailureKind::Stopped,
                 ..
             }
         )

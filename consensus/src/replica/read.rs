@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use highwater_storage::RaftIndex;
 
-use super::Replica;
+use super::GroupReplica;
 use crate::Error;
 use crate::effects::ReadNumber;
 use crate::event::Event;
@@ -69,7 +69,7 @@ impl Reads {
     }
 }
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Answers up to where a read that begins now must see.
     pub(crate) fn read_index(&mut self, answer: ReadAnswer) {
         let refusal = match self.role {

@@ -2,14 +2,14 @@
 
 use highwater_storage::Offset;
 
-use super::{Replica, TurnContext};
+use super::{GroupReplica, TurnContext};
 use crate::effects::Write;
 use crate::event::Event;
 use crate::machine::Machine;
 use crate::snapshot::Installable;
 use crate::{Error, ReplicaId};
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// Sends the applied state to followers that need it in place of entries.
     pub(super) fn send_snapshots(&mut self, followers: Vec<ReplicaId>) -> Result<(), Error> {
         if followers.is_empty() {
@@ -47,7 +47,7 @@ impl<M: Machine> Replica<M> {
         let log_start = if self.machine.snapshot_replaces_log() {
             self.install_alone(&installable, context)?
         } else {
-            self.install_seeded(&installable, context)?
+            self.install_copied(&installable, context)?
         };
         let (group, index) = (self.group_id.0, installable.applied.index);
         tracing::info!(group, %index, "began anew after a snapshot");

@@ -8,14 +8,14 @@ use highwater_storage::{
     AppliedState, Damage, Log, LogId, LogReader, RaftIndex, RecoveredLog, Store, Term, Turn,
 };
 
-use super::fetch::ColdReads;
+use super::fetch::DiskReads;
 use super::read::Reads;
-use super::refound::refound;
-use super::{Consensus, Replica};
+use super::unclean_recovery::recover_as_sole_voter;
+use super::{Consensus, GroupReplica};
 use crate::entry::{self, Committed};
 use crate::group::Group;
 use crate::machine::{Machine, Role};
-use crate::request::{BuildMachine, FoundLog, Origin};
+use crate::request::{BuildMachine, FoundLog, LogSource};
 use crate::waiters::Waiters;
 use crate::{Config, Error, GroupId, ReplicaId};
 
@@ -26,7 +26,7 @@ const REPLAY_BYTES: u64 = 1 << 20;
 pub(crate) struct Start<M: Machine> {
     pub(crate) group: GroupId,
     pub(crate) replica: ReplicaId,
-    pub(crate) origin: Origin,
+    pub(crate) origin: LogSource,
     pub(crate) build: BuildMachine<M>,
     pub(crate) config: Arc<Config>,
     /// For the jitter of elections.
@@ -37,7 +37,7 @@ impl<M: Machine> Start<M> {
     /// Creates or takes over the log, builds the machine, joins the group. A damaged log makes a
     /// quarantined replica, which readers can still use. What is known to be committed is applied
     /// by the first
-    /// [`drive`](Replica::drive).
+    /// [`drive`](GroupReplica::drive).
     ///
     /// # Errors
     /// [`Error::Storage`] when the log cannot be created, [`Error::Members`], [`Error::Machine`]
@@ -46,12 +46,12 @@ impl<M: Machine> Start<M> {
         self,
         store: &Store,
         turn: &mut Turn,
-    ) -> Result<(Replica<M>, LogReader), Error> {
+    ) -> Result<(GroupReplica<M>, LogReader), Error> {
         let found = match &self.origin {
-            Origin::Recovered(found) | Origin::Refounded(found) => Some(found.clone()),
-            Origin::New { .. } => None,
+            LogSource::Recovered(found) | LogSource::UncleanRecovery(found) => Some(found.clone()),
+            LogSource::New { .. } => None,
         };
-        let is_refounded = matches!(self.origin, Origin::Refounded(_));
+        let is_unclean = matches!(self.origin, LogSource::UncleanRecovery(_));
         let (mut log, mut applied, damage) = open_log(self.replica, self.origin, store, turn)?;
         let reader = log.reader();
         let build = self.build;
@@ -71,16 +71,16 @@ impl<M: Machine> Start<M> {
             replica: self.replica,
             reason,
         };
-        let refounded = if is_refounded && damage.is_none() {
-            refound(&mut machine, &mut log, &applied, self.replica, turn).map(Some)
+        let recovered = if is_unclean && damage.is_none() {
+            recover_as_sole_voter(&mut machine, &mut log, &applied, self.replica, turn).map(Some)
         } else {
             Ok(None)
         };
-        let opened = match (&damage, refounded) {
+        let opened = match (&damage, recovered) {
             (Some(damage), _) => Err(Box::new((log, damaged(damage.reason.clone())))),
             (None, Err(error)) => Err(Box::new((log, error))),
-            (None, Ok(refounded)) => {
-                applied = refounded.unwrap_or(applied);
+            (None, Ok(recovered)) => {
+                applied = recovered.unwrap_or(applied);
                 Group::open(
                     self.group,
                     self.replica,
@@ -100,12 +100,13 @@ impl<M: Machine> Start<M> {
                 tracing::error!(group = self.group.0, %error, "a replica is quarantined from the start");
                 Consensus::Quarantined {
                     log: Some(Box::new(log)),
-                    ailment: (&error).into(),
+                    failure_kind: (&error).into(),
                     reason: error.to_string(),
                 }
             }
         };
-        let mut replica = Replica::begin(self.group, self.replica, machine, consensus, applied);
+        let mut replica =
+            GroupReplica::begin(self.group, self.replica, machine, consensus, applied);
         if is_damaged {
             replica.replay(damage.as_ref());
             replica.show_quarantine();
@@ -134,7 +135,7 @@ fn give_back(
     }
 }
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// A replica that has done nothing yet; `captured` is the state that its machine was made from.
     fn begin(
         group_id: GroupId,
@@ -158,8 +159,8 @@ impl<M: Machine> Replica<M> {
             unsubmitted: None,
             unsynced: VecDeque::new(),
             captured,
-            cold_reads: ColdReads::default(),
-            seeding: None,
+            disk_reads: DiskReads::default(),
+            log_copy: None,
             written_ahead: None,
             blocked: None,
             is_held_up: false,
@@ -204,12 +205,12 @@ impl<M: Machine> Replica<M> {
 
 fn open_log(
     replica: ReplicaId,
-    origin: Origin,
+    origin: LogSource,
     store: &Store,
     turn: &mut Turn,
 ) -> Result<(Log, AppliedState, Option<Damage>), Error> {
     match origin {
-        Origin::Recovered(found) | Origin::Refounded(found) => {
+        LogSource::Recovered(found) | LogSource::UncleanRecovery(found) => {
             let RecoveredLog {
                 log,
                 applied,
@@ -217,7 +218,7 @@ fn open_log(
             } = *found.take().ok_or(Error::LogTaken { replica })?;
             Ok((log, applied, damage))
         }
-        Origin::New {
+        LogSource::New {
             spec,
             members,
             snapshot,

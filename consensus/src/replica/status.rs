@@ -1,11 +1,11 @@
 //! How a replica stands, for who asks.
 
-use super::{Consensus, Replica};
+use super::{Consensus, GroupReplica};
 use crate::Members;
 use crate::machine::Machine;
 use crate::request::{Failure, ReplicaStatus};
 
-impl<M: Machine> Replica<M> {
+impl<M: Machine> GroupReplica<M> {
     /// How it stands; `None` when its log is gone.
     pub(crate) fn status(&self) -> Option<ReplicaStatus> {
         let (log, term, commit, applied, members, failure) = match &self.consensus {
@@ -19,7 +19,7 @@ impl<M: Machine> Replica<M> {
             ),
             Consensus::Quarantined {
                 log,
-                ailment,
+                failure_kind,
                 reason,
             } => {
                 let log = log.as_deref()?;
@@ -31,7 +31,7 @@ impl<M: Machine> Replica<M> {
                     self.captured.index,
                     Members::as_of(&self.captured),
                     Some(Failure {
-                        ailment: *ailment,
+                        failure_kind: *failure_kind,
                         reason: reason.clone(),
                     }),
                 )
@@ -52,8 +52,8 @@ impl<M: Machine> Replica<M> {
                 .flatten()
                 .unwrap_or_default(),
             next_offset: log.next_offset(),
-            is_asleep: match &self.consensus {
-                Consensus::Running(group) => group.is_asleep(),
+            is_quiescent: match &self.consensus {
+                Consensus::Running(group) => group.is_quiescent(),
                 Consensus::Quarantined { .. } => false,
             },
             followers: match &self.consensus {
@@ -61,7 +61,7 @@ impl<M: Machine> Replica<M> {
                 Consensus::Quarantined { .. } => Vec::new(),
             },
             members,
-            seeding: self.seeding_progress(),
+            log_copy: self.log_copy_progress(),
             members_since: match &self.consensus {
                 Consensus::Running(group) => group.members_since(),
                 Consensus::Quarantined { .. } => self.captured.index,

@@ -3,7 +3,7 @@
 use super::Shard;
 use crate::machine::Machine;
 use crate::registry::Slot;
-use crate::replica::Replica;
+use crate::replica::GroupReplica;
 use crate::request::Answer;
 
 /// Leaderships that one caller wants elsewhere.
@@ -82,7 +82,7 @@ impl<M: Machine> Shard<M> {
     }
 
     fn leads(&self, slot: Slot) -> bool {
-        self.replicas.get(slot).is_some_and(Replica::leads)
+        self.replicas.get(slot).is_some_and(GroupReplica::leads)
     }
 
     /// Whether a replica that led leads still, or knows of nobody who does: its vote may be needed.

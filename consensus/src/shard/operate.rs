@@ -6,11 +6,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use highwater_storage::{CapturedLog, Log, LogId, RecoveredLog};
 
 use super::{Shard, message_of};
+use crate::log_copy::SourceRefusal;
 use crate::machine::Machine;
 use crate::registry::Slot;
-use crate::replica::{Replica, Start, TurnContext};
+use crate::replica::{GroupReplica, Start, TurnContext};
 use crate::request::{FoundLog, Operation, Started};
-use crate::seeding::SourceRefusal;
 use crate::{Error, GroupId, ReplicaId};
 
 impl<M: Machine> Shard<M> {
@@ -40,7 +40,7 @@ impl<M: Machine> Shard<M> {
                 let stopped = slot.map(|slot| self.quarantine(slot, &Error::Stopped));
                 drop(answer.send(stopped));
             }
-            Operation::Release {
+            Operation::Unload {
                 group,
                 replica,
                 answer,
@@ -95,10 +95,10 @@ impl<M: Machine> Shard<M> {
                 Ok(())
             }),
             Operation::CampaignIfCold { group } => {
-                self.with_group(group, Replica::campaign_if_cold);
+                self.with_group(group, GroupReplica::campaign_if_cold);
             }
             Operation::Campaign { group } => {
-                self.with_group(group, Replica::campaign_if_leaderless);
+                self.with_group(group, GroupReplica::campaign_if_leaderless);
             }
             Operation::ReadIndex { group, answer } => match self.slot(group) {
                 Ok(slot) => self.with(slot, |replica| {
@@ -128,7 +128,7 @@ impl<M: Machine> Shard<M> {
                 };
                 self.transfer_away(slots, answer);
             }
-            Operation::LeaderLost { group } => self.with_group(group, Replica::leader_lost),
+            Operation::LeaderLost { group } => self.with_group(group, GroupReplica::leader_lost),
             Operation::LeadersLost { replicas } => {
                 self.with_members(&replicas, |replica| replica.members_lost(&replicas));
             }
@@ -152,13 +152,13 @@ impl<M: Machine> Shard<M> {
                 from,
                 answer,
             } => match self.slot(group) {
-                Ok(slot) => self.with(slot, |seeded| {
-                    drop(answer.send(seeded.stage(replica, from)));
+                Ok(slot) => self.with(slot, |log_copied| {
+                    drop(answer.send(log_copied.stage(replica, from)));
                     Ok(())
                 }),
                 Err(error) => drop(answer.send(Err(error))),
             },
-            Operation::Seeded(pulled) => {
+            Operation::LogCopied(pulled) => {
                 self.with_group(pulled.pull.group, |replica| replica.pulled(pulled));
             }
             Operation::Source {
@@ -173,13 +173,13 @@ impl<M: Machine> Shard<M> {
                 let source = asked.map(|asked| asked.source(replica, to, upto));
                 drop(answer.send(source.unwrap_or(Err(SourceRefusal::NotHere))));
             }
-            Operation::SeedingProgress {
+            Operation::LogCopyProgress {
                 group,
                 to,
                 progress,
-            } => self.with_group(group, |replica| replica.seeding_goes_on(to, progress)),
-            Operation::SeedingFailed { group, to } => {
-                self.with_group(group, |replica| replica.seeding_failed(to));
+            } => self.with_group(group, |replica| replica.log_copy_progressed(to, progress)),
+            Operation::LogCopyFailed { group, to } => {
+                self.with_group(group, |replica| replica.log_copy_failed(to));
             }
             Operation::Status { group, answer } => {
                 drop(answer.send(self.status(group)));
@@ -217,7 +217,7 @@ impl<M: Machine> Shard<M> {
     fn with_members(
         &mut self,
         members: &HashSet<ReplicaId>,
-        event: impl Fn(&mut Replica<M>) -> Result<(), Error>,
+        event: impl Fn(&mut GroupReplica<M>) -> Result<(), Error>,
     ) {
         for slot in self.replicas.slots() {
             let replica = self.replicas.get(slot);
@@ -238,7 +238,11 @@ impl<M: Machine> Shard<M> {
     fn take_up(&mut self, group: GroupId, replica: ReplicaId) -> Result<Option<FoundLog>, Error> {
         let slot = self.replicas.slot_of_replica(replica);
         let slot = slot.ok_or(Error::UnknownGroup(group))?;
-        if self.replicas.get(slot).is_some_and(Replica::is_stopped) {
+        if self
+            .replicas
+            .get(slot)
+            .is_some_and(GroupReplica::is_stopped)
+        {
             return Ok(self.release(replica));
         }
         if self.replicas.take_up(slot) {
@@ -298,7 +302,7 @@ impl<M: Machine> Shard<M> {
         write_caching: bool,
         context: &mut TurnContext<'_>,
     ) -> Result<(), Error> {
-        let Some(log) = self.replicas.get_mut(slot).and_then(Replica::log_mut) else {
+        let Some(log) = self.replicas.get_mut(slot).and_then(GroupReplica::log_mut) else {
             return Ok(());
         };
         log.set_max_segment_bytes(max_segment_bytes);

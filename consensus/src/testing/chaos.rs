@@ -48,9 +48,9 @@ fn chance_loses_nothing_acknowledged_and_splits_no_log() {
     assert_eq!(played.restored, joined, "only who joins lacks entries");
 }
 
-/// Followers fall behind what was trimmed, and are seeded; those that join are, too.
+/// Followers fall behind what was trimmed, and copy the log; so do those that join.
 #[test]
-fn chance_loses_nothing_where_replicas_are_seeded() {
+fn chance_loses_nothing_where_replicas_copy_the_log() {
     let played = play_seeds(0..2 * SEEDS, "cluster 1 2 3 trims=yes");
     let joined = usize::try_from(2 * SEEDS).unwrap();
     assert!(

@@ -3,9 +3,9 @@
 //! Node `n` holds the replicas of its groups: of group `g` the one with the id `n + 100 * (g - 1)`.
 
 mod describe;
+mod log_copy;
 mod look;
 mod node;
-mod seeding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,7 @@ use self::node::{Node, Running};
 use super::machine::{Add, Seen, WordError, Words};
 use crate::machine::Timestamp;
 use crate::{
-    Acks, ColdRead, GroupId, Leadership, MemberChange, Members, Operation, Origin, Outcome,
+    Acks, DiskRead, GroupId, Leadership, LogSource, MemberChange, Members, Operation, Outcome,
     PeerMessage, ReplicaId, Reply, ReplySink, Request, snapshot,
 };
 
@@ -37,7 +37,7 @@ pub(super) struct Cluster {
     /// Whether a snapshot of a machine replaces its log.
     compacts: bool,
     /// Ticks of idleness before groups sleep, on nodes that are made from now on; 0: they never do.
-    sleep_ticks: u32,
+    quiesce_ticks: u32,
 }
 
 /// Tells the news of a node how a word was answered.
@@ -63,7 +63,7 @@ impl Stage for Cluster {
         match command.name {
             "cluster" => self.found(command),
             "sleepy" => {
-                self.sleep_ticks = u32::try_from(command.number(0)?).unwrap_or(u32::MAX);
+                self.quiesce_ticks = u32::try_from(command.number(0)?).unwrap_or(u32::MAX);
                 Ok(vec![])
             }
             "asleep" => self.asleep(command),
@@ -161,16 +161,16 @@ impl Cluster {
         learners: &[u64],
         write_caching: bool,
     ) -> Result<Vec<String>, String> {
-        let (compacts, sleep_ticks) = (self.compacts, self.sleep_ticks);
+        let (compacts, quiesce_ticks) = (self.compacts, self.quiesce_ticks);
         let node = self
             .nodes
             .entry(number)
-            .or_insert_with(|| Node::new(number, compacts, sleep_ticks));
+            .or_insert_with(|| Node::new(number, compacts, quiesce_ticks));
         if node.running.is_none() {
             node.open(number)?;
         }
         let ids = |nodes: &[u64]| nodes.iter().map(|node| replica_of(*node, group)).collect();
-        let origin = Origin::New {
+        let origin = LogSource::New {
             spec: LogSpec {
                 directory: format!("topics/t/{group}-{number}"),
                 max_segment_bytes: 64 << 10,
@@ -235,7 +235,7 @@ impl Cluster {
         let mut said = self.news(number)?;
         said.extend(answers);
         said.extend(self.note_pulls(number, report.pulls)?);
-        let finished = report.cold_reads.into_iter().map(ColdRead::run);
+        let finished = report.disk_reads.into_iter().map(DiskRead::run);
         let finished: Vec<_> = finished.collect();
         self.running(number)?.inbox.operations.extend(finished);
         for message in report.messages {

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use super::machine::{Add, Seen, WordError, Words};
 use crate::machine::Refusal;
 use crate::{
-    Acks, Ailment, Config, FoundLog, GroupId, Instruments, MemberChange, Members, NoPeers,
-    Operation, Origin, Outcome, ReplicaId, ReplicaStatus, Reply, Request, ShardThreads, Shards,
+    Acks, Config, FailureKind, FoundLog, GroupId, Instruments, LogSource, MemberChange, Members,
+    NoPeers, Operation, Outcome, ReplicaId, ReplicaStatus, Reply, Request, ShardThreads, Shards,
     ShardsSpec, Started,
 };
 
@@ -56,7 +56,7 @@ fn start(store: Arc<Store>) -> (Shards<Words>, ShardThreads<Words>) {
     for group in 1..=GROUPS {
         let (answer, started) = oneshot::channel();
         let replica = ReplicaId(group);
-        let origin = Origin::New {
+        let origin = LogSource::New {
             spec: LogSpec {
                 directory: format!("topics/t/0-{group}"),
                 max_segment_bytes: 64 << 10,
@@ -212,7 +212,7 @@ fn try_start(
     let operation = Operation::Start {
         group: GroupId(1),
         replica: ReplicaId(1),
-        origin: Origin::Recovered(found.clone()),
+        origin: LogSource::Recovered(found.clone()),
         build: Box::new(move |_, applied| {
             if fails {
                 return Err("not now".to_owned());
@@ -302,7 +302,12 @@ fn damage_that_is_met_while_entries_are_applied_is_told_as_damage() {
     let (shards, threads) = start_shards(store);
     try_start(&shards, &FoundLog::new(log), false).unwrap();
     let failure = status(&shards, GroupId(1)).failure.unwrap();
-    assert_eq!(failure.ailment, Ailment::Damaged, "{}", failure.reason);
+    assert_eq!(
+        failure.failure_kind,
+        FailureKind::Damaged,
+        "{}",
+        failure.reason
+    );
     threads.stop();
 }
 
@@ -337,7 +342,7 @@ fn a_deleted_replica_is_gone_when_that_is_durable() {
 }
 
 /// Starts replica 1 in a group on a log that was found.
-fn start_found(shards: &Shards<Words>, group: GroupId, origin: Origin, seen: &Seen) {
+fn start_found(shards: &Shards<Words>, group: GroupId, origin: LogSource, seen: &Seen) {
     let (answer, started) = oneshot::channel();
     let seen = seen.clone();
     let operation = Operation::Start {
@@ -395,7 +400,7 @@ fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds()
     let term = status(&shards, GroupId(1)).term;
     let (answer, released) = oneshot::channel();
     let group = GroupId(1);
-    let release = Operation::Release {
+    let release = Operation::Unload {
         group,
         replica: ReplicaId(1),
         answer,
@@ -405,7 +410,7 @@ fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds()
     let seen = Seen::default();
     // Its number decides that another shard has it.
     let again = GroupId(12);
-    start_found(&shards, again, Origin::Refounded(found), &seen);
+    start_found(&shards, again, LogSource::UncleanRecovery(found), &seen);
     let begun = status(&shards, again);
     assert!(begun.failure.is_none(), "{:?}", begun.failure);
     assert!(begun.members.is_alone(ReplicaId(1)) && begun.term.0 > term.0 + 100);
@@ -425,8 +430,11 @@ fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds()
     let late = fs.crash(CrashMode::PowerDropped, 1);
     threads.stop();
     for (fs, origin) in [
-        (early, Origin::Refounded as fn(FoundLog) -> Origin),
-        (late, Origin::Recovered),
+        (
+            early,
+            LogSource::UncleanRecovery as fn(FoundLog) -> LogSource,
+        ),
+        (late, LogSource::Recovered),
     ] {
         let Opened { store, logs, .. } = open(&fs);
         let mut logs = logs.into_iter();

@@ -19,7 +19,7 @@
 //! | 7 snapshot installed | index u64, term u64, next offset u64, log start u64, conf state, snapshot |
 //! | 8 spec changed | max segment bytes u64, write caching u8 |
 //! | 9 segment synced | generation u32, zero u32, then the end: position, next index, term, next offset, max timestamp, u64 each |
-//! | 10 log seeded | applied index u64, term u64, log start u64, conf state, snapshot, then first index u64, offset there u64, term before u64, terms (count u32; first index, term u64 each), segments (count u32; as 3 and 9 have them: opening, end) |
+//! | 10 log copied | applied index u64, term u64, log start u64, conf state, snapshot, then first index u64, offset there u64, term before u64, terms (count u32; first index, term u64 each), segments (count u32; as 3 and 9 have them: opening, end) |
 //!
 //! A record is never checked by itself: its group's CRC covers it. Decoding still bounds every
 //! length by what is there, because a journal may have been written by anybody.
@@ -81,7 +81,7 @@ pub(crate) enum Record {
     },
     /// The log begins anew with frames that came from elsewhere and are durable in these segments:
     /// what it held before is gone.
-    LogSeeded {
+    LogCopied {
         log: LogId,
         applied: AppliedState,
         log_start: Offset,
@@ -115,7 +115,7 @@ impl Record {
             | Self::HardStateSet { log, .. }
             | Self::FramesWritten { log, .. }
             | Self::SnapshotInstalled { log, .. }
-            | Self::LogSeeded { log, .. }
+            | Self::LogCopied { log, .. }
             | Self::SpecChanged { log, .. }
             | Self::SegmentSynced { log, .. } => *log,
         }
@@ -132,7 +132,7 @@ impl Record {
             Self::SnapshotInstalled { .. } => 7,
             Self::SpecChanged { .. } => 8,
             Self::SegmentSynced { .. } => 9,
-            Self::LogSeeded { .. } => 10,
+            Self::LogCopied { .. } => 10,
         }
     }
 
@@ -203,7 +203,7 @@ impl Record {
                 put_u64(out, u64::from(generation.0));
                 end.encode(out);
             }
-            Self::LogSeeded {
+            Self::LogCopied {
                 applied,
                 log_start,
                 start,
@@ -311,12 +311,12 @@ impl Record {
                 generation: Generation::decode(body)?,
                 end: SegmentEnd::decode(body)?,
             },
-            10 => Self::decode_seeded(log, body)?,
+            10 => Self::decode_copied(log, body)?,
             _ => return None,
         })
     }
 
-    fn decode_seeded(log: LogId, body: &mut Cursor) -> Option<Self> {
+    fn decode_copied(log: LogId, body: &mut Cursor) -> Option<Self> {
         let (index, term) = (RaftIndex(body.u64()?), Term(body.u64()?));
         let log_start = Offset(body.u64()?);
         let applied = AppliedState {
@@ -336,7 +336,7 @@ impl Record {
         let segments = (0..body.count(2 * SEGMENT_FACT_BYTES)?)
             .map(|_| Some((SegmentSpec::decode(body)?, SegmentEnd::decode(body)?)))
             .collect::<Option<_>>()?;
-        Some(Self::LogSeeded {
+        Some(Self::LogCopied {
             log,
             applied,
             log_start,
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_a_seeded_log_are_these() {
+    fn bytes_of_a_copied_log_are_these() {
         let spec = SegmentSpec {
             generation: Generation(3),
             salt: 4,
@@ -453,7 +453,7 @@ mod tests {
             base_offset: Offset(6),
             file_bytes: 8192,
         };
-        let record = Record::LogSeeded {
+        let record = Record::LogCopied {
             log: LogId(7),
             applied: AppliedState {
                 index: RaftIndex(9),
@@ -659,7 +659,7 @@ mod tests {
                 .prop_map(|(log, applied, numbers, terms, segments)| {
                     let [log_start, index, offset, term_before] = numbers;
                     let terms = terms.into_iter();
-                    Record::LogSeeded {
+                    Record::LogCopied {
                         log,
                         applied,
                         log_start: Offset(log_start),

@@ -141,7 +141,7 @@ impl Log {
             .iter()
             .map(|segment| (*segment.spec(), segment.end()));
         let (index, term) = (applied.index, applied.term);
-        turn.add(&Record::LogSeeded {
+        turn.add(&Record::LogCopied {
             log: self.id(),
             applied,
             log_start,

@@ -178,7 +178,7 @@ impl LogReplay {
                 };
                 self.begin_anew(applied, start, log_start, group);
             }
-            Record::LogSeeded {
+            Record::LogCopied {
                 applied,
                 log_start,
                 start,
@@ -188,7 +188,7 @@ impl LogReplay {
             } => {
                 if self.begin_anew(applied, start, log_start, group) {
                     self.terms = terms;
-                    self.add_seeded(segments);
+                    self.add_copied(segments);
                 }
             }
             Record::SpecChanged {
@@ -254,7 +254,7 @@ impl LogReplay {
     }
 
     /// Takes segments that are durable as far as they go.
-    fn add_seeded(&mut self, segments: Vec<(SegmentSpec, SegmentEnd)>) {
+    fn add_copied(&mut self, segments: Vec<(SegmentSpec, SegmentEnd)>) {
         for (spec, end) in segments {
             self.next_generation = self.next_generation.max(spec.generation.next());
             let mut replay = SegmentReplay::new(spec, None);

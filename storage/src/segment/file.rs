@@ -21,7 +21,7 @@ pub(crate) struct Segment {
     pub(super) files: Arc<SegmentFiles>,
     log: LogId,
     spec: SegmentSpec,
-    place: Mutex<Place>,
+    place: Mutex<IndexEntry>,
     frames: Mutex<Frames>,
     /// Whether bytes were written that no sync covers. Such a file stays open, so that an error of
     /// the disk finds somebody to tell.
@@ -38,7 +38,7 @@ pub(crate) struct Segment {
 
 /// Where the file is, and its handle while it is open.
 #[derive(Debug)]
-struct Place {
+struct IndexEntry {
     path: PathBuf,
     opened: Option<Arc<Opened>>,
     /// Every map that was made and may live on in slices.
@@ -75,7 +75,7 @@ impl Segment {
             files,
             log,
             spec,
-            place: Mutex::new(Place {
+            place: Mutex::new(IndexEntry {
                 path,
                 opened: None,
                 maps: Vec::new(),

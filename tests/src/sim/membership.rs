@@ -1,4 +1,4 @@
-//! Replicas that move: a new one, under a new id, joins as a learner and is seeded; when it is
+//! Replicas that move: a new one, under a new id, joins as a learner and copies the log; when it is
 //! there, one joint change makes it a voter and takes an old one out; what is out is deleted.
 
 use highwater_broker::partition::Standing;

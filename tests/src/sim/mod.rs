@@ -15,10 +15,10 @@
 //! Some runs have a coordinator of consumer groups beside the partitions, to which a `committer`
 //! commits offsets. In some, records grow old and clocks are days off (`ageing`).
 //!
-//! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `mending` and
-//! `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
+//! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `replica_repair`
+//! and `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
 //! (disks) are the judges. `node`, `process`, `checkpointing`, `disk` and `threads` stand in for a
-//! broker's threads, `seeding` for what copies logs from broker to broker.
+//! broker's threads, `log_copy` for what copies logs from broker to broker.
 //!
 //! Left out: the services and the network code above the shard, the controller, write caching,
 //! damage to a running broker's files, to the end of a journal, and to a replica that is being
@@ -36,16 +36,16 @@ mod durable;
 mod ending;
 mod harm;
 mod ledger;
+mod log_copy;
 mod membership;
-mod mending;
 mod network;
 mod node;
 mod perils;
 mod plan;
 mod process;
 mod producer;
+mod replica_repair;
 mod schedule;
-mod seeding;
 mod threads;
 mod trace;
 mod traffic;

@@ -59,13 +59,13 @@ impl Network {
     }
 
     /// Ends all cuts.
-    pub(super) fn mend(&mut self) {
+    pub(super) fn repair(&mut self) {
         self.cut.clear();
     }
 
     /// From now on everything arrives, once and in order.
     pub(super) fn heal(&mut self) {
-        self.mend();
+        self.repair();
         self.is_healed = true;
     }
 }

@@ -156,7 +156,7 @@ impl World {
             }
         }
         let lasts = self.fate.within(200 * MS..=6 * SECOND);
-        self.schedule.after(lasts, Event::Mend);
+        self.schedule.after(lasts, Event::Repair);
     }
 
     /// The disk fails at something, once or from then on. The broker is started anew after a while,

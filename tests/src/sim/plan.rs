@@ -51,7 +51,7 @@ pub(super) enum Peril {
     /// Drawn apart from the others.
     Damage,
     /// A whole disk is lost and replaced, and soon after the power of all. Only where there is
-    /// damage, which is mended.
+    /// damage, which is repaired.
     DiskLost,
     /// A clock is set days off, or right again. Only where records grow old.
     ClockSet,
@@ -214,9 +214,9 @@ impl Plan {
             uncommitted_bytes: append_message_bytes.max(*chance.pick(&[8 << 10, 1 << 20])),
             apply_bytes: *chance.pick(&[256, 16 << 20]),
             // Groups sleep only where somebody watches over the brokers, and nobody does here.
-            sleep_ticks: 0,
-            seeding_ticks: 20,
-            seeding_bytes: *chance.pick(&[16 << 10, 256 << 20]),
+            quiesce_ticks: 0,
+            log_copy_ticks: 20,
+            log_copy_bytes: *chance.pick(&[16 << 10, 256 << 20]),
             ..raft::Config::default()
         }
     }

@@ -9,7 +9,7 @@ use highwater_broker::coordinator::{self, CoordinatorReplica};
 use highwater_broker::partition::{Leaderships, Limits, PartitionReplica, PartitionShared};
 use highwater_broker::raft::machine::Timestamp;
 use highwater_broker::raft::{
-    Acks, Error, FoundLog, GroupId, Inbox, Members, Operation, Origin, Outcome, PeerMessage,
+    Acks, Error, FoundLog, GroupId, Inbox, LogSource, Members, Operation, Outcome, PeerMessage,
     ReplicaId, Reply, ReplySink, Request, Shard, Started, TurnReport,
 };
 use highwater_broker::replica::{Command, Replica};
@@ -141,8 +141,8 @@ impl Process {
         let config = Arc::new(topic_config(placed.segment_bytes, self.retention_ms));
         let shared = Arc::new(PartitionShared::new(config, Arc::<Leaderships>::default()));
         let origin = match found {
-            Some(found) => Origin::Recovered(FoundLog::new(found)),
-            None => Origin::New {
+            Some(found) => LogSource::Recovered(FoundLog::new(found)),
+            None => LogSource::New {
                 spec: LogSpec {
                     directory: placed.directory(),
                     max_segment_bytes: placed.segment_bytes,

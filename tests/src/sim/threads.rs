@@ -1,7 +1,7 @@
 //! What the other threads of a simulated broker do, each at its virtual time: syncs, checkpoints,
 //! reads for followers.
 
-use highwater_broker::raft::{ColdRead, ReplicaId};
+use highwater_broker::raft::{DiskRead, ReplicaId};
 use highwater_storage::{Error as StorageError, Ticket};
 
 use super::checkpointing::Stepped;
@@ -19,7 +19,7 @@ const HEARTBEAT: u64 = 5 * MS;
 /// How long after a failure for want of room the next attempt is made.
 const RETRY: u64 = 100 * MS;
 /// Reads for followers in a thousand that get lost.
-const COLD_READS_LOST_PER_MILLE: u64 = 20;
+const DISK_READS_LOST_PER_MILLE: u64 = 20;
 
 impl World {
     pub(super) fn begin_sync(&mut self, id: NodeId) -> Checked {
@@ -173,16 +173,16 @@ impl World {
     }
 
     /// Reads for followers take their time, and a reader that has too much to do loses some.
-    pub(super) fn begin_cold_read(&mut self, id: NodeId, read: ColdRead) {
-        let is_lost = self.jitter.per_mille(COLD_READS_LOST_PER_MILLE);
+    pub(super) fn begin_disk_read(&mut self, id: NodeId, read: DiskRead) {
+        let is_lost = self.jitter.per_mille(DISK_READS_LOST_PER_MILLE);
         let takes = self.jitter.within(20..=10 * MS);
         if !is_lost || self.calm_since.is_some() {
-            let event = Event::ColdRead(id, self.nodes[id.0].life, Box::new(read));
+            let event = Event::DiskRead(id, self.nodes[id.0].life, Box::new(read));
             self.schedule.after(takes, event);
         }
     }
 
-    pub(super) fn finish_cold_read(&mut self, id: NodeId, read: ColdRead) {
+    pub(super) fn finish_disk_read(&mut self, id: NodeId, read: DiskRead) {
         if let Some(process) = &mut self.nodes[id.0].process {
             process.operate(read.run());
             self.plan_turn(id);

@@ -390,7 +390,7 @@ impl World {
     }
 
     /// Somebody trims a group, mostly no further than every replica has applied; where it is
-    /// further, replicas that are behind are seeded.
+    /// further, replicas that are behind copy the log.
     pub(super) fn trim(&mut self) {
         if self.calm_since.is_some() {
             return;

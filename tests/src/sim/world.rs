@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_broker::partition::Standing;
-use highwater_broker::raft::{ColdRead, Members, PeerMessage, ReplicaId};
+use highwater_broker::raft::{DiskRead, Members, PeerMessage, ReplicaId};
 
 use super::ageing::Ageing;
 use super::attempt::Attempt;
@@ -12,15 +12,15 @@ use super::bug::Bug;
 use super::chance::Chance;
 use super::committer::Committer;
 use super::ledger::Ledger;
+use super::log_copy::Pulling;
 use super::membership::Move;
-use super::mending;
 use super::network::Network;
 use super::node::{Node, Placed};
 use super::plan::{COORDINATOR_GROUP, NodeId, Plan};
 use super::process::Turned;
 use super::producer::{AttemptId, Producer};
+use super::replica_repair;
 use super::schedule::{MS, Schedule, Time};
-use super::seeding::Pulling;
 use super::trace::Trace;
 use super::traffic::Told;
 use super::violation::{Check, Checked, broken};
@@ -39,7 +39,7 @@ pub(super) enum Event {
     EndSync(NodeId, u64),
     Heartbeat(NodeId, u64, u64),
     Checkpoint(NodeId, u64),
-    ColdRead(NodeId, u64, Box<ColdRead>),
+    DiskRead(NodeId, u64, Box<DiskRead>),
     Pull(NodeId, u64, Box<Pulling>),
     Upkeep(NodeId, u64),
     Restart(NodeId),
@@ -55,11 +55,11 @@ pub(super) enum Event {
     Read,
     Trim,
     Move,
-    MendReplicas,
+    RepairReplicas,
     Beat,
     Peril,
     LosePower,
-    Mend,
+    Repair,
     EndTrouble,
     Judge,
 }
@@ -137,7 +137,7 @@ impl World {
         world.add_clients();
         world.schedule.after(world.plan.peril_gap, Event::Peril);
         world.schedule.after(world.plan.trouble, Event::EndTrouble);
-        world.begin_mending();
+        world.begin_repair();
         world.add_committer(chance.split());
         world.begin_ageing();
         world
@@ -178,7 +178,7 @@ impl World {
             | Event::Heartbeat(node, life, _)
             | Event::Checkpoint(node, life)
             | Event::Upkeep(node, life)
-            | Event::ColdRead(node, life, _)
+            | Event::DiskRead(node, life, _)
             | Event::Pull(node, life, _) => self.happen_to(node, life, event),
             Event::Deliver(node, _) | Event::Request(node, _) if self.is_paused(node) => {
                 self.nodes[node.0].unread.push(event);
@@ -226,8 +226,8 @@ impl World {
                 self.step_moves();
                 Ok(())
             }
-            Event::MendReplicas => {
-                self.mend_replicas();
+            Event::RepairReplicas => {
+                self.repair_replicas();
                 Ok(())
             }
             Event::Beat => {
@@ -242,9 +242,9 @@ impl World {
                 }
                 Ok(())
             }
-            Event::Mend => {
+            Event::Repair => {
                 self.note(format_args!("the network is whole again"));
-                self.network.mend();
+                self.network.repair();
                 Ok(())
             }
             Event::EndShortage(node) => {
@@ -300,8 +300,8 @@ impl World {
             Event::EndSync(..) => self.end_sync(id),
             Event::Heartbeat(_, _, syncs) => self.heartbeat(id, syncs),
             Event::Checkpoint(..) => self.step_checkpoint(id),
-            Event::ColdRead(_, _, read) => {
-                self.finish_cold_read(id, *read);
+            Event::DiskRead(_, _, read) => {
+                self.finish_disk_read(id, *read);
                 Ok(())
             }
             Event::Pull(_, _, pulling) => self.step_pull(id, *pulling),
@@ -378,8 +378,8 @@ impl World {
         for message in report.messages {
             self.send(id, message)?;
         }
-        for read in report.cold_reads {
-            self.begin_cold_read(id, read);
+        for read in report.disk_reads {
+            self.begin_disk_read(id, read);
         }
         for pull in report.pulls {
             self.begin_pull(id, pull);
@@ -422,7 +422,7 @@ impl World {
                     let status = process.shard.status(*group);
                     let failure = status.and_then(|status| status.failure);
                     if self.damaged.contains(&hosted.replica)
-                        && failure.as_ref().is_some_and(mending::is_of_damage)
+                        && failure.as_ref().is_some_and(replica_repair::is_of_damage)
                     {
                         continue;
                     }

@@ -17,12 +17,12 @@ use super::{ControllerStart, JOIN_PAUSE};
 use crate::controller::{CONTROLLER_GROUP, ControllerLogs, Start};
 use crate::health::{HealthFinding, HealthState, finding};
 use crate::node::joining::Registered;
-use crate::node::set_back::{Testimony, Verdict};
+use crate::node::stale_directory::{Testimony, Verdict};
 use crate::node::{Error, blocking, joining};
 use crate::raft::{FoundLog, Members, Operation, ReplicaId};
 
 /// Why a replica in an old copy of the data directory is of no use.
-const SET_BACK: &str = "the data directory was set back to an old copy";
+const STALE_DIRECTORY: &str = "the data directory was set back to an old copy";
 
 /// A replica of the controller group whose place another one takes, and its log, where it never
 /// started.
@@ -88,7 +88,7 @@ impl ControllerStart<'_> {
             // Too few others are there to do without this one. If it was taken for a copy wrongly,
             // they may need it.
             if let (Some(own), Some(testimony)) = (&newest, &testimony)
-                && reason == SET_BACK
+                && reason == STALE_DIRECTORY
                 && !self.is_copy(testimony).await?
             {
                 self.me.lost_controller_replica = None;
@@ -124,7 +124,7 @@ impl ControllerStart<'_> {
             Some(testimony) => self.is_copy(testimony).await?,
             None => self.me.is_set_back,
         };
-        Ok(is_copy.then(|| SET_BACK.to_owned()))
+        Ok(is_copy.then(|| STALE_DIRECTORY.to_owned()))
     }
 
     /// Whether the data directory is an old copy of itself, as far as the others can tell now.
@@ -143,7 +143,7 @@ impl ControllerStart<'_> {
         if let Verdict::Copy { known } = verdict
             && !self.me.is_set_back
         {
-            self.note_set_back(known).await?;
+            self.note_stale_directory(known).await?;
         }
         if verdict == Verdict::Whole && self.me.is_set_back && testimony.last_start > 0 {
             warn!(
@@ -165,7 +165,7 @@ impl ControllerStart<'_> {
 
     /// The data directory is an old copy of itself: the cluster knows of its start `known`. That is
     /// noted before anybody is told, so that no later start takes it for intact.
-    async fn note_set_back(&mut self, known: u64) -> Result<(), Error> {
+    async fn note_stale_directory(&mut self, known: u64) -> Result<(), Error> {
         warn!(
             start_number = self.me.start.number,
             known, "the data directory is an old copy of itself"
@@ -245,7 +245,7 @@ impl ControllerStart<'_> {
                         self.make_durable().await?;
                         return Ok(Some(replica));
                     }
-                    Registered::SupersededBy(known) => self.note_set_back(known).await?,
+                    Registered::SupersededBy(known) => self.note_stale_directory(known).await?,
                 },
                 Err(error) if error.is_retriable() => {
                     warn!(%seed, %error, "waiting for another replica of the controller, which needs a \
@@ -283,8 +283,8 @@ impl ControllerStart<'_> {
                         (replica, "another replica took its place".to_owned())
                     }
                     Registered::SupersededBy(known) => {
-                        self.note_set_back(known).await?;
-                        (own, SET_BACK.to_owned())
+                        self.note_stale_directory(known).await?;
+                        (own, STALE_DIRECTORY.to_owned())
                     }
                 },
                 () = self.quarantined() => (own, "it failed; the log of this process says more".to_owned()),

@@ -17,7 +17,7 @@ use tracing::warn;
 use super::ControllerStart;
 use crate::controller::{CONTROLLER_GROUP, Command, ControllerLogs};
 use crate::node::{Error, blocking};
-use crate::raft::{FoundLog, Origin, ReplicaId};
+use crate::raft::{FoundLog, LogSource, ReplicaId};
 
 /// How long a checkpoint may take.
 const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ impl ControllerStart<'_> {
             "the controller restarts with this broker as its only member, under a new cluster id; changes that \
              others acknowledged after its last entry are lost"
         );
-        let origin = Origin::Refounded(FoundLog::new(newest));
+        let origin = LogSource::UncleanRecovery(FoundLog::new(newest));
         self.start_from(replica, origin).await?;
         let failure = self.shards.status(CONTROLLER_GROUP).await?;
         if let Some(failure) = failure.and_then(|status| status.failure) {

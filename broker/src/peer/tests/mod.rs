@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::liveness::Pulse;
 use super::shared::Asked;
-use super::{Address, Groups, Me, PEER_LISTENER, Peers, PeersSpec, serve};
+use super::{Address, Groups, LocalBroker, PEER_LISTENER, Peers, PeersSpec, serve};
 use crate::config::Config;
 use crate::controller::{
     ClusterImage, ClusterView, Command, ControllerReplica, CreateTopic, Limits, Listener as Named,
@@ -29,7 +29,7 @@ use crate::net::{HalfOpenLimits, Listener};
 use crate::partition::Leaderships;
 use crate::raft::machine::{CommittedEntry, Decision, EntryKind, Machine as _, Timestamp};
 use crate::raft::{
-    Error as RaftError, GroupId, Leadership, PeerMessage, Pulled, ReplicaId, SeedingProgress,
+    Error as RaftError, GroupId, Leadership, LogCopyProgress, PeerMessage, Pulled, ReplicaId,
     Source, SourceRefusal,
 };
 use crate::trusted_clock::{LastTime, TrustedClock};
@@ -88,9 +88,9 @@ impl Groups for Arc<Recorder> {
         0
     }
 
-    fn seeding_goes_on(&self, _group: GroupId, _to: ReplicaId, _progress: SeedingProgress) {}
+    fn log_copy_progressed(&self, _group: GroupId, _to: ReplicaId, _progress: LogCopyProgress) {}
 
-    fn seeding_failed(&self, _group: GroupId, _to: ReplicaId) {}
+    fn log_copy_failed(&self, _group: GroupId, _to: ReplicaId) {}
 }
 
 fn nobody_answers<T>() -> Asked<T> {
@@ -148,7 +148,7 @@ impl TestBroker {
         let leaderships = Arc::<Leaderships>::default();
         let peers = Peers::new(PeersSpec {
             config: &spec.config,
-            me: Me {
+            me: LocalBroker {
                 broker: BrokerId(spec.id),
                 incarnation_id: incarnation(spec.id),
                 run_id: spec.run_id,

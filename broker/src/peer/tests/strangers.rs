@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 use super::*;
 use crate::controller::CONTROLLER_GROUP;
 use crate::net::raw_codec::Raw;
-use crate::peer::me::uuid_bytes;
+use crate::peer::local_broker::uuid_bytes;
 use crate::peer::wire;
 
 async fn channel(broker: &TestBroker) -> Channel {

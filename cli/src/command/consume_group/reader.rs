@@ -70,7 +70,7 @@ impl Reader {
     }
 
     /// So many bytes were written to a pipe, and so many are still in it.
-    pub(super) fn look(&mut self, now: Instant, written_bytes: u64, unread_bytes: u64) {
+    pub(super) fn activity(&mut self, now: Instant, written_bytes: u64, unread_bytes: u64) {
         let read_bytes = written_bytes.saturating_sub(unread_bytes);
         if read_bytes > self.read_bytes {
             self.done_bytes = self.read_bytes;
@@ -135,28 +135,28 @@ mod tests {
     #[test]
     fn who_takes_more_from_a_pipe_is_done_with_what_it_had() {
         let (mut reader, now) = (reader(), Instant::now());
-        reader.look(now, 50, 50);
+        reader.activity(now, 50, 50);
         assert!(done(&mut reader).is_empty());
-        reader.look(now, 50, 20);
+        reader.activity(now, 50, 20);
         assert!(
             done(&mut reader).is_empty(),
             "it may use one of the three and go"
         );
-        reader.look(now, 50, 20);
+        reader.activity(now, 50, 20);
         assert!(done(&mut reader).is_empty());
-        reader.look(now, 50, 5);
+        reader.activity(now, 50, 5);
         assert_eq!(done(&mut reader), [0, 1, 2]);
     }
 
     #[test]
     fn who_left_something_in_the_pipe_is_busy_and_who_did_not_is_idle_after_a_while() {
         let (mut reader, now) = (reader(), Instant::now());
-        reader.look(now, 50, 10);
-        reader.look(now + 10 * IDLE, 50, 10);
+        reader.activity(now, 50, 10);
+        reader.activity(now + 10 * IDLE, 50, 10);
         assert!(done(&mut reader).is_empty());
-        reader.look(now + 10 * IDLE, 50, 0);
+        reader.activity(now + 10 * IDLE, 50, 0);
         assert_eq!(done(&mut reader), [0, 1, 2, 3]);
-        reader.look(now + 11 * IDLE, 50, 0);
+        reader.activity(now + 11 * IDLE, 50, 0);
         assert_eq!(done(&mut reader), [4]);
     }
 }

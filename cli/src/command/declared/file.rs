@@ -25,7 +25,7 @@ use crate::near_names::near_names;
 pub(super) struct Declared {
     pub(super) name: String,
     /// Where it is written.
-    pub(super) place: Place,
+    pub(super) place: SourcePosition,
     /// None: not said.
     pub(super) partitions: Option<u32>,
     /// None: not said.
@@ -36,12 +36,12 @@ pub(super) struct Declared {
 
 /// A line of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct SourcePosition {
     pub(super) file: Arc<str>,
     pub(super) line: u64,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourcePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, line {}", self.file, self.line)
     }
@@ -74,7 +74,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Declared>, Failure> {
 
 /// Puts together what several files say; each topic is in one of them, once.
 pub(super) fn merge(files: Vec<Vec<Declared>>) -> Result<Vec<Declared>, Failure> {
-    let mut places: BTreeMap<String, Place> = BTreeMap::new();
+    let mut places: BTreeMap<String, SourcePosition> = BTreeMap::new();
     let merged: Vec<Declared> = files.into_iter().flatten().collect();
     for topic in &merged {
         if let Some(first) = places.insert(topic.name.clone(), topic.place.clone()) {
@@ -86,7 +86,7 @@ pub(super) fn merge(files: Vec<Vec<Declared>>) -> Result<Vec<Declared>, Failure>
 }
 
 fn declared(file: &Arc<str>, topic: Topic) -> Result<Declared, Failure> {
-    let place = |line: u64| Place {
+    let place = |line: u64| SourcePosition {
         file: Arc::clone(file),
         line,
     };
@@ -122,13 +122,13 @@ fn declared(file: &Arc<str>, topic: Topic) -> Result<Declared, Failure> {
     })
 }
 
-fn cannot_read(place: &Place, why: impl fmt::Display) -> Failure {
+fn cannot_read(place: &SourcePosition, why: impl fmt::Display) -> Failure {
     Failure::new(format!("cannot read {place}"), why)
 }
 
 fn not_understood(file: &Arc<str>, error: &YamlError) -> Failure {
     let error = error.without_snippet();
-    let place = Place {
+    let place = SourcePosition {
         file: Arc::clone(file),
         line: error.location().map_or(1, |location| location.line()),
     };
@@ -179,9 +179,9 @@ fn beneath_aliases(mut error: &YamlError) -> &YamlError {
 mod tests {
     use super::*;
 
-    fn place(line: u64) -> Place {
+    fn place(line: u64) -> SourcePosition {
         let file = Arc::from("c.yaml");
-        Place { file, line }
+        SourcePosition { file, line }
     }
 
     fn refused(text: &str) -> String {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::TopicId;
 
-use super::file::{Declared, Place};
+use super::file::{Declared, SourcePosition};
 use crate::retention_change::Change;
 
 /// A topic as it is.
@@ -48,7 +48,7 @@ pub(super) struct Plan {
 pub(super) struct Step {
     pub(super) topic: String,
     /// Where it is declared; none where it is deleted because it is not.
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<SourcePosition>,
     pub(super) action: Action,
 }
 
@@ -91,7 +91,7 @@ pub(super) struct ConfigChange {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) topic: String,
-    pub(super) place: Place,
+    pub(super) place: SourcePosition,
     pub(super) why: String,
 }
 
@@ -260,9 +260,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn place() -> Place {
+    fn place() -> SourcePosition {
         let file = "c.yaml".into();
-        Place { file, line: 7 }
+        SourcePosition { file, line: 7 }
     }
 
     fn declared(name: &str) -> Declared {

@@ -73,7 +73,7 @@ impl Core {
                 false => problem,
             }),
         });
-        self.leave_feed(place);
+        self.leave_subscription(place);
         self.partitions[place].state = State::Halted;
         let cursor = self.cursor(place);
         self.prefetched.push(Item { cursor, content });

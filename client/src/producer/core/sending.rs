@@ -39,7 +39,7 @@ impl Core {
             self.leave_old_leader(now, lane, metadata, &mut plan);
             self.poll_lane(now, lane, metadata, connect, &mut plan);
         }
-        self.doubt_the_silent(now, &mut plan);
+        self.probe_silent_leaders(now, &mut plan);
         plan
     }
 
@@ -82,7 +82,7 @@ impl Core {
 
     /// Asks for the metadata when an answer takes long: its broker may be frozen, and the watch
     /// kept open by the same one.
-    fn doubt_the_silent(&mut self, now: Instant, plan: &mut Plan) {
+    fn probe_silent_leaders(&mut self, now: Instant, plan: &mut Plan) {
         let lanes = self.active.iter();
         let attempts = lanes.filter_map(|lane| {
             let pipelines = &self.topics[lane.topic].pipelines;
@@ -91,7 +91,7 @@ impl Core {
         let Some(oldest) = attempts.map(|(since, _)| since).min() else {
             return;
         };
-        match self.doubt.weigh(now, oldest) {
+        match self.leader_probe.weigh(now, oldest) {
             Some(at) => plan.wake_by(at),
             None => plan.wants_metadata = true,
         }

@@ -39,12 +39,12 @@ impl Cluster {
             } else {
                 String::new()
             };
-            let seeding = status.seeding.map_or_else(String::new, |seeding| {
-                let (done, total) = (seeding.done_bytes, seeding.total_bytes);
+            let log_copy = status.log_copy.map_or_else(String::new, |log_copy| {
+                let (done, total) = (log_copy.done_bytes, log_copy.total_bytes);
                 format!(", seeded with {done} of {total} bytes")
             });
             said.push(format!(
-                "{number}: {role}, term {}, commit {}, applied {}{first}, last {}, members {}{seeding}",
+                "{number}: {role}, term {}, commit {}, applied {}{first}, last {}, members {}{log_copy}",
                 status.term,
                 status.commit,
                 status.applied,
@@ -62,7 +62,7 @@ impl Cluster {
         for number in numbers(command, &command.arguments)? {
             let running = self.running(number)?;
             let status = running.shard.status(group).ok_or("no such group")?;
-            let what = if status.is_asleep {
+            let what = if status.is_quiescent {
                 "sleeps"
             } else {
                 "is awake"
@@ -101,8 +101,8 @@ impl Cluster {
             };
             let sync = if follower.is_in_sync { "in" } else { "not in" };
             let (replica, matched) = (follower.replica.0, follower.matched);
-            let seeding = follower.seeding.map_or("", |_| ", being seeded");
-            format!("{kind} {replica} has {matched} and is {sync} sync{seeding}")
+            let log_copy = follower.log_copy.map_or("", |_| ", being seeded");
+            format!("{kind} {replica} has {matched} and is {sync} sync{log_copy}")
         });
         Ok(followers.collect())
     }

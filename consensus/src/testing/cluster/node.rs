@@ -11,7 +11,7 @@ use super::replica_of;
 use crate::machine::Timestamp;
 use crate::testing::machine::{Seen, Words};
 use crate::{
-    Config, Error, FoundLog, GroupId, Inbox, Leadership, Operation, Origin, Receiving, Shard,
+    Config, Error, FoundLog, GroupId, Inbox, Leadership, LogSource, Operation, Receiving, Shard,
 };
 
 pub(super) struct Node {
@@ -20,7 +20,7 @@ pub(super) struct Node {
     /// `None` after a crash.
     pub(super) running: Option<Running>,
     /// Ticks of idleness before groups sleep.
-    pub(super) sleep_ticks: u32,
+    pub(super) quiesce_ticks: u32,
     /// Whether no sync ends.
     pub(super) is_stuck: bool,
     /// By group.
@@ -46,9 +46,9 @@ pub(super) struct Running {
 pub(super) type Answered<T> = oneshot::Receiver<Result<T, Error>>;
 
 impl Node {
-    pub(super) fn new(number: u64, compacts: bool, sleep_ticks: u32) -> Self {
+    pub(super) fn new(number: u64, compacts: bool, quiesce_ticks: u32) -> Self {
         Self {
-            sleep_ticks,
+            quiesce_ticks,
             compacts,
             fs: SimFs::new(number),
             running: None,
@@ -68,7 +68,7 @@ impl Node {
             .map_err(|error| error.to_string())?;
         let shard = Shard::new(
             Arc::clone(&opened.store),
-            Arc::new(config(self.sleep_ticks)),
+            Arc::new(config(self.quiesce_ticks)),
             random,
         );
         self.running = Some(Running {
@@ -83,12 +83,17 @@ impl Node {
         });
         for log in opened.logs {
             let group = log.log.id().0 / 100 + 1;
-            self.start(number, group, Origin::Recovered(FoundLog::new(log)))?;
+            self.start(number, group, LogSource::Recovered(FoundLog::new(log)))?;
         }
         Ok(())
     }
 
-    pub(super) fn start(&mut self, number: u64, group: u64, origin: Origin) -> Result<(), String> {
+    pub(super) fn start(
+        &mut self,
+        number: u64,
+        group: u64,
+        origin: LogSource,
+    ) -> Result<(), String> {
         let seen = self.seen.entry(group).or_default().clone();
         let compacts = self.compacts;
         let running = self.running.as_mut().ok_or("the node is down")?;
@@ -113,9 +118,9 @@ impl Node {
 }
 
 /// Small limits, so that scripts reach them.
-fn config(sleep_ticks: u32) -> Config {
+fn config(quiesce_ticks: u32) -> Config {
     Config {
-        sleep_ticks,
+        quiesce_ticks,
         election_ticks: 5,
         heartbeat_ticks: 1,
         election_jitter_ticks: 3,
@@ -127,7 +132,7 @@ fn config(sleep_ticks: u32) -> Config {
         handovers: 1,
         catch_ups: 1,
         snapshot_ticks: 4,
-        seeding_ticks: 4,
+        log_copy_ticks: 4,
         catchup_bytes: 0,
         ..Config::default()
     }

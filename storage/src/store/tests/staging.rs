@@ -35,7 +35,7 @@ fn staged(log: &mut Log) -> Staged {
     staging.finish().unwrap()
 }
 
-fn seeded_entries() -> Vec<(u64, u64, u64)> {
+fn copied_entries() -> Vec<(u64, u64, u64)> {
     let frames = others_frames().into_iter().zip(0..);
     let entry =
         |(frame, place): (NewFrame, u64)| (frame.index.0, frame.term.0, 40 + 2 * place.max(1) - 2);
@@ -60,7 +60,7 @@ fn staged_frames_and_their_state_take_the_place_of_the_log_when_that_is_synced()
         .unwrap();
     log.append(&mut turn, &[batch(61, 5, 300)]).unwrap();
     store.submit(turn);
-    let mut expected = seeded_entries();
+    let mut expected = copied_entries();
     expected.push((61, 5, 118));
     assert_eq!(entries(&log), expected);
     let fs_before = crash(&fs, CrashMode::PowerKept);

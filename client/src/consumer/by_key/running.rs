@@ -1,0 +1,221 @@
+//! Handlers at work: which record each has, and what became of it.
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_proto::Offset;
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
+
+use super::key_queues::{KeyQueues, Ticket};
+use super::{Processed, ProcessingError};
+use crate::{ConsumedRecord, TopicPartition};
+
+/// Records that wait at a time, for each that may be processed.
+const WAITING_PER_HANDLER: usize = 64;
+
+/// So often it is told that a partition is held up by a record that was not processed.
+const HELD_UP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What became of a handler that ended.
+pub(crate) type Ended<E> = Result<(Id, Result<(), E>), JoinError>;
+
+/// A handler that runs.
+struct Running {
+    ticket: Ticket,
+    task: AbortHandle,
+}
+
+/// See the module. Dropping it ends the handlers that run.
+pub(crate) struct RunningHandlers<E> {
+    queues: KeyQueues,
+    tasks: JoinSet<Result<(), E>>,
+    running: HashMap<Id, Running>,
+    /// When to look next whether something is held up; `None` where nothing has failed.
+    look_at: Option<Instant>,
+    /// How often it was told.
+    told: usize,
+}
+
+impl<E> std::fmt::Debug for RunningHandlers<E> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RunningHandlers")
+            .field("running", &self.running.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl<E> RunningHandlers<E> {
+    pub(crate) fn new(concurrency: usize) -> Self {
+        let concurrency = concurrency.max(1);
+        Self {
+            queues: KeyQueues::new(concurrency, WAITING_PER_HANDLER),
+            tasks: JoinSet::new(),
+            running: HashMap::new(),
+            look_at: None,
+            told: 0,
+        }
+    }
+
+    /// Whether no handler runs.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// Waits until it is time for [`RunningHandlers::held_up`]; for ever where nothing has failed.
+    pub(crate) fn time_to_look(&self) -> impl Future<Output = ()> + use<E> {
+        let look_at = self.look_at;
+        async move {
+            match look_at {
+                Some(at) => tokio::time::sleep_until(at.into()).await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// The error for a partition that stands still because of a record that was not processed, if
+    /// there is one: for each in its turn.
+    pub(crate) fn held_up(&mut self) -> Result<(), ProcessingError<E>> {
+        self.look_at = Some(Instant::now() + HELD_UP_INTERVAL);
+        let held_up: Vec<_> = self.queues.held_up().collect();
+        if held_up.is_empty() {
+            return Ok(());
+        }
+        let (place, offset) = held_up[self.told % held_up.len()];
+        let error = ProcessingError::HeldUp {
+            topic: Arc::clone(&place.topic),
+            partition: place.partition,
+            offset,
+        };
+        self.told += 1;
+        Err(error)
+    }
+
+    /// Takes a record in, to be processed in its turn.
+    pub(crate) fn take_in(&mut self, record: ConsumedRecord) {
+        self.queues.push(record);
+    }
+
+    /// Begins none of a partition's records that wait. They stay unprocessed.
+    pub(crate) fn abandon(&mut self, topic: &Arc<str>, partition: u32) {
+        self.queues.abandon(&place(topic, partition));
+    }
+
+    /// Whether a record of a partition is being processed.
+    pub(crate) fn is_at(&self, topic: &Arc<str>, partition: u32) -> bool {
+        self.queues.is_running(&place(topic, partition))
+    }
+
+    /// The first record of a partition that was not processed, of those taken in; `None` when all
+    /// were.
+    pub(crate) fn lowest_unfinished(&self, topic: &Arc<str>, partition: u32) -> Option<Offset> {
+        self.queues.lowest_unfinished(&place(topic, partition))
+    }
+
+    /// Ends what is being done with records of a partition, and forgets them.
+    pub(crate) fn drop_partition(&mut self, topic: &Arc<str>, partition: u32) {
+        let place = place(topic, partition);
+        self.queues.forget(&place);
+        let of_place = self
+            .running
+            .values()
+            .filter(|one| one.ticket.place == place);
+        of_place.for_each(|one| one.task.abort());
+    }
+
+    /// Forgets partitions that were abandoned and belong to somebody else by now.
+    pub(crate) fn forget_abandoned(&mut self, is_owned: impl Fn(&str, u32) -> bool) {
+        let gone = |place: &&TopicPartition| !is_owned(&place.topic, place.partition);
+        let gone: Vec<_> = self.queues.abandoned().filter(gone).cloned().collect();
+        gone.iter().for_each(|place| self.queues.forget(place));
+    }
+
+    /// Where each partition is to be read again, for what was taken in and not processed.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = (&Arc<str>, u32, Offset)> {
+        let places = self.queues.unfinished();
+        places.map(|(place, offset)| (&place.topic, place.partition, offset))
+    }
+}
+
+impl<E: Send + 'static> RunningHandlers<E> {
+    /// Starts handlers of what may run.
+    pub(crate) fn begin<F>(&mut self, handler: impl Fn(ConsumedRecord) -> F)
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+    {
+        while let Some((ticket, record)) = self.queues.begin() {
+            let task = self.tasks.spawn(handler(record));
+            self.running.insert(task.id(), Running { ticket, task });
+        }
+    }
+
+    /// A handler's end, to wait for; and whether another record of a partition can be taken in
+    /// meanwhile. Waits for ever where no handler runs. Dropping the future loses nothing.
+    pub(crate) fn at_work(
+        &mut self,
+    ) -> (
+        impl Future<Output = Ended<E>> + '_,
+        impl Fn(&Arc<str>, u32) -> bool + '_,
+    ) {
+        let Self { queues, tasks, .. } = self;
+        let ended = async {
+            match tasks.join_next_with_id().await {
+                Some(ended) => ended,
+                None => std::future::pending().await,
+            }
+        };
+        let has_room = |topic: &Arc<str>, partition| queues.has_room(topic, partition);
+        (ended, has_room)
+    }
+
+    /// Takes up that a handler has ended. Says how far its partition is where that has moved.
+    pub(crate) fn follow(
+        &mut self,
+        ended: Ended<E>,
+    ) -> Result<Option<Processed>, ProcessingError<E>> {
+        let id = match &ended {
+            Ok((id, _)) => *id,
+            Err(error) => error.id(),
+        };
+        let ticket = self.running.remove(&id).expect("it was begun here").ticket;
+        let (topic, partition) = (Arc::clone(&ticket.place.topic), ticket.place.partition);
+        let offset = ticket.offset;
+        let error = match ended {
+            Ok((_, Ok(()))) => {
+                let finished = self.queues.finish(ticket);
+                return Ok(finished.map(|offset| Processed {
+                    topic,
+                    partition,
+                    offset,
+                }));
+            }
+            Ok((_, Err(source))) => ProcessingError::Handler {
+                topic,
+                partition,
+                offset,
+                source,
+            },
+            Err(_) => ProcessingError::Panicked {
+                topic,
+                partition,
+                offset,
+            },
+        };
+        // Of a partition that was dropped nobody wants to know.
+        if self.queues.fail(&ticket) {
+            let look_at = Instant::now() + HELD_UP_INTERVAL;
+            self.look_at.get_or_insert(look_at);
+            Err(error)
+        } else {
+            Ok(None)
+        }
+    }
+}
+
+fn place(topic: &Arc<str>, partition: u32) -> TopicPartition {
+    TopicPartition {
+        topic: Arc::clone(topic),
+        partition,
+    }
+}

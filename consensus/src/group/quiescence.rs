@@ -1,0 +1,258 @@
+//! How an idle group of several voters quiesces, and what wakes it.
+//!
+//! A leader that has had nothing to do for a while begins to quiesce: its heartbeats carry a mark.
+//! A follower that has all that the leader has, durably, sends the mark back and quiesces: it
+//! counts no ticks. When all have sent it back, the leader quiesces too. From then on nobody ticks,
+//! sends or uses the processor.
+//!
+//! Quiescence hides nothing that time would show, because others watch over the brokers: who hears
+//! that the broker of its leader is gone forgets the leader and campaigns, and a leader wakes when
+//! fewer than a quorum of its voters' brokers are up. Any message, proposal or read wakes too; a
+//! leader that is woken by a message calls all the others. What a quiescent leader does not know
+//! (that it was deposed) it could not know while active either: it acknowledges nothing without a
+//! majority.
+//!
+//! Voters on brokers that are gone need not agree, nor have everything: the group wakes when they
+//! come back, if not of the news then because they know of no leader and campaign. A learner never
+//! does, so the group waits until it has everything.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use raft::StateRole;
+use raft::eraftpb::{Message, MessageType};
+
+use super::Group;
+use crate::ReplicaId;
+
+/// How a heartbeat's context begins that asks to quiesce; the number of the attempt follows. The
+/// contexts of reads are shorter.
+const MARK: &[u8; 5] = b"sleep";
+
+/// Whether a replica is quiescent.
+#[derive(Debug, Default)]
+pub(super) struct Quiescence {
+    state: State,
+    /// Numbers the attempts of a leader.
+    attempt: u64,
+    /// Members whose brokers are gone, as far as was heard.
+    gone: Vec<ReplicaId>,
+}
+
+#[derive(Debug)]
+enum State {
+    Active {
+        /// For how many ticks a leader has had nothing to do.
+        idle_ticks: u32,
+    },
+    /// A leader asks the others whether they quiesce.
+    Quiescing {
+        /// Those who do.
+        agreed: Vec<u64>,
+    },
+    Quiescent,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self::Active { idle_ticks: 0 }
+    }
+}
+
+impl Group {
+    pub(crate) fn is_quiescent(&self) -> bool {
+        matches!(self.quiescence.state, State::Quiescent)
+    }
+
+    /// There is something to do: it does not quiesce, nor soon.
+    pub(crate) fn wake(&mut self) {
+        if self.is_quiescent() && self.node.raft.state == StateRole::Leader {
+            // The others have a whole election timeout to show that they are there.
+            self.node.raft.election_elapsed = 0;
+        }
+        self.quiescence.state = State::default();
+    }
+
+    /// Whether the broker of a member is gone, as far as was heard.
+    pub(super) fn is_gone(&self, id: ReplicaId) -> bool {
+        self.quiescence.gone.contains(&id)
+    }
+
+    /// The brokers of these replicas are gone.
+    pub(super) fn members_lost(&mut self, lost: &HashSet<ReplicaId>) {
+        let raft = &mut self.node.raft;
+        if let Some(successor) = raft.lead_transferee
+            && lost.contains(&ReplicaId(successor))
+        {
+            // Nothing is proposed while a successor is waited for.
+            raft.abort_leader_transfer();
+        }
+        for id in self.members.all() {
+            if lost.contains(&id) && !self.quiescence.gone.contains(&id) {
+                self.quiescence.gone.push(id);
+            }
+        }
+        if self.is_quiescent() && !self.has_quorum_up() {
+            self.wake_all();
+        }
+    }
+
+    /// The brokers of these replicas are back: they may have missed something, and may not know the
+    /// leader, which tells them. Waking a follower here would make it time out on a leader that is
+    /// merely quiescent.
+    pub(super) fn members_back(&mut self, back: &HashSet<ReplicaId>) {
+        let gone_before = self.quiescence.gone.len();
+        self.quiescence.gone.retain(|id| !back.contains(id));
+        let is_news = self.quiescence.gone.len() < gone_before;
+        if is_news && self.node.raft.state == StateRole::Leader {
+            self.wake_all();
+        }
+    }
+
+    /// A message that is taken came in. A heartbeat that asks to quiesce is made an ordinary one
+    /// where this replica does not want to. Answers whether it is quiescent once the message is
+    /// stepped.
+    pub(super) fn hear(&mut self, message: &mut Message) -> bool {
+        if self.is_gone(ReplicaId(message.from)) {
+            // Its broker is back, or not gone yet and may begin anew before anybody hears of that:
+            // it has to be asked again whether it is quiescent.
+            self.quiescence.gone.retain(|id| id.0 != message.from);
+            self.wake_all();
+        }
+        match message.get_msg_type() {
+            MessageType::MsgHeartbeat if message.context.starts_with(MARK) => {
+                if self.may_quiesce_as_follower(message) {
+                    return true;
+                }
+                message.context = Bytes::new();
+                self.wake();
+            }
+            // Answers to what was said before it was quiescent.
+            MessageType::MsgHeartbeatResponse
+                if self.node.raft.state == StateRole::Leader
+                    && message.term == self.node.raft.term =>
+            {
+                self.hear_answer(message);
+            }
+            _ => self.wake_all(),
+        }
+        false
+    }
+
+    /// Quiesces the replica if `agreed`, the answer of [`Group::hear`], and a leader if all
+    /// agree.
+    pub(super) fn quiesce(&mut self, agreed: bool) {
+        let sleeps = match &self.quiescence.state {
+            State::Quiescing { agreed } => {
+                let mut others = self.members.all().filter(|id| *id != self.replica);
+                let agree = others.all(|id| agreed.contains(&id.0) || self.is_gone(id));
+                agree && self.may_quiesce()
+            }
+            State::Active { .. } => agreed && self.node.raft.state == StateRole::Follower,
+            State::Quiescent => false,
+        };
+        if sleeps {
+            self.quiescence.state = State::Quiescent;
+            self.node.raft.maybe_free_inflight_buffers();
+        }
+    }
+
+    /// A tick went by for a leader.
+    pub(super) fn tick_quiescence(&mut self) {
+        let may_quiesce = self.may_quiesce();
+        match &mut self.quiescence.state {
+            state if !may_quiesce => *state = State::default(),
+            State::Active { idle_ticks } => {
+                *idle_ticks += 1;
+                if *idle_ticks >= self.config.quiesce_ticks {
+                    self.quiescence.attempt += 1;
+                    self.quiescence.state = State::Quiescing { agreed: Vec::new() };
+                }
+            }
+            State::Quiescing { .. } | State::Quiescent => {}
+        }
+    }
+
+    /// Marks the heartbeats of a quiescing leader. Those of its last tick may leave when it is
+    /// quiescent already, and must wake nobody: it would not hear of that.
+    pub(super) fn ask_to_quiesce(&self, messages: &mut [Message]) {
+        if matches!(self.quiescence.state, State::Active { .. }) {
+            return;
+        }
+        for message in messages {
+            if message.get_msg_type() == MessageType::MsgHeartbeat && message.context.is_empty() {
+                message.context = self.mark();
+            }
+        }
+    }
+
+    fn wake_all(&mut self) {
+        let was_quiescent = self.is_quiescent();
+        self.wake();
+        if was_quiescent {
+            // Only a leader has anything to say.
+            self.node.ping();
+        }
+    }
+
+    fn hear_answer(&mut self, message: &Message) {
+        if message.context == self.mark()
+            && let State::Quiescing { agreed } = &mut self.quiescence.state
+            && !agreed.contains(&message.from)
+        {
+            agreed.push(message.from);
+        }
+    }
+
+    /// Whether nothing is left to do or to tell.
+    fn may_quiesce(&self) -> bool {
+        let raft = &self.node.raft;
+        let last = raft.raft_log.last_index();
+        let has_all = |id: u64| {
+            let progress = raft.prs().get(id);
+            progress.is_some_and(|progress| {
+                progress.matched == last
+                    && (progress.committed_index == last || self.is_gone(ReplicaId(id)))
+            })
+        };
+        self.config.quiesce_ticks > 0
+            && !self.is_sole_voter()
+            && !self.is_disk_stalled
+            && self.has_settled()
+            && raft.pending_read_count() == 0
+            && self.has_quorum_up()
+            && self.members.all().all(|id| {
+                id == self.replica
+                    || has_all(id.0)
+                    || self.is_gone(id) && !self.members.learners.contains(&id)
+            })
+    }
+
+    /// Whether a follower has all that its leader has, and the leader says that this is all there
+    /// is.
+    fn may_quiesce_as_follower(&self, message: &Message) -> bool {
+        let raft = &self.node.raft;
+        let last = raft.raft_log.last_index();
+        raft.state == StateRole::Follower
+            && raft.leader_id == message.from
+            && raft.term == message.term
+            && message.commit == last
+            && raft.raft_log.persisted == last
+            && self.unsynced.is_empty()
+    }
+
+    /// Whether the brokers of a quorum of voters are up.
+    fn has_quorum_up(&self) -> bool {
+        let up = |voters: &[ReplicaId]| voters.iter().filter(|id| !self.is_gone(**id)).count();
+        let halves = [&self.members.voters, &self.members.outgoing];
+        halves
+            .iter()
+            .all(|voters| voters.is_empty() || up(voters) > voters.len() / 2)
+    }
+
+    fn mark(&self) -> Bytes {
+        [&MARK[..], &self.quiescence.attempt.to_be_bytes()]
+            .concat()
+            .into()
+    }
+}

@@ -1,0 +1,224 @@
+//! How a replica whose log is the data takes an offer, and how it serves another that does.
+
+use std::sync::{Arc, Weak};
+
+use highwater_storage::{Offset, RaftIndex, Staged, StagedFrom, Staging};
+use raft::eraftpb::Message;
+
+use super::{Consensus, GroupReplica, TurnContext};
+use crate::event::Event;
+use crate::log_copy::{Board, LogCopyProgress, Pull, Pulled, Source, SourceRefusal};
+use crate::machine::{Machine, Role};
+use crate::snapshot::{self, Installable};
+use crate::{Error, ReplicaId};
+
+/// An offer, and the frames that have to come before it.
+pub(super) struct LogCopy {
+    offer: Box<Message>,
+    upto: RaftIndex,
+    /// Dead when the pull was lost.
+    board: Weak<Board>,
+    /// The frames, once they are all there.
+    staged: Option<Staged>,
+}
+
+impl LogCopy {
+    fn is_alive(&self) -> bool {
+        self.staged.is_some() || self.board.strong_count() > 0
+    }
+}
+
+impl Drop for LogCopy {
+    fn drop(&mut self) {
+        if let Some(board) = self.board.upgrade() {
+            board.end();
+        }
+    }
+}
+
+impl<M: Machine> GroupReplica<M> {
+    /// Has pulled what an offer needs. One offer is as good as a later one: what is under way goes
+    /// on.
+    pub(super) fn take_offer(
+        &mut self,
+        offer: Box<Message>,
+        context: &mut TurnContext<'_>,
+    ) -> Result<(), Error> {
+        if self.log_copy.as_ref().is_some_and(LogCopy::is_alive) {
+            return Ok(());
+        }
+        let Installable {
+            applied,
+            next_offset,
+            ..
+        } = snapshot::open(offer.get_snapshot())?;
+        let board = Arc::new(Board::default());
+        tracing::info!(group = self.group_id.0, replica = self.id.0, index = %applied.index, "copied the log");
+        self.log_copy = Some(LogCopy {
+            offer,
+            upto: applied.index,
+            board: Arc::downgrade(&board),
+            staged: None,
+        });
+        context.pulls.push(Pull {
+            group: self.group_id,
+            replica: self.id,
+            upto: applied.index,
+            term: applied.term,
+            next_offset,
+            board,
+        });
+        self.watch_log_copy();
+        Ok(())
+    }
+
+    /// Tells whoever pulls where to pull from, or that nothing is needed any more.
+    pub(super) fn watch_log_copy(&mut self) {
+        let Some(log_copy) = &self.log_copy else {
+            return;
+        };
+        let is_needed = match &self.consensus {
+            Consensus::Running(group) => group.commit() < log_copy.upto || group.is_restoring(),
+            Consensus::Quarantined { .. } => false,
+        };
+        if !is_needed || !log_copy.is_alive() {
+            self.log_copy = None;
+        } else if let Some(board) = log_copy.board.upgrade() {
+            board.set_source(self.leader());
+        }
+    }
+
+    /// Begins to take over frames from where another log begins.
+    ///
+    /// # Errors
+    /// [`Error::NotCopyingLog`] when nothing is wanted; what storage says.
+    pub(crate) fn stage(&mut self, replica: ReplicaId, from: StagedFrom) -> Result<Staging, Error> {
+        let is_wanted = self.id == replica && self.log_copy.is_some();
+        match &mut self.consensus {
+            Consensus::Running(group) if is_wanted => Ok(group.log_mut().stage(from)?),
+            _ => Err(Error::NotCopyingLog { replica }),
+        }
+    }
+
+    /// The frames that an offer needs are there, and durable.
+    pub(crate) fn pulled(&mut self, pulled: Pulled) -> Result<(), Error> {
+        let Pulled { pull, staged } = pulled;
+        let board = Arc::downgrade(&pull.board);
+        match &mut self.log_copy {
+            Some(log_copy) if log_copy.board.ptr_eq(&board) => log_copy.staged = Some(staged),
+            _ => tracing::debug!(group = self.group_id.0, "frames came that nobody waits for"),
+        }
+        self.take_copied()
+    }
+
+    /// Gives Raft an offer whose frames are there, once it knows a leader who can say it.
+    pub(super) fn take_copied(&mut self) -> Result<(), Error> {
+        let has_leader = self.leader().is_some();
+        let ready = self.log_copy.as_mut();
+        let ready = ready.filter(|log_copy| has_leader && log_copy.staged.is_some());
+        let Some(log_copy) = ready else {
+            return Ok(());
+        };
+        let offer = std::mem::take(&mut log_copy.offer);
+        self.handle(Event::LogCopied(offer), |_| {})?;
+        let Consensus::Running(group) = &self.consensus else {
+            return Ok(());
+        };
+        if !group.is_restoring() {
+            tracing::info!(
+                group = self.group_id.0,
+                replica = self.id.0,
+                "needs no log copy any more"
+            );
+            self.log_copy = None;
+        }
+        Ok(())
+    }
+
+    /// Puts the frames in the place of the log, with the state after them. Both are durable with
+    /// the turn, or neither.
+    pub(super) fn install_copied(
+        &mut self,
+        installable: &Installable,
+        context: &mut TurnContext<'_>,
+    ) -> Result<Offset, Error> {
+        let staged = self
+            .log_copy
+            .as_mut()
+            .and_then(|log_copy| log_copy.staged.take());
+        self.log_copy = None;
+        let (Some(staged), Consensus::Running(group)) = (staged, &mut self.consensus) else {
+            return Err(Error::Machine {
+                replica: self.id,
+                reason: "a snapshot came without the entries before it".to_owned(),
+            });
+        };
+        // Records may have been trimmed since the snapshot was made: the entry that says so comes
+        // after it.
+        let log_start = installable.log_start.max(staged.begins().offset);
+        let applied = installable.applied.clone();
+        let log = group.log_mut();
+        log.install_staged(&mut context.turn, staged, applied, log_start)?;
+        Ok(log_start)
+    }
+
+    /// What it holds up to `upto`, for another replica of its group.
+    pub(crate) fn source(
+        &self,
+        replica: ReplicaId,
+        to: ReplicaId,
+        upto: RaftIndex,
+    ) -> Result<Source, SourceRefusal> {
+        let Consensus::Running(group) = &self.consensus else {
+            return Err(SourceRefusal::NotHere);
+        };
+        if self.id != replica {
+            return Err(SourceRefusal::NotHere);
+        }
+        if group.applied().0 < upto {
+            return Err(SourceRefusal::NotYet);
+        }
+        if !group.members().all().any(|member| member == to) {
+            return Err(SourceRefusal::NoMember);
+        }
+        let log = group.log();
+        let begins = log.begins();
+        if begins.index > upto.next() {
+            return Err(SourceRefusal::Past);
+        }
+        Ok(Source {
+            reader: log.reader(),
+            begins,
+            upto,
+            total_bytes: log.bytes(),
+            unfiled: log.frames_without_file(),
+        })
+    }
+
+    /// A follower gets what it needs for the snapshot that it was sent.
+    pub(crate) fn log_copy_progressed(
+        &mut self,
+        to: ReplicaId,
+        progress: LogCopyProgress,
+    ) -> Result<(), Error> {
+        self.handle(Event::LogCopyProgress(to, progress), |_| {})
+    }
+
+    /// A follower needs a later snapshot.
+    pub(crate) fn log_copy_failed(&mut self, to: ReplicaId) -> Result<(), Error> {
+        if matches!(self.role, Role::Leader { .. }) {
+            self.handle(Event::LogCopyFailed(to), |_| {})?;
+        }
+        Ok(())
+    }
+
+    /// How far this replica's own log copy is.
+    pub(super) fn log_copy_progress(&self) -> Option<LogCopyProgress> {
+        let log_copy = self
+            .log_copy
+            .as_ref()
+            .filter(|log_copy| log_copy.is_alive())?;
+        let board = log_copy.board.upgrade();
+        Some(board.map_or_else(LogCopyProgress::default, |board| board.progress()))
+    }
+}
