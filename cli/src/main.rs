@@ -8,10 +8,12 @@
 
 mod arguments;
 mod broker_address;
+mod broker_watch;
 mod command;
 mod completer;
 mod config_value;
 mod confirm;
+mod consume_limits;
 mod context;
 mod early_timestamps;
 mod escape;
@@ -24,6 +26,7 @@ mod input;
 mod interrupts;
 mod json_object;
 mod json_record;
+mod last_records;
 mod line_record;
 mod lines;
 mod near_names;
@@ -42,8 +45,6 @@ mod tls_options;
 mod topic_names;
 mod verdict_table;
 mod view;
-mod vigil;
-mod wanted;
 
 use std::process::ExitCode;
 

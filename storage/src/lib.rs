@@ -21,6 +21,7 @@ mod numbered;
 mod parallel;
 mod poison;
 mod pool;
+mod random;
 mod recovery;
 mod repair;
 mod run_mark;
@@ -34,7 +35,7 @@ pub use checkpoint::{CapturedLog, Checkpoint};
 pub use config::Config;
 pub use error::{Error, Result, Scope};
 pub use frame::{Frame, FrameKind, NewFrame};
-pub use identity::Identity;
+pub use identity::{Format, Identity};
 pub use ids::{LogId, Offset, RaftIndex, Term};
 pub use inspect::{Detail, inspect};
 pub use journal::{Ticket, Turn};
@@ -42,6 +43,7 @@ pub use log::{
     AppliedState, Batches, Damage, HardState, Log, LogReader, LogSpec, MissingFrames, SegmentInfo,
     Staged, StagedFrom, Staging, Unsynced,
 };
+pub use random::SplitMix64;
 pub use repair::{Finding, Repair};
 pub use space::Space;
 pub use starts::Starts;

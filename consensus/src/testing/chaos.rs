@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use highwater_storage::SplitMix64;
 use highwater_testscript::{Command, Stage};
 
 use super::cluster::Cluster;
-use crate::election::SplitMix64;
 
 const NODES: u64 = 3;
 const STEPS: u32 = 1500;
@@ -48,9 +48,9 @@ fn chance_loses_nothing_acknowledged_and_splits_no_log() {
     assert_eq!(played.restored, joined, "only who joins lacks entries");
 }
 
-/// Followers fall behind what was trimmed, and are seeded; those that join are, too.
+/// Followers fall behind what was trimmed, and copy the log; so do those that join.
 #[test]
-fn chance_loses_nothing_where_replicas_are_seeded() {
+fn chance_loses_nothing_where_replicas_copy_the_log() {
     let played = play_seeds(0..2 * SEEDS, "cluster 1 2 3 trims=yes");
     let joined = usize::try_from(2 * SEEDS).unwrap();
     assert!(
@@ -366,7 +366,7 @@ impl Run {
     }
 
     fn below(&mut self, limit: u64) -> u64 {
-        self.chance.next() % limit
+        self.chance.next_u64() % limit
     }
 
     fn place(&mut self, limit: u64) -> usize {
