@@ -1,0 +1,132 @@
+"""Clusters of Highwater, and an Apache Kafka to compare with."""
+
+import json
+import os
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, Self
+
+from harness.java import java
+from harness.processes import Process, free_address, run
+
+SMALL_FILES = {
+    "storage.min_free_bytes": 64 << 20,
+    "storage.reserve_bytes": 1 << 20,
+    "storage.journal_file_bytes": 4 << 20,
+}
+
+
+def binary(name: str) -> Path:
+    return Path(os.environ["BINARIES"]) / name
+
+
+class Highwater:
+    """Processes of `highwater-broker` with the ids 1 to `size`, which run inside of `with`."""
+
+    def __init__(self, folder: Path, size: int = 1, settings: dict[str, Any] | None = None) -> None:
+        self._folder = folder
+        self._settings = settings or {}
+        self._ids = range(1, size + 1)
+        self._addresses = {
+            listener: {broker: free_address() for broker in self._ids}
+            for listener in ("kafka", "client", "peer", "http")
+        }
+        self._processes: dict[int, Process] = {}
+        self.bootstrap = ",".join(self._addresses["kafka"].values())
+
+    def __enter__(self) -> Self:
+        with ExitStack() as on_failure:
+            on_failure.push(self)
+            self.start(*self._ids)
+            on_failure.pop_all()
+        return self
+
+    def __exit__(self, *failure: object) -> None:
+        for process in self._processes.values():
+            process.__exit__(*failure)
+        for log in self._folder.glob("broker-*.log"):
+            assert not re.findall(r"panicked at.*\n.*", log.read_text()), log
+
+    def start(self, *brokers: int) -> None:
+        for broker in brokers:
+            flags = [f"--set={key}={value}" for key, value in self._settings_of(broker).items()]
+            log = self._folder / f"broker-{broker}.log"
+            self._processes[broker] = Process(log, binary("highwater-broker"), *flags)
+        for broker in brokers:
+            self._processes[broker].wait_for_output("ready 127.0.0.1:")
+
+    def kill(self, broker: int) -> None:
+        self._processes[broker].assert_running()
+        self._processes[broker].kill()
+
+    def cli(self, arguments: str, stdin: str = "") -> str:
+        """Runs `highwater`, which speaks gRPC."""
+        brokers = ",".join(self._addresses["client"].values())
+        return run(binary("highwater"), "--brokers", brokers, *arguments.split(), stdin=stdin)
+
+    def cli_json(self, arguments: str) -> Any:
+        return json.loads(self.cli(f"{arguments} --format json"))
+
+    def _settings_of(self, broker: int) -> dict[str, object]:
+        seeds = [f"{seed}@{address}" for seed, address in self._addresses["peer"].items()]
+        return {
+            "broker_id": broker,
+            "rack": f"rack-{broker}",
+            "data_dir": self._folder / f"data-{broker}",
+            "cluster.seeds": ",".join(seeds),
+            # A busy machine must not cause elections or cut clients off.
+            "cluster.missed_heartbeats": 20,
+            "cluster.stall_timeout_ms": 60_000,
+            "server.tls.handshake_timeout_ms": 60_000,
+            "groups.kafka_heartbeat_interval_ms": 500,
+            "groups.initial_rebalance_delay_ms": 0,
+            **{f"server.{name}.address": of[broker] for name, of in self._addresses.items()},
+            **SMALL_FILES,
+            **self._settings,
+        }
+
+
+@contextmanager
+def highwater_dev(folder: Path, size: int = 1) -> Iterator[str]:
+    """Runs `highwater dev` and yields the bootstrap servers that it prints."""
+    arguments = f"dev --ephemeral -n {size} --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0"
+    with Process(folder / "dev.log", binary("highwater"), *arguments.split()) as dev:
+        dev.wait_for_output("ready 127.0.0.1:")
+        dev.wait_for_output("bootstrap.servers=")
+        yield re.findall(r"bootstrap\.servers=([\d.:,]+\d)", dev.output())[0]
+
+
+@contextmanager
+def apache_kafka(folder: Path) -> Iterator[str]:
+    """Runs one broker of Apache Kafka and yields its address."""
+    address, controller = free_address(), free_address()
+    config = write_properties(
+        folder / "kafka.properties",
+        {
+            "process.roles": "broker,controller",
+            "node.id": 1,
+            "broker.rack": "rack-1",
+            "controller.quorum.voters": f"1@{controller}",
+            "controller.listener.names": "CONTROLLER",
+            "listeners": f"PLAINTEXT://{address},CONTROLLER://{controller}",
+            "log.dirs": folder / "kafka-data",
+            "auto.create.topics.enable": "false",
+            "offsets.topic.num.partitions": 1,
+            "offsets.topic.replication.factor": 1,
+            "group.initial.rebalance.delay.ms": 0,
+            "group.consumer.assignment.interval.ms": 0,
+            "group.consumer.heartbeat.interval.ms": 500,
+            "group.consumer.min.heartbeat.interval.ms": 500,
+        },
+    )
+    run(*java("kafka.tools.StorageTool"), "format", "-t", "aGlnaHdhdGVyLXRlc3RzIQ", "-c", config)
+    with Process(folder / "kafka.log", *java("kafka.Kafka", log_level="info"), config) as kafka:
+        kafka.wait_for_output("Kafka Server started")
+        yield address
+
+
+def write_properties(path: Path, properties: dict[str, object]) -> Path:
+    path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+    return path

@@ -1,0 +1,123 @@
+"""Child processes, ports for them, and waiting for what they do."""
+
+import os
+import random
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Self, TypeVar
+
+import pytest
+
+T = TypeVar("T")
+
+# What takes longer than this hangs, even on a busy machine.
+TIMEOUT_S = 120
+SOURCES = Path(__file__).parents[1]
+INSTALLED = SOURCES.parents[1] / "target" / "kafka-clients"
+# Highwater takes settings from variables and profiles, which must not reach into the tests.
+ENVIRONMENT = {
+    **{name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")},
+    "XDG_CONFIG_HOME": str(INSTALLED / "no-profiles"),
+}
+
+_reservations: list[socket.socket] = []
+
+
+def require(*programs: str) -> None:
+    """Skips the test if a runtime is missing."""
+    for program in programs:
+        if shutil.which(program) is None:
+            pytest.skip(f"{program} is not installed")
+
+
+def free_address() -> str:
+    """A port below those of outgoing connections, so that a restarted broker gets it again."""
+    while True:
+        port = random.randrange(10_000, 32_000)
+        # Holding the UDP port of the same number keeps parallel tests from choosing it too.
+        reservation = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            reservation.bind(("127.0.0.1", port))
+            with socket.socket() as probe:
+                probe.bind(("127.0.0.1", port))
+        except OSError:
+            reservation.close()
+        else:
+            _reservations.append(reservation)
+            return f"127.0.0.1:{port}"
+
+
+def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+    """Returns the first true value of `condition`."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"waited {TIMEOUT_S} s in vain for {what}"
+        time.sleep(0.1)
+    return value
+
+
+def run(*command: object, stdin: str = "", timeout_s: int = TIMEOUT_S) -> str:
+    """Runs a command that must succeed, and returns its stdout."""
+    words = [str(word) for word in command]
+    done = subprocess.run(
+        words,
+        input=stdin,
+        stdout=subprocess.PIPE,
+        text=True,
+        env=ENVIRONMENT,
+        timeout=timeout_s,
+        check=False,
+    )
+    assert done.returncode == 0, f"{' '.join(words)} failed:\n{done.stdout[-4000:]}"
+    return done.stdout
+
+
+class Process:
+    """A background process that appends stdout and stderr to a log. Leaving `with` kills it."""
+
+    def __init__(self, log: Path, *command: object) -> None:
+        self._log = log
+        with log.open("ab") as file:
+            self._log_start = file.tell()
+            self._child = subprocess.Popen(
+                [str(word) for word in command],
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=file,
+                env=ENVIRONMENT,
+            )
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, failure: object, *_: object) -> None:
+        self.kill()
+        if failure:
+            print(f"The end of {self._log}:\n{self.output()[-3000:]}")
+
+    def output(self) -> str:
+        return self._log.read_bytes()[self._log_start :].decode(errors="replace")
+
+    def assert_running(self) -> None:
+        assert self._child.poll() is None, f"{self._log} has ended:\n{self.output()[-3000:]}"
+
+    def wait_for_output(self, text: str) -> None:
+        def printed() -> bool:
+            self.assert_running()
+            return text in self.output()
+
+        wait_for(f"{text!r} in {self._log}", printed)
+
+    def stop(self) -> None:
+        """Sends SIGTERM and waits for the end."""
+        self._child.terminate()
+        self._child.wait(TIMEOUT_S)
+
+    def kill(self) -> None:
+        """Sends SIGKILL and waits for the end."""
+        self._child.kill()
+        self._child.wait()

@@ -1,0 +1,193 @@
+"""Producers, consumers and administration through confluent-kafka, which wraps librdkafka."""
+
+import threading
+import uuid
+from collections.abc import Iterable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from typing import Any, Self
+
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    TopicPartition,
+)
+from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec, PartitionMetadata
+
+from harness.processes import TIMEOUT_S, wait_for
+
+Settings = dict[str, Any]
+
+GROUP_PROTOCOLS: dict[str, Settings] = {
+    "eager": {"partition.assignment.strategy": "range", "heartbeat.interval.ms": 300},
+    "cooperative": {
+        "partition.assignment.strategy": "cooperative-sticky",
+        "heartbeat.interval.ms": 300,
+    },
+    "kip-848": {"group.protocol": "consumer"},
+}
+
+
+def unique_name() -> str:
+    return f"test-{uuid.uuid4().hex[:12]}"
+
+
+def result(futures: dict[Any, Future[Any]]) -> Any:
+    """The result of an admin request about one thing."""
+    (future,) = futures.values()
+    return future.result(TIMEOUT_S)
+
+
+def error_name(futures: dict[Any, Future[Any]]) -> str | None:
+    """The error of an admin request about one thing."""
+    try:
+        result(futures)
+    except KafkaException as error:
+        return str(error.args[0].name())
+    return None
+
+
+def values(messages: Iterable[Message]) -> list[str]:
+    return [(message.value() or b"").decode() for message in messages]
+
+
+class Client:
+    """Makes clients for one cluster."""
+
+    def __init__(self, bootstrap: str, settings: Settings | None = None) -> None:
+        self.settings: Settings = {
+            "bootstrap.servers": bootstrap,
+            "reconnect.backoff.max.ms": 500,
+            **(settings or {}),
+        }
+        # The admin client can outlive the brokers, and would fill the output with complaints.
+        self.admin = AdminClient({**self.settings, "log_level": 0})
+
+    def wait_for_brokers(self, count: int) -> None:
+        wait_for(
+            f"{count} brokers",
+            lambda: len(self.admin.list_topics(timeout=TIMEOUT_S).brokers) == count,
+        )
+
+    def create_topic(
+        self, partitions: int = 1, config: dict[str, str] | None = None, name: str = ""
+    ) -> str:
+        """Creates a topic with the default number of replicas, and waits until it serves."""
+        name = name or unique_name()
+        result(self.admin.create_topics([NewTopic(name, partitions, config=config or {})]))
+        ends = {TopicPartition(name, index): OffsetSpec.latest() for index in range(partitions)}
+
+        def serves() -> bool:
+            # A new client each time, because librdkafka caches that a topic is unknown.
+            admin = AdminClient(self.settings)
+            errors = [end.exception() for end in admin.list_offsets(ends).values()]
+            return not any(errors)
+
+        wait_for(f"the leaders of {name}", serves)
+        return name
+
+    def partitions(self, topic: str) -> dict[int, PartitionMetadata]:
+        return dict(self.admin.list_topics(topic, timeout=TIMEOUT_S).topics[topic].partitions)
+
+    def send(
+        self, topic: str, records: Iterable[Settings], settings: Settings | None = None
+    ) -> list[Message]:
+        """Sends records, given as arguments of `produce`, and returns the delivery reports."""
+        producer = Producer({**self.settings, "enable.idempotence": True, **(settings or {})})
+        reports: list[Message] = []
+        for record in records:
+            producer.produce(topic, on_delivery=lambda _, report: reports.append(report), **record)
+        assert producer.flush(TIMEOUT_S) == 0
+        return reports
+
+    def produce(self, topic: str, texts: Iterable[str], settings: Settings | None = None) -> None:
+        """Stores a record for each text, which is both its key and its value."""
+        reports = self.send(topic, ({"key": text, "value": text} for text in texts), settings)
+        assert [report.error() for report in reports if report.error()] == []
+
+    def consumer(self, group: str, settings: Settings | None = None) -> Consumer:
+        defaults = {"group.id": group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100}
+        return Consumer({**self.settings, **defaults, **(settings or {})})
+
+    def read(self, topic: str, settings: Settings | None = None) -> list[Message]:
+        """All records of a topic, read without joining a group."""
+        unread = set(self.partitions(topic))
+        to_end = {"enable.partition.eof": True, "enable.auto.commit": False, "check.crcs": True}
+        records = []
+        with closing(self.consumer("reader", {**to_end, **(settings or {})})) as consumer:
+            consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in unread])
+            while unread:
+                message = consumer.poll(TIMEOUT_S)
+                assert message is not None, f"partitions {unread} of {topic} did not end"
+                if error := message.error():
+                    assert error.code() == KafkaError._PARTITION_EOF, error
+                    unread -= {message.partition()}
+                else:
+                    records.append(message)
+        return records
+
+    def commit(self, group: str, topic: str, offset: int) -> None:
+        """Commits an offset of partition 0 from outside of the group."""
+        with closing(self.consumer(group)) as consumer:
+            consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+
+    def committed(self, group: str) -> int:
+        """The sum of the group's committed offsets."""
+        found = result(
+            self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
+        )
+        return sum(partition.offset for partition in found.topic_partitions)
+
+    def describe_group(self, group: str) -> Any:
+        return result(self.admin.describe_consumer_groups([group]))
+
+
+class Member:
+    """A member of a group that polls in a thread until `with` is left."""
+
+    def __init__(self, client: Client, group: str, topic: str, settings: Settings) -> None:
+        self.records: list[Message] = []
+        self.errors: list[KafkaError] = []
+        self.assigned: set[int] = set()
+        self.revoked: set[int] = set()
+        self._consumer = client.consumer(group, {"auto.commit.interval.ms": 200, **settings})
+        self._consumer.subscribe([topic], on_assign=self._on_assign, on_revoke=self._on_revoke)
+        self._stopping = threading.Event()
+        self._polling = ThreadPoolExecutor(1).submit(self._poll)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stopping.set()
+        self._polling.result(TIMEOUT_S)
+
+    def wait_for_partitions(self, count: int) -> None:
+        wait_for(f"{count} partitions", lambda: len(self.assigned) == count)
+
+    def wait_for_records(self, count: int) -> None:
+        wait_for(f"{count} records", lambda: len(self.records) >= count)
+
+    def _poll(self) -> None:
+        with closing(self._consumer):
+            while not self._stopping.is_set():
+                if (message := self._consumer.poll(0.1)) is None:
+                    continue
+                if error := message.error():
+                    print(f"A member got {error}")
+                    self.errors.append(error)
+                else:
+                    self.records.append(message)
+
+    def _on_assign(self, _: Consumer, partitions: list[TopicPartition]) -> None:
+        self.assigned = self.assigned | {partition.partition for partition in partitions}
+
+    def _on_revoke(self, _: Consumer, partitions: list[TopicPartition]) -> None:
+        indexes = {partition.partition for partition in partitions}
+        self.revoked = self.revoked | indexes
+        self.assigned = self.assigned - indexes
