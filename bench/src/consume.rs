@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::{Client, Consumer, Offset, Record, Start};
+use highwater_client::{Client, Consumer, Offset, Record, StartOffset};
 use highwater_terminal::{Progress, Size};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -162,7 +162,10 @@ async fn shares(
             let found = admin.find_offset(&topic.name, partition, start).await;
             found.map_err(|error| Error::broker("cannot see how many records there are", error))
         };
-        let (first, end) = (find(Start::Earliest).await?, find(Start::Latest).await?);
+        let (first, end) = (
+            find(StartOffset::Earliest).await?,
+            find(StartOffset::Latest).await?,
+        );
         firsts.push(first.offset);
         records.push(u64::from(end.offset) - u64::from(first.offset));
     }
@@ -212,7 +215,7 @@ impl Reader {
     ) -> Result<Self, Error> {
         let mut builder = client.consumer();
         for partition in &share.partitions {
-            builder = builder.assign(&topic.name, *partition, Start::Earliest);
+            builder = builder.assign(&topic.name, *partition, StartOffset::Earliest);
         }
         let consumer = builder.build().await;
         Ok(Self {
@@ -261,7 +264,7 @@ impl Reader {
 
     fn rewind(&mut self) {
         for partition in &self.share.partitions {
-            let start = Start::Offset(self.firsts[*partition as usize]);
+            let start = StartOffset::Offset(self.firsts[*partition as usize]);
             self.consumer
                 .seek(&self.topic, *partition, start)
                 .expect("the consumer was made for these partitions");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_client::{Delivery, Error, Producer, Receipt, Record};
+use highwater_client::{Delivery, Error, Producer, Record, RecordMetadata};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::observer::Counter;
@@ -213,7 +213,7 @@ impl Generator {
         tally: &mut Tally,
         begin: Begin,
         records: u64,
-        receipt: Result<Receipt, Error>,
+        receipt: Result<RecordMetadata, Error>,
     ) {
         if let Pace::Closed { batches, .. } = &self.pace {
             batches.add_permits(1);

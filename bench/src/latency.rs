@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::{Client, Consumer, Producer, Record, Start};
+use highwater_client::{Client, Consumer, Producer, Record, StartOffset};
 use highwater_terminal::section;
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -217,10 +217,10 @@ async fn consumer(client: &Client, topic: &Topic) -> Result<Consumer, Error> {
     let mut builder = client.consumer();
     for partition in 0..topic.partitions {
         let end = admin
-            .find_offset(&topic.name, partition, Start::Latest)
+            .find_offset(&topic.name, partition, StartOffset::Latest)
             .await;
         let end = end.map_err(failure)?.offset;
-        builder = builder.assign(&topic.name, partition, Start::Offset(end));
+        builder = builder.assign(&topic.name, partition, StartOffset::Offset(end));
     }
     builder.build().await.map_err(failure)
 }

@@ -14,7 +14,7 @@ use crate::controller::{self, ControllerReplica};
 use crate::coordinator::{self, CoordinatorReplica};
 use crate::partition::{self, PartitionReplica, PartitionShared};
 use crate::raft::machine::{
-    CommittedEntry, Decision, Machine, NewEntry, Refusal, Role, Timestamp, Unlawful,
+    CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Refusal, Role, Timestamp,
 };
 use crate::raft::{GroupId, Shards};
 
@@ -25,7 +25,7 @@ pub(crate) use hosted::{
 
 /// A replica of some group.
 #[derive(Debug)]
-pub enum Replica {
+pub enum GroupMachine {
     /// Of the controller group.
     Controller(Box<ControllerReplica>),
     /// Of a partition.
@@ -123,7 +123,7 @@ commands! {
 /// # Errors
 /// What the group refuses; [`Refusal::Indefinite`] where nothing was heard.
 pub(crate) async fn execute<C: CommandOf>(
-    shards: &Shards<Replica>,
+    shards: &Shards<GroupMachine>,
     group: GroupId,
     command: C,
     bytes: usize,
@@ -139,16 +139,16 @@ pub(crate) async fn execute<C: CommandOf>(
 macro_rules! each {
     ($replica:expr, $machine:ident => $call:expr) => {
         match $replica {
-            Replica::Controller($machine) => $call,
-            Replica::Partition($machine) => $call,
-            Replica::Coordinator {
+            GroupMachine::Controller($machine) => $call,
+            GroupMachine::Partition($machine) => $call,
+            GroupMachine::Coordinator {
                 replica: $machine, ..
             } => $call,
         }
     };
 }
 
-impl Machine for Replica {
+impl Machine for GroupMachine {
     type Command = Command;
     type Response = Response;
     type Error = Error;
@@ -193,7 +193,7 @@ impl Machine for Replica {
         each!(self, machine => machine.retract(from));
     }
 
-    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         each!(self, machine => machine.apply(entry))
     }
 
@@ -202,7 +202,7 @@ impl Machine for Replica {
         index: RaftIndex,
         base_offset: Offset,
         offset_count: u32,
-    ) -> Result<(), Unlawful> {
+    ) -> Result<(), InvalidEntry> {
         each!(self, machine => machine.apply_lost(index, base_offset, offset_count))
     }
 

@@ -8,7 +8,7 @@ use highwater_client::{Client, ClientBuilder, Error};
 use highwater_diagnosis::question::without_error_number;
 use highwater_terminal::Progress;
 
-use crate::context::{Context, PATIENCE};
+use crate::context::{CommandContext, PATIENCE};
 
 /// Between two looks at the work.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,7 +30,7 @@ pub(crate) struct Activity {
 
 /// Watches the work that `activity` looks at; never ends by itself.
 pub(crate) async fn keep(
-    context: &Context,
+    context: &CommandContext,
     topic: &str,
     progress: &Progress,
     activity: impl Fn() -> Activity,

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::Args;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The option of every command that cannot be undone.
@@ -32,7 +32,7 @@ impl Consent {
     /// is named: in the question, or beside the deed where nobody is asked.
     pub(crate) fn ask_of_cluster(
         &self,
-        context: &Context,
+        context: &CommandContext,
         what: &str,
         deed: &str,
     ) -> Result<(), Failure> {

@@ -28,7 +28,7 @@ const CONTROLLER_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The surroundings of one command.
 #[derive(Debug)]
-pub(crate) struct Context {
+pub(crate) struct CommandContext {
     /// Addresses of brokers, `HOST:PORT`.
     pub(crate) brokers: Vec<String>,
     /// Form of the output.
@@ -42,7 +42,7 @@ pub(crate) struct Context {
     status: Cell<ExitStatus>,
 }
 
-impl Context {
+impl CommandContext {
     /// Surroundings in which nobody can be asked and nothing has failed yet.
     pub(crate) fn new(format: Format) -> Self {
         Self {

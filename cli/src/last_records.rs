@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{ConsumerBuilder, Offset, Start};
+use highwater_client::{ConsumerBuilder, Offset, StartOffset};
 
 use crate::positions::Position;
 
@@ -75,7 +75,7 @@ async fn read(
     window: Range<u64>,
     most: u64,
 ) -> Option<Counted> {
-    let start = Start::Offset(Offset(window.start));
+    let start = StartOffset::Offset(Offset(window.start));
     let assigned = consumer.clone().assign(topic, partition, start);
     let mut consumer = assigned.build().await.ok()?;
     let mut counted = Counted {

@@ -57,7 +57,7 @@ use command::{
     bench, cluster, completion, consume, dev, group, man, mirror, produce, profile as profiles,
     tls, top, topic,
 };
-use context::Context;
+use context::CommandContext;
 use failure::Failure;
 use profile::{Given, file};
 
@@ -68,7 +68,7 @@ fn main() -> ExitCode {
     let Arguments { global, command } =
         arguments.unwrap_or_else(|error| error.format(&mut Arguments::command()).exit());
     let given = global.connection(&matches);
-    let mut context = Context::new(global.format);
+    let mut context = CommandContext::new(global.format);
     let result = start_log(&global.log).and_then(|()| {
         if command.needs_brokers() {
             context.reach(given.complete(file::read)?)?;
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
     context.status().into()
 }
 
-async fn run(command: Command, given: Given, context: &Context) -> Result<(), Failure> {
+async fn run(command: Command, given: Given, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::Dev(options) => dev::run(options).await,
         Command::Topic(command) => topic::run(command, context).await,

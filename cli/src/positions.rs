@@ -1,7 +1,7 @@
 //! Where reading or trimming begins in each partition of a topic.
 
 use futures::future::try_join_all;
-use highwater_client::{Admin, Error, Offset, Start};
+use highwater_client::{Admin, Error, Offset, StartOffset};
 
 use crate::context::{explain_topic, no_such_topic};
 use crate::explain::explain;
@@ -87,11 +87,11 @@ async fn find_one(
         Ok::<u64, Error>(found.offset.0)
     };
     let held = HeldOffsets {
-        start: find(Start::Earliest).await?,
-        end: find(Start::Latest).await?,
+        start: find(StartOffset::Earliest).await?,
+        end: find(StartOffset::Latest).await?,
     };
     let at_time = match spec {
-        OffsetSpec::Time(timestamp_ms) => Some(find(Start::Timestamp(timestamp_ms)).await?),
+        OffsetSpec::Time(timestamp_ms) => Some(find(StartOffset::Timestamp(timestamp_ms)).await?),
         _ => None,
     };
     let end = match spec {

@@ -8,19 +8,19 @@ use highwater_client::protocol::{Broker, DescribeTopicResponse, Move};
 use highwater_client::{Admin, ApiError, Error, Reason};
 use highwater_diagnosis::question;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 
 /// A look at the cluster that goes on without a controller. Whoever looks is told so once.
 pub(crate) struct View<'a> {
     admin: &'a Admin,
-    context: &'a Context,
+    context: &'a CommandContext,
     /// Whether the controller was waited for in vain.
     is_cut_off: bool,
 }
 
 impl<'a> View<'a> {
     /// One that begins with asking the controller.
-    pub(crate) fn new(admin: &'a Admin, context: &'a Context) -> Self {
+    pub(crate) fn new(admin: &'a Admin, context: &'a CommandContext) -> Self {
         Self {
             admin,
             context,
@@ -59,7 +59,7 @@ impl<'a> View<'a> {
         Ok(moves)
     }
 
-    /// See [`Context::newest`]; the controller is waited for once.
+    /// See [`CommandContext::newest`]; the controller is waited for once.
     async fn newest<T>(
         &mut self,
         question: impl Future<Output = Result<T, Error>>,

@@ -1,7 +1,7 @@
 //! Prints the records of a topic, from the first of each partition on, until it is stopped:
 //! `cargo run --example consume -- flights`.
 
-use highwater_client::{Client, Start};
+use highwater_client::{Client, StartOffset};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -12,7 +12,7 @@ async fn main() -> anyhow::Result<()> {
     let described = client.admin().describe_topic(&topic).await?;
     let mut builder = client.consumer();
     for partition in described.partitions {
-        builder = builder.assign(&topic, partition.partition, Start::Earliest);
+        builder = builder.assign(&topic, partition.partition, StartOffset::Earliest);
     }
     let mut consumer = builder.build().await?;
     loop {

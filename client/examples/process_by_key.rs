@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use highwater_client::{Client, NewTopic, Offset, Record, Start};
+use highwater_client::{Client, NewTopic, Offset, Record, StartOffset};
 
 const RECORDS: u64 = 20_000;
 const SERIAL_RECORDS: u64 = 500;
@@ -36,7 +36,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         );
     }
     producer.close().await?;
-    let consumer = || client.consumer().assign(topic, 0, Start::Earliest).build();
+    let consumer = || {
+        client
+            .consumer()
+            .assign(topic, 0, StartOffset::Earliest)
+            .build()
+    };
 
     let mut one_by_one = consumer().await?;
     let began = Instant::now();

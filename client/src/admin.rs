@@ -11,7 +11,7 @@ use v1::cluster_service_client::ClusterServiceClient;
 use crate::Error;
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
 use crate::metadata;
-use crate::offsets::{self, FoundOffset, Start};
+use crate::offsets::{self, FoundOffset, StartOffset};
 
 /// A topic to create with [`Admin::create_topic`].
 ///
@@ -117,14 +117,14 @@ impl ConfigChanges {
 ///
 /// ```no_run
 /// # async fn example(client: highwater_client::Client) -> Result<(), highwater_client::Error> {
-/// use highwater_client::{ConfigChanges, NewTopic, Start};
+/// use highwater_client::{ConfigChanges, NewTopic, StartOffset};
 ///
 /// let admin = client.admin();
 /// admin.create_topic(NewTopic::new("orders").partitions(8)).await?;
 /// admin.alter_topic("orders", ConfigChanges::new().set("retention.ms", 86_400_000)).await?;
 ///
 /// // The group `billing` reads partition 0 again from the first record.
-/// let first = admin.find_offset("orders", 0, Start::Earliest).await?;
+/// let first = admin.find_offset("orders", 0, StartOffset::Earliest).await?;
 /// admin.set_group_offsets("billing", &[("orders".to_owned(), 0, first.offset)]).await?;
 ///
 /// for (partition, offset) in admin.committed_offsets("billing").await? {
@@ -547,7 +547,7 @@ impl Admin {
         &self,
         topic: &str,
         partition: u32,
-        start: Start,
+        start: StartOffset,
     ) -> Result<FoundOffset, Error> {
         offsets::find(&self.cluster, topic, partition, start).await
     }

@@ -1,7 +1,7 @@
 //! The client of Highwater: producer, consumer and admin.
 //!
 //! ```no_run
-//! use highwater_client::{Client, NewTopic, Record, Start};
+//! use highwater_client::{Client, NewTopic, Record, StartOffset};
 //!
 //! # async fn quick_start() -> Result<(), highwater_client::Error> {
 //! let client = Client::connect("127.0.0.1:7410").await?;
@@ -16,7 +16,7 @@
 //!
 //! let mut consumer = client
 //!     .consumer()
-//!     .assign("flights", receipt.partition, Start::Earliest)
+//!     .assign("flights", receipt.partition, StartOffset::Earliest)
 //!     .build()
 //!     .await?;
 //! let record = consumer.recv().await?;
@@ -79,12 +79,19 @@ pub use group::{
 };
 pub use highwater_proto::batch::{Compression, Header, Headers};
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
-pub use offsets::{FoundOffset, Start};
-pub use producer::{Acks, Delivery, Producer, ProducerBuilder, Receipt, Record};
+pub use offsets::{FoundOffset, StartOffset};
+pub use producer::{Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata};
 #[doc(hidden)]
 pub use raw::RawClient;
-pub use recovery::{LostPartition, SilentBroker, Survivor};
+pub use recovery::{OfflinePartition, RemainingReplica, SilentBroker};
 pub use tls::{Tls, TlsProblem};
 
 /// The messages of the protocol, which some methods of [`Admin`] return.
 pub use highwater_proto::v1 as protocol;
+
+// The names of the first release. A type alias would not allow `use Start::Earliest`.
+#[doc(hidden)]
+pub use self::{
+    OfflinePartition as LostPartition, RecordMetadata as Receipt, RemainingReplica as Survivor,
+    StartOffset as Start,
+};

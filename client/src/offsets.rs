@@ -15,7 +15,7 @@ use crate::retry::wants_metadata;
 /// A position in a partition: where to start reading, or what to look up with
 /// [`Admin::find_offset`](crate::Admin::find_offset).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum StartOffset {
     /// The first record that the partition still holds.
     Earliest,
     /// After the last committed record: only new records.
@@ -42,13 +42,13 @@ pub(crate) async fn find(
     cluster: &Cluster,
     topic: &str,
     partition: u32,
-    start: Start,
+    start: StartOffset,
 ) -> Result<FoundOffset, Error> {
     let spec = match start {
-        Start::Earliest => Spec::Earliest(v1::EarliestOffset {}),
-        Start::Latest => Spec::Latest(v1::LatestOffset {}),
-        Start::Timestamp(timestamp_ms) => Spec::TimestampMs(timestamp_ms),
-        Start::Offset(offset) => {
+        StartOffset::Earliest => Spec::Earliest(v1::EarliestOffset {}),
+        StartOffset::Latest => Spec::Latest(v1::LatestOffset {}),
+        StartOffset::Timestamp(timestamp_ms) => Spec::TimestampMs(timestamp_ms),
+        StartOffset::Offset(offset) => {
             return Ok(FoundOffset {
                 offset,
                 timestamp_ms: None,

@@ -14,7 +14,7 @@ use highwater_proto::v1;
 /// A partition that has lost the majority of its replicas, from
 /// [`Admin::lost_partitions`](crate::Admin::lost_partitions).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LostPartition {
+pub struct OfflinePartition {
     /// Topic.
     pub topic: String,
     /// Partition.
@@ -27,7 +27,7 @@ pub struct LostPartition {
     /// each has been silent for long enough.
     pub silent: Vec<SilentBroker>,
     /// The replica that it can be recovered from; `None` if none is left.
-    pub survivor: Option<Survivor>,
+    pub survivor: Option<RemainingReplica>,
     /// For an internal partition with the offsets of consumer groups: the ids of the groups in the
     /// remaining replica, up to a thousand. Their latest commits may be lost.
     pub groups: Vec<String>,
@@ -39,7 +39,7 @@ pub struct LostPartition {
 
 /// A replica that a partition can be recovered from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Survivor {
+pub struct RemainingReplica {
     /// Its broker.
     pub broker: u32,
     /// The first offset that it holds.
@@ -69,7 +69,7 @@ type Key = (String, u32);
 
 /// The partitions that need a decision. Those that a majority of their replicas can still lead are
 /// left out: they elect. So are those that a broker which holds a replica of them knows to be led.
-pub(crate) fn plan(answers: &[Answer]) -> Vec<LostPartition> {
+pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
     let mut partitions: BTreeMap<Key, Vec<(u32, &v1::LeaderlessPartition)>> = BTreeMap::new();
     for (broker, answer) in answers {
         for described in &answer.partitions {
@@ -106,7 +106,7 @@ pub(crate) fn plan(answers: &[Answer]) -> Vec<LostPartition> {
 fn of_partition(
     (topic, partition): Key,
     known: &[(u32, &v1::LeaderlessPartition)],
-) -> Option<LostPartition> {
+) -> Option<OfflinePartition> {
     let (_, placed) = known.first()?;
     let replicas = placed.replica_broker_ids.clone();
     let is_well = |state: &&v1::ReplicaState| state.failure.is_empty() && state.is_voter;
@@ -136,7 +136,7 @@ fn of_partition(
     };
     let left = best.and_then(|(broker, _)| known.iter().find(|(by, _)| by == broker));
     let groups = left.map_or_else(Vec::new, |(_, at)| at.group_ids.clone());
-    Some(LostPartition {
+    Some(OfflinePartition {
         topic,
         partition,
         replicas,
@@ -144,7 +144,7 @@ fn of_partition(
         groups,
         group_count: left.map_or(0, |(_, at)| at.group_count),
         lost,
-        survivor: best.map(|(broker, state)| Survivor {
+        survivor: best.map(|(broker, state)| RemainingReplica {
             broker: *broker,
             log_start_offset: state.log_start_offset,
             log_end_offset: state.log_end_offset,

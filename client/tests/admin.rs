@@ -5,7 +5,7 @@
 mod fake_broker;
 
 use fake_broker::FakeBroker;
-use highwater_client::{Client, NewTopic, Offset, Reason, Record, Start};
+use highwater_client::{Client, NewTopic, Offset, Reason, Record, StartOffset};
 
 async fn broker_and_client() -> (FakeBroker, Client) {
     let broker = FakeBroker::start().await;
@@ -29,11 +29,11 @@ async fn a_created_topic_is_listed_and_can_be_produced_to() {
     let record = Record::to("t").partition(2).value("x").timestamp_ms(5);
     producer.send(record).await.unwrap().await.unwrap();
     let find = |start| admin.find_offset("t", 2, start);
-    assert_eq!(find(Start::Earliest).await.unwrap().offset, Offset(0));
-    assert_eq!(find(Start::Latest).await.unwrap().offset, Offset(1));
-    let by_time = find(Start::Timestamp(1)).await.unwrap();
+    assert_eq!(find(StartOffset::Earliest).await.unwrap().offset, Offset(0));
+    assert_eq!(find(StartOffset::Latest).await.unwrap().offset, Offset(1));
+    let by_time = find(StartOffset::Timestamp(1)).await.unwrap();
     assert_eq!((by_time.offset, by_time.timestamp_ms), (Offset(0), Some(5)));
-    let after_all = find(Start::Timestamp(6)).await.unwrap();
+    let after_all = find(StartOffset::Timestamp(6)).await.unwrap();
     assert_eq!(
         (after_all.offset, after_all.timestamp_ms),
         (Offset(1), None)
@@ -73,7 +73,10 @@ async fn trimming_answers_the_new_start() {
     assert_eq!(start, Offset(0));
     let error = admin.trim_partition("t", 9, None).await.unwrap_err();
     assert_eq!(error.reason(), Reason::UnknownTopicOrPartition);
-    let error = admin.find_offset("t", 9, Start::Latest).await.unwrap_err();
+    let error = admin
+        .find_offset("t", 9, StartOffset::Latest)
+        .await
+        .unwrap_err();
     assert_eq!(error.reason(), Reason::UnknownTopicOrPartition);
 }
 

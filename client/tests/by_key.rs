@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use fake_broker::FakeBroker;
-use highwater_client::{Client, Consumer, Offset, ProcessingError, Record, Start};
+use highwater_client::{Client, Consumer, Offset, ProcessingError, Record, StartOffset};
 use tokio::sync::{Notify, Semaphore};
 
 /// A consumer of partition 0 of topic `t`, whose records have these keys and their offsets as
@@ -25,7 +25,7 @@ async fn consumer_of(keys: &[&str]) -> (FakeBroker, Consumer) {
         drop(producer.send(record).await.unwrap());
     }
     producer.close().await.unwrap();
-    let assigned = client.consumer().assign("t", 0, Start::Earliest);
+    let assigned = client.consumer().assign("t", 0, StartOffset::Earliest);
     (broker, assigned.build().await.unwrap())
 }
 

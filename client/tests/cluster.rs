@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use fake_broker::FakeBroker;
-use highwater_client::{Client, Consumer, NewTopic, Producer, Reason, Record, Start};
+use highwater_client::{Client, Consumer, NewTopic, Producer, Reason, Record, StartOffset};
 use highwater_proto::batch::Records;
 
 /// Longer than it takes to leave a broker that is frozen, and shorter than a request may take.
@@ -41,7 +41,7 @@ impl Pair {
     }
 
     async fn consumer(&self) -> Consumer {
-        let builder = self.client.consumer().assign("t", 0, Start::Earliest);
+        let builder = self.client.consumer().assign("t", 0, StartOffset::Earliest);
         builder.build().await.unwrap()
     }
 

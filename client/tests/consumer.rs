@@ -11,7 +11,7 @@ use fake_broker::FakeBroker;
 use futures::{FutureExt, StreamExt};
 use highwater_client::{
     Assignment, Client, Compression, Consumer, ConsumerBuilder, Error, Offset, OffsetReset, Reason,
-    Record, Start,
+    Record, StartOffset,
 };
 use highwater_proto::batch::{self, BatchBuilder, HEADER_BYTES, NewRecord};
 
@@ -68,7 +68,7 @@ fn numbered(range: std::ops::Range<u64>) -> Vec<(u64, String)> {
 async fn a_partition_is_read_from_its_start_in_order() {
     let (_broker, client) = filled(100).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -116,7 +116,7 @@ fn add_one_record_and_gaps(broker: &FakeBroker, value: &str) {
 async fn reading_goes_on_behind_offsets_without_records_and_says_so() {
     let (broker, client) = filled(7).await;
     add_one_record_and_gaps(&broker, "7");
-    let start = Start::Earliest;
+    let start = StartOffset::Earliest;
     let mut consumer = small(&client).assign("t", 0, start).build().await.unwrap();
     assert_eq!(read(&mut consumer, 8).await, numbered(0..8));
     let mut position = consumer.position("t", 0).unwrap();
@@ -136,14 +136,14 @@ async fn reading_goes_on_behind_offsets_without_records_and_says_so() {
 async fn reading_begins_at_an_offset_a_time_or_the_end() {
     let (_broker, client) = filled(50).await;
     for (start, first) in [
-        (Start::Offset(Offset(17)), 17),
-        (Start::Timestamp(233), 24),
-        (Start::Timestamp(-1), 0),
+        (StartOffset::Offset(Offset(17)), 17),
+        (StartOffset::Timestamp(233), 24),
+        (StartOffset::Timestamp(-1), 0),
     ] {
         let mut consumer = small(&client).assign("t", 0, start).build().await.unwrap();
         assert_eq!(read(&mut consumer, 20).await, numbered(first..first + 20));
     }
-    for start in [Start::Latest, Start::Timestamp(500)] {
+    for start in [StartOffset::Latest, StartOffset::Timestamp(500)] {
         let mut consumer = small(&client).assign("t", 0, start).build().await.unwrap();
         while consumer.position("t", 0).is_none() {
             tokio::task::yield_now().await;
@@ -160,8 +160,8 @@ async fn partitions_are_read_together_each_in_order() {
     let (_broker, client) = filled(40).await;
     produce(&client, 1, 0..40).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
-        .assign("t", 1, Start::Offset(Offset(30)))
+        .assign("t", 0, StartOffset::Earliest)
+        .assign("t", 1, StartOffset::Offset(Offset(30)))
         .build()
         .await
         .unwrap();
@@ -179,7 +179,7 @@ async fn partitions_are_read_together_each_in_order() {
 async fn after_a_restart_reading_goes_on_behind_the_last_record() {
     let (mut broker, client) = filled(60).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -202,17 +202,19 @@ async fn after_a_restart_reading_goes_on_behind_the_last_record() {
 async fn seeking_drops_what_was_fetched() {
     let (_broker, client) = filled(60).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
     read(&mut consumer, 10).await;
-    consumer.seek("t", 0, Start::Offset(Offset(41))).unwrap();
+    consumer
+        .seek("t", 0, StartOffset::Offset(Offset(41)))
+        .unwrap();
     assert_eq!(consumer.position("t", 0), Some(Offset(41)));
     assert_eq!(read(&mut consumer, 19).await, numbered(41..60));
-    consumer.seek("t", 0, Start::Earliest).unwrap();
+    consumer.seek("t", 0, StartOffset::Earliest).unwrap();
     assert_eq!(read(&mut consumer, 60).await, numbered(0..60));
-    let error = consumer.seek("t", 1, Start::Earliest).unwrap_err();
+    let error = consumer.seek("t", 1, StartOffset::Earliest).unwrap_err();
     assert!(matches!(error, Error::NotAssigned { partition: 1, .. }));
 }
 
@@ -220,13 +222,15 @@ async fn seeking_drops_what_was_fetched() {
 async fn seeking_again_and_again_gives_nothing_of_an_old_position() {
     let (_broker, client) = filled(60).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
     for round in 0..200 {
         let from = round * 37 % 58;
-        consumer.seek("t", 0, Start::Offset(Offset(from))).unwrap();
+        consumer
+            .seek("t", 0, StartOffset::Offset(Offset(from)))
+            .unwrap();
         // Nothing is waited for in some rounds: the assignment before may not even have been sent.
         let count = round % 3;
         assert_eq!(
@@ -240,7 +244,7 @@ async fn seeking_again_and_again_gives_nothing_of_an_old_position() {
 async fn going_back_to_the_start_again_and_again_leaves_nothing_open() {
     let (broker, client) = filled(20).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -248,7 +252,7 @@ async fn going_back_to_the_start_again_and_again_leaves_nothing_open() {
     // read meanwhile.
     for _ in 0..100 {
         assert_eq!(read(&mut consumer, 20).await, numbered(0..20));
-        consumer.seek("t", 0, Start::Earliest).unwrap();
+        consumer.seek("t", 0, StartOffset::Earliest).unwrap();
     }
     assert!(broker.state().subscriptions > 20);
     drop(consumer);
@@ -259,7 +263,7 @@ async fn going_back_to_the_start_again_and_again_leaves_nothing_open() {
 async fn a_broken_subscription_goes_on_behind_the_last_record() {
     let (broker, client) = filled(60).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -280,8 +284,8 @@ async fn a_paused_partition_gives_nothing_and_goes_on_without_a_gap() {
     let (_broker, client) = filled(40).await;
     produce(&client, 1, 0..40).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
-        .assign("t", 1, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
+        .assign("t", 1, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -316,7 +320,7 @@ async fn a_paused_partition_gives_nothing_and_goes_on_without_a_gap() {
 async fn brokers_push_no_more_than_there_is_room_for() {
     let (broker, client) = filled(100).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -334,8 +338,8 @@ async fn a_partition_that_is_far_ahead_leaves_room_to_another() {
         .buffer_bytes(1 << 20)
         .partition_buffer_bytes(600)
         .partition_fetch_bytes(150)
-        .assign("t", 0, Start::Earliest)
-        .assign("t", 1, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
+        .assign("t", 1, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -358,7 +362,7 @@ async fn assigning_again_replaces_what_is_read() {
     let (_broker, client) = filled(20).await;
     produce(&client, 1, 0..20).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -366,7 +370,7 @@ async fn assigning_again_replaces_what_is_read() {
     let assignment = |partition| Assignment {
         topic: "t".into(),
         partition,
-        start: Start::Earliest,
+        start: StartOffset::Earliest,
     };
     let twice = consumer.assign(vec![assignment(1), assignment(1)]).await;
     assert!(matches!(twice, Err(Error::Config { .. })));
@@ -390,7 +394,7 @@ async fn a_damaged_batch_is_reported_with_its_offset_and_can_be_passed() {
         *damaged = bytes.freeze();
     });
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -407,7 +411,9 @@ async fn a_damaged_batch_is_reported_with_its_offset_and_can_be_passed() {
     assert!(consumer.recv().now_or_never().is_none());
     let batch = error.unreadable().unwrap();
     assert_eq!((batch.start, batch.end), (Offset(7), Offset(14)));
-    consumer.seek("t", 0, Start::Offset(batch.end)).unwrap();
+    consumer
+        .seek("t", 0, StartOffset::Offset(batch.end))
+        .unwrap();
     assert_eq!(read(&mut consumer, 7).await, numbered(14..21));
 }
 
@@ -426,7 +432,7 @@ async fn batches_that_cannot_be_read_are_skipped_and_told_where_that_is_wanted()
     let skipped = Arc::clone(&told);
     let consumer = small(&client)
         .skip_unreadable(move |error| skipped.lock().unwrap().push(error.clone()))
-        .assign("t", 0, Start::Earliest);
+        .assign("t", 0, StartOffset::Earliest);
     let mut consumer = consumer.build().await.unwrap();
     let readable: Vec<_> = [numbered(0..7), numbered(14..28)].concat();
     assert_eq!(read(&mut consumer, 21).await, readable);
@@ -451,7 +457,7 @@ async fn batches_that_cannot_be_read_are_skipped_and_told_where_that_is_wanted()
 #[tokio::test]
 async fn a_whole_topic_is_read_and_what_is_added_to_it_from_its_start() {
     let (broker, client) = filled(5).await;
-    let topic = small(&client).topic("t", Start::Latest);
+    let topic = small(&client).topic("t", StartOffset::Latest);
     let mut consumer = topic.build().await.unwrap();
     while consumer.position("t", 0).is_none() || consumer.position("t", 1).is_none() {
         tokio::task::yield_now().await;
@@ -485,7 +491,7 @@ async fn a_batch_that_takes_too_much_memory_is_reported() {
         .unwrap();
     let mut consumer = small(&client)
         .max_decompressed_bytes(50_000)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();
@@ -497,7 +503,7 @@ async fn a_batch_that_takes_too_much_memory_is_reported() {
 async fn a_trimmed_start_is_skipped_or_reported_as_configured() {
     let (broker, client) = filled(30).await;
     broker.change(|state| state.log("t", 0).start = 20);
-    let start = Start::Offset(Offset(3));
+    let start = StartOffset::Offset(Offset(3));
     let mut consumer = small(&client).assign("t", 0, start).build().await.unwrap();
     assert_eq!(read(&mut consumer, 10).await, numbered(20..30));
     let strict = small(&client).offset_reset(OffsetReset::Fail);
@@ -510,7 +516,7 @@ async fn a_trimmed_start_is_skipped_or_reported_as_configured() {
 async fn a_topic_or_partition_that_does_not_exist_is_named() {
     let (_broker, client) = filled(0).await;
     for (topic, partition) in [("nosuch", 0), ("t", 2)] {
-        let builder = small(&client).assign(topic, partition, Start::Earliest);
+        let builder = small(&client).assign(topic, partition, StartOffset::Earliest);
         let error = builder.build().await.unwrap_err();
         assert_eq!(error.reason(), Reason::UnknownTopicOrPartition);
         assert!(error.to_string().contains(topic), "{error}");
@@ -521,7 +527,7 @@ async fn a_topic_or_partition_that_does_not_exist_is_named() {
 async fn a_topic_deleted_while_it_is_read_is_reported() {
     let (_broker, client) = filled(5).await;
     let mut consumer = small(&client)
-        .assign("t", 0, Start::Earliest)
+        .assign("t", 0, StartOffset::Earliest)
         .build()
         .await
         .unwrap();

@@ -9,7 +9,8 @@ use std::time::Duration;
 use fake_broker::{FakeBroker, Fault};
 use futures::FutureExt;
 use highwater_client::{
-    Client, Compression, Error, Header, NewTopic, Producer, ProducerBuilder, Reason, Record, Start,
+    Client, Compression, Error, Header, NewTopic, Producer, ProducerBuilder, Reason, Record,
+    StartOffset,
 };
 use highwater_proto::batch::Records;
 use tonic::Code;
@@ -339,7 +340,7 @@ async fn a_topic_that_was_deleted_and_made_again_is_used_at_once() {
         client.admin().create_topic(topic).await.unwrap();
         let new = client.producer().build().unwrap();
         assert_eq!(new.send(record()).await.unwrap().await.unwrap().offset, 0);
-        let builder = client.consumer().assign("t", 0, Start::Earliest);
+        let builder = client.consumer().assign("t", 0, StartOffset::Earliest);
         let mut consumer = builder.build().await.unwrap();
         assert_eq!(consumer.recv().await.unwrap().offset, 0);
         // One that has used the old one does not even notice.

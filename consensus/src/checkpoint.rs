@@ -17,7 +17,7 @@ use super::checkpoint_throttle::CheckpointThrottle;
 use super::instruments::Instruments;
 use super::journal::Journal;
 use super::machine::Machine;
-use super::request::Operation;
+use super::request::ShardOperation;
 use super::thread::ShardPort;
 use super::{Error, ReplicaId};
 
@@ -189,7 +189,8 @@ impl<M: Machine> Checkpointer<M> {
         let answers = self.ports.iter().map(|port| {
             let (answer, captured) = oneshot::channel();
             let logs = Arc::clone(&logs);
-            port.mailbox.operate(Operation::Capture { logs, answer })?;
+            port.mailbox
+                .operate(ShardOperation::Capture { logs, answer })?;
             Ok(captured)
         });
         let answers: Vec<_> = answers.collect::<Result<_, Error>>()?;
@@ -216,8 +217,8 @@ impl<M: Machine> Checkpointer<M> {
     }
 }
 
-fn fail<M: Machine>(log: LogId, reason: &Arc<str>) -> Operation<M> {
-    Operation::Fail {
+fn fail<M: Machine>(log: LogId, reason: &Arc<str>) -> ShardOperation<M> {
+    ShardOperation::Fail {
         replica: ReplicaId(log.0),
         reason: reason.to_string(),
     }

@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_lawful() {
+    fn the_defaults_are_valid() {
         Config::default().validate().unwrap();
         Config::default().of_replica(1, 0).validate().unwrap();
     }

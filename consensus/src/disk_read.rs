@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use highwater_storage::{Error as StorageError, Frame, LogReader, RaftIndex};
 
 use super::machine::Machine;
-use super::request::Operation;
+use super::request::ShardOperation;
 use super::thread::ShardPort;
 use super::{GroupId, ReplicaId};
 
@@ -44,9 +44,9 @@ pub struct FinishedRead {
 
 impl DiskRead {
     /// Reads; the operation tells the shard. Blocks.
-    pub fn run<M: Machine>(self) -> Operation<M> {
+    pub fn run<M: Machine>(self) -> ShardOperation<M> {
         let frames = self.reader.entries(self.from, self.to, self.max_bytes);
-        Operation::Fetched(FinishedRead {
+        ShardOperation::Fetched(FinishedRead {
             group: self.group,
             replica: self.replica,
             frames,

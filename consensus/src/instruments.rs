@@ -30,7 +30,7 @@ impl Default for Instruments {
     /// Measurements that nobody reads.
     fn default() -> Self {
         let histogram =
-            || Histogram::with_opts(HistogramOpts::new("unread", "unread")).expect("a lawful name");
+            || Histogram::with_opts(HistogramOpts::new("unread", "unread")).expect("a valid name");
         Self {
             turn_seconds: histogram(),
             turn_commands: histogram(),
@@ -39,7 +39,7 @@ impl Default for Instruments {
             group_bytes: histogram(),
             checkpoint_seconds: histogram(),
             checkpoint_bytes: histogram(),
-            checkpoint_failures: IntCounter::new("unread", "unread").expect("a lawful name"),
+            checkpoint_failures: IntCounter::new("unread", "unread").expect("a valid name"),
         }
     }
 }

@@ -73,8 +73,8 @@ pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
-    Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, Operation,
-    ReplicaStatus, Request, Started,
+    Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, ReplicaStatus,
+    Request, ShardOperation, Started,
 };
 
 pub use log_copy::{

@@ -2,7 +2,7 @@
 //!
 //! A machine holds rules only. It has two verbs: [`Machine::decide`] checks a command against the
 //! applied state plus this term's proposals and changes nothing; [`Machine::apply`] is the only
-//! mutator of the applied state and cannot fail for a lawful entry. The shard does the rest: it
+//! mutator of the applied state and cannot fail for a valid entry. The shard does the rest: it
 //! gives proposals their Raft indexes, writes and replicates them, keeps the callers waiting, and
 //! answers them when what they wait for is applied.
 //!
@@ -249,9 +249,9 @@ pub trait Machine: Send + 'static {
     fn retract(&mut self, from: RaftIndex);
 
     /// Applies a committed entry; entries come in index order, each once. An error means that the
-    /// entry is unlawful or of an unknown version: the replica stops (it would otherwise differ
+    /// entry is invalid or of an unknown version: the replica stops (it would otherwise differ
     /// from the others).
-    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful>;
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry>;
 
     /// Applies what stands where records were lost and a repair gave up on them: the offsets are
     /// taken, the records are gone. A machine whose state is made of its entries cannot go on,
@@ -261,8 +261,8 @@ pub trait Machine: Send + 'static {
         index: RaftIndex,
         _base_offset: Offset,
         _offset_count: u32,
-    ) -> Result<(), Unlawful> {
-        Err(Unlawful {
+    ) -> Result<(), InvalidEntry> {
+        Err(InvalidEntry {
             index,
             reason: "it stands for lost entries".to_owned(),
         })
@@ -303,7 +303,7 @@ pub trait Machine: Send + 'static {
 /// An entry that no correct leader of a known version writes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {index:?} cannot be applied: {reason}")]
-pub struct Unlawful {
+pub struct InvalidEntry {
     /// Where it stands.
     pub index: RaftIndex,
     /// What is wrong with it.

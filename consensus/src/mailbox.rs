@@ -5,13 +5,13 @@ use std::time::Instant;
 
 use super::machine::{Machine, Refusal};
 use super::message::PeerMessage;
-use super::request::{Operation, Request};
+use super::request::{Request, ShardOperation};
 use super::{Config, Error};
 
 /// What a shard takes in one turn. Reused from turn to turn, so that taking allocates nothing.
 pub struct Inbox<M: Machine> {
     /// Operations, carried out first.
-    pub operations: Vec<Operation<M>>,
+    pub operations: Vec<ShardOperation<M>>,
     /// Ticks that went by.
     pub ticks: u32,
     /// Messages of peers.
@@ -137,7 +137,7 @@ impl<M: Machine> Mailbox<M> {
     ///
     /// # Errors
     /// [`Error::ShardBusy`] when too many wait or the shard stopped; the operation is dropped.
-    pub(super) fn operate(&self, operation: Operation<M>) -> Result<(), Error> {
+    pub(super) fn operate(&self, operation: ShardOperation<M>) -> Result<(), Error> {
         self.operate_within(self.max_operations, operation)
     }
 
@@ -145,11 +145,11 @@ impl<M: Machine> Mailbox<M> {
     ///
     /// # Errors
     /// [`Error::ShardBusy`] when the shard stopped; the operation is dropped.
-    pub(super) fn operate_anyway(&self, operation: Operation<M>) -> Result<(), Error> {
+    pub(super) fn operate_anyway(&self, operation: ShardOperation<M>) -> Result<(), Error> {
         self.operate_within(usize::MAX, operation)
     }
 
-    fn operate_within(&self, limit: usize, operation: Operation<M>) -> Result<(), Error> {
+    fn operate_within(&self, limit: usize, operation: ShardOperation<M>) -> Result<(), Error> {
         let mut state = self.state();
         if state.is_closed || state.waiting.operations.len() >= limit {
             return Err(Error::ShardBusy);
@@ -329,7 +329,7 @@ mod tests {
         let mailbox = mailbox(10, 100);
         let mut inbox = Inbox::default();
         let _waits = send(&mailbox, 1);
-        let roll = || Operation::Roll { group: GroupId(1) };
+        let roll = || ShardOperation::Roll { group: GroupId(1) };
         mailbox.operate(roll()).unwrap();
         assert!(matches!(mailbox.operate(roll()), Err(Error::ShardBusy)));
         mailbox.operate_anyway(roll()).unwrap();

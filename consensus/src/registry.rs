@@ -9,7 +9,7 @@ use super::{GroupId, ReplicaId};
 /// The replicas of one shard. A slot keeps its number while its replica is here.
 ///
 /// Invariant: a replica id stands in it at most once, and a group has at most one replica that is
-/// not laid aside.
+/// not detached.
 pub(super) struct Registry<M: Machine> {
     slots: Vec<Option<Box<GroupReplica<M>>>>,
     free: Vec<Slot>,
@@ -58,15 +58,15 @@ impl<M: Machine> Registry<M> {
 
     /// Makes room for another replica of the same group. This one keeps its slot, and checkpoints
     /// still count it.
-    pub(super) fn lay_aside(&mut self, slot: Slot) {
+    pub(super) fn detach(&mut self, slot: Slot) {
         if let Some(group) = self.get(slot).map(GroupReplica::group_id) {
             self.release_group(group, slot);
         }
     }
 
-    /// Makes a replica that was laid aside the one of its group again. False where another one is
+    /// Makes a replica that was detached the one of its group again. False where another one is
     /// that.
-    pub(super) fn take_up(&mut self, slot: Slot) -> bool {
+    pub(super) fn reattach(&mut self, slot: Slot) -> bool {
         let Some(group) = self.get(slot).map(GroupReplica::group_id) else {
             return false;
         };

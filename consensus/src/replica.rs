@@ -238,11 +238,11 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// Elects the only voter of a cold group.
-    pub(super) fn campaign_if_cold(&mut self) -> Result<(), Error> {
-        let is_cold = matches!(self.role, Role::Follower { .. });
+    /// Elects the only voter of an unstarted group.
+    pub(super) fn elect_if_needed(&mut self) -> Result<(), Error> {
+        let is_not_started = matches!(self.role, Role::Follower { .. });
         match &self.consensus {
-            Consensus::Running(group) if is_cold && group.is_sole_voter() => {
+            Consensus::Running(group) if is_not_started && group.is_sole_voter() => {
                 self.handle(Event::Campaign, |_| {})
             }
             _ => Ok(()),
@@ -509,9 +509,9 @@ impl<M: Machine> GroupReplica<M> {
             } => self.machine.apply_lost(index, base_offset, offset_count),
             Committed::ForMachine(entry) => self.machine.apply(&entry),
         };
-        applied.map_err(|unlawful| Error::Machine {
+        applied.map_err(|invalid| Error::Machine {
             replica: self.id,
-            reason: unlawful.to_string(),
+            reason: invalid.to_string(),
         })
     }
 

@@ -128,9 +128,9 @@ pub enum LogSource {
 }
 
 /// Something done to a replica, or asked of it, that is no command of its machine.
-pub enum Operation<M: Machine> {
+pub enum ShardOperation<M: Machine> {
     /// Starts a replica: applies what is known to be committed, then takes part in its group. A
-    /// one-voter group stays cold until somebody needs it.
+    /// one-voter group stays unstarted until somebody needs it.
     Start {
         /// The group.
         group: GroupId,
@@ -153,17 +153,17 @@ pub enum Operation<M: Machine> {
     },
     /// Ends a replica's part in its group and keeps its log, so that another replica of the group
     /// can start here.
-    LayAside {
+    Detach {
         /// The group.
         group: GroupId,
         /// The replica.
         replica: ReplicaId,
-        /// Answered when it is laid aside, also where it was not here.
+        /// Answered when it is detached, also where it was not here.
         answer: Answer<()>,
     },
-    /// Undoes [`LayAside`](Self::LayAside): the replica is the one of its group again, as it
+    /// Undoes [`Detach`](Self::Detach): the replica is the one of its group again, as it
     /// failed.
-    TakeUp {
+    Reattach {
         /// The group.
         group: GroupId,
         /// The replica.
@@ -208,9 +208,9 @@ pub enum Operation<M: Machine> {
         /// The group.
         group: GroupId,
     },
-    /// Makes a cold one-voter group elect its only voter, for a reader that needs what was
+    /// Makes an unstarted one-voter group elect its only voter, for a reader that needs what was
     /// acknowledged before the last stop. Does nothing to others.
-    CampaignIfCold {
+    ElectIfNeeded {
         /// The group.
         group: GroupId,
     },
@@ -416,18 +416,18 @@ pub struct FollowerStatus {
     pub log_copy: Option<LogCopyProgress>,
 }
 
-impl<M: Machine> fmt::Debug for Operation<M> {
+impl<M: Machine> fmt::Debug for ShardOperation<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, group) = match self {
             Self::Start { group, .. } => ("Start", group),
             Self::Stop { group, .. } => ("Stop", group),
-            Self::LayAside { group, .. } => ("LayAside", group),
-            Self::TakeUp { group, .. } => ("TakeUp", group),
+            Self::Detach { group, .. } => ("Detach", group),
+            Self::Reattach { group, .. } => ("Reattach", group),
             Self::Unload { group, .. } => ("Unload", group),
             Self::Delete { group, .. } => ("Delete", group),
             Self::SetLogConfig { group, .. } => ("SetLogConfig", group),
             Self::Roll { group } => ("Roll", group),
-            Self::CampaignIfCold { group } => ("CampaignIfCold", group),
+            Self::ElectIfNeeded { group } => ("ElectIfNeeded", group),
             Self::Campaign { group } => ("Campaign", group),
             Self::ReadIndex { group, .. } => ("ReadIndex", group),
             Self::ChangeMembers { group, .. } => ("ChangeMembers", group),

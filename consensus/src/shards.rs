@@ -18,7 +18,7 @@ use super::machine::{Machine, Refusal};
 use super::mailbox::{Mailbox, MailboxLevel};
 use super::message::{PeerMessage, PeerTransport};
 use super::reply::{Outcome, Reply};
-use super::request::{Acks, Answer, Operation, ReplicaStatus, Request};
+use super::request::{Acks, Answer, ReplicaStatus, Request, ShardOperation};
 use super::shard::Shard;
 use super::thread::{ShardPort, ShardThread};
 use super::{Config, Error, GroupId};
@@ -164,7 +164,7 @@ impl<M: Machine> Shards<M> {
     ///
     /// # Errors
     /// [`Error::ShardBusy`] when too many wait or the shards stopped; the operation is dropped.
-    pub fn operate(&self, group: GroupId, operation: Operation<M>) -> Result<(), Error> {
+    pub fn operate(&self, group: GroupId, operation: ShardOperation<M>) -> Result<(), Error> {
         self.port(group).mailbox.operate(operation)
     }
 
@@ -201,7 +201,7 @@ impl<M: Machine> Shards<M> {
     pub async fn ask<T>(
         &self,
         group: GroupId,
-        operation: impl FnOnce(Answer<T>) -> Operation<M>,
+        operation: impl FnOnce(Answer<T>) -> ShardOperation<M>,
     ) -> Result<T, Error> {
         let (answer, answered) = oneshot::channel();
         self.operate(group, operation(answer))?;
@@ -215,7 +215,7 @@ impl<M: Machine> Shards<M> {
     pub async fn perform<T>(
         &self,
         group: GroupId,
-        operation: impl FnOnce(Answer<Result<T, Error>>) -> Operation<M>,
+        operation: impl FnOnce(Answer<Result<T, Error>>) -> ShardOperation<M>,
     ) -> Result<T, Error> {
         self.ask(group, operation).await.flatten()
     }
@@ -225,7 +225,7 @@ impl<M: Machine> Shards<M> {
     /// # Errors
     /// As [`ask`](Self::ask).
     pub async fn status(&self, group: GroupId) -> Result<Option<ReplicaStatus>, Error> {
-        self.ask(group, |answer| Operation::Status { group, answer })
+        self.ask(group, |answer| ShardOperation::Status { group, answer })
             .await
     }
 
@@ -233,14 +233,14 @@ impl<M: Machine> Shards<M> {
     /// before the call.
     ///
     /// # Errors
-    /// Those of [`Operation::ReadIndex`]; [`Refusal::NotLeader`] also where no majority answered
-    /// until `by`.
+    /// Those of [`ShardOperation::ReadIndex`]; [`Refusal::NotLeader`] also where no majority
+    /// answered until `by`.
     pub async fn confirm_leadership(
         &self,
         group: GroupId,
         by: tokio::time::Instant,
     ) -> Result<(), Error> {
-        let asked = self.perform(group, |answer| Operation::ReadIndex { group, answer });
+        let asked = self.perform(group, |answer| ShardOperation::ReadIndex { group, answer });
         match tokio::time::timeout_at(by, asked).await {
             Ok(answered) => answered.map(drop),
             Err(_) => Err(Error::Refused(Refusal::NotLeader { leader: None })),
@@ -251,7 +251,7 @@ impl<M: Machine> Shards<M> {
     ///
     /// # Errors
     /// [`Error::ShardBusy`] when one or more of them stopped; the others took it.
-    pub fn broadcast(&self, mut operation: impl FnMut() -> Operation<M>) -> Result<(), Error> {
+    pub fn broadcast(&self, mut operation: impl FnMut() -> ShardOperation<M>) -> Result<(), Error> {
         let sent = self
             .ports
             .iter()
@@ -268,7 +268,7 @@ impl<M: Machine> Shards<M> {
         let sent = self.broadcast(|| {
             let (answer, answered) = oneshot::channel();
             answers.push(answered);
-            Operation::TransferAway {
+            ShardOperation::TransferAway {
                 group: None,
                 answer,
             }

@@ -93,14 +93,14 @@ pub(super) fn check(snapshot: &Snapshot, term: u64, config: &Config) -> Result<(
     if snapshot.data.len() < PREFIX_BYTES {
         return Err("it is too short");
     }
-    if !is_lawful(metadata.get_conf_state()) {
+    if !is_valid(metadata.get_conf_state()) {
         return Err("its members make no group");
     }
     Ok(())
 }
 
 /// Whether Raft takes these members: anything else would be the end of the replica.
-fn is_lawful(members: &ConfState) -> bool {
+fn is_valid(members: &ConfState) -> bool {
     let (voters, learners) = (&members.voters, &members.learners);
     let (outgoing, next) = (&members.voters_outgoing, &members.learners_next);
     let lists = [voters, learners, outgoing, next];

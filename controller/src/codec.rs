@@ -20,7 +20,7 @@ use super::encoding::{
     encode_recovery, encode_replicas, encode_state, encode_topic, encode_uuid,
 };
 use super::image::{Broker, BrokerState, Topic};
-use super::partition::{Partition, Recovery, Replica};
+use super::partition::{Partition, Recovery, ReplicaAssignment};
 
 /// A value with its form in messages.
 pub(super) trait Codec: Sized {
@@ -222,8 +222,8 @@ by_functions! {
     Vec<Partition> as Vec<wire::Partition>:
         |partitions: &Vec<Partition>| partitions.iter().map(encode_partition).collect(),
         |partitions: Vec<_>| Ok(partitions.into_iter().map(decode_partition).collect());
-    Vec<Replica> as Vec<wire::Replica>:
-        |replicas: &Vec<Replica>| encode_replicas(replicas),
+    Vec<ReplicaAssignment> as Vec<wire::Replica>:
+        |replicas: &Vec<ReplicaAssignment>| encode_replicas(replicas),
         |replicas| Ok(decode_replicas(replicas));
 }
 

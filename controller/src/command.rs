@@ -25,7 +25,7 @@ pub enum Command {
     },
     /// The controller's majority is lost for good: go on as another cluster. Only by the broker
     /// that the controller begins again with.
-    Succeed {
+    ChangeClusterId {
         /// UUID of the cluster from now on.
         cluster_id: Uuid,
     },

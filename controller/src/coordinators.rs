@@ -17,7 +17,7 @@ use super::event::Event;
 use super::image::{Broker, BrokerState, ClusterImage, Topic};
 use super::machine::{ControllerMachine, Decided, new_partitions, propose};
 use super::name::COORDINATOR_TOPIC;
-use super::partition::{Partition, Replica};
+use super::partition::{Partition, ReplicaAssignment};
 
 /// Size of a segment of a coordinator's log: snapshots replace what is older.
 const SEGMENT_BYTES: u64 = 4 << 20;
@@ -69,11 +69,11 @@ impl ClusterImage {
     /// The replica with which a coordinator begins anew, without any group, where each of its
     /// replicas was lost with its data directory. Topics can be deleted and made again; without
     /// this, groups that belong to such a coordinator would be lost for ever.
-    pub fn beginner(&self, topic: &Topic, partition: &Partition) -> Option<Replica> {
-        let is_lost = |at: &Replica| partition.lost.contains(&at.id);
+    pub fn beginner(&self, topic: &Topic, partition: &Partition) -> Option<ReplicaAssignment> {
+        let is_lost = |at: &ReplicaAssignment| partition.lost.contains(&at.id);
         let is_empty = topic.is_internal() && partition.replicas.iter().all(is_lost);
         let mut replicas = partition.replicas.iter().filter(|_| is_empty);
-        let stays = |at: &&Replica| {
+        let stays = |at: &&ReplicaAssignment| {
             let broker = self.broker(at.broker);
             broker.is_some_and(|broker| broker.state == BrokerState::Active)
         };

@@ -13,7 +13,7 @@ use highwater_topic::config_keys::{self, Overrides};
 use uuid::Uuid;
 
 use super::image::{Broker, FOUNDING_REPLICA, Listener, Start, Topic};
-use super::partition::{Partition, Reassignment, Recovery, Replica};
+use super::partition::{Partition, Reassignment, Recovery, ReplicaAssignment};
 
 pub(super) use removal::{
     decode_removed, decode_retired, decode_state, encode_removed, encode_retired, encode_state,
@@ -147,16 +147,16 @@ pub(super) fn decode_recovery(recovery: wire::Recovery) -> Recovery {
     }
 }
 
-pub(super) fn encode_replicas(replicas: &[Replica]) -> Vec<wire::Replica> {
-    let encode = |replica: &Replica| wire::Replica {
+pub(super) fn encode_replicas(replicas: &[ReplicaAssignment]) -> Vec<wire::Replica> {
+    let encode = |replica: &ReplicaAssignment| wire::Replica {
         replica_id: replica.id.0,
         broker_id: replica.broker.0,
     };
     replicas.iter().map(encode).collect()
 }
 
-pub(super) fn decode_replicas(replicas: Vec<wire::Replica>) -> Vec<Replica> {
-    let decode = |replica: wire::Replica| Replica {
+pub(super) fn decode_replicas(replicas: Vec<wire::Replica>) -> Vec<ReplicaAssignment> {
+    let decode = |replica: wire::Replica| ReplicaAssignment {
         id: ReplicaId(replica.replica_id),
         broker: BrokerId(replica.broker_id),
     };

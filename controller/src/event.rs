@@ -14,7 +14,7 @@ use wire::controller_event::Event as WireEvent;
 use super::codec::variants;
 use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::image::{Broker, BrokerState, Topic};
-use super::partition::{Partition, Recovery, Replica};
+use super::partition::{Partition, Recovery, ReplicaAssignment};
 
 /// A change of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub(super) enum Event {
     ReassignmentStarted {
         topic_id: TopicId,
         partition: PartitionIndex,
-        target: Vec<Replica>,
+        target: Vec<ReplicaAssignment>,
     },
     /// A change of replicas is to be undone.
     ReassignmentCancelled {
@@ -202,8 +202,8 @@ mod tests {
         TopicId(Uuid::from_u128(number))
     }
 
-    fn replica(number: u64, broker: u32) -> Replica {
-        Replica {
+    fn replica(number: u64, broker: u32) -> ReplicaAssignment {
+        ReplicaAssignment {
             id: ReplicaId(number),
             broker: BrokerId(broker),
         }

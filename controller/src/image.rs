@@ -5,8 +5,8 @@
 //! them.
 
 mod moves;
+mod new_cluster_id;
 mod recovery;
-mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::event::Event;
 use super::feature::Feature;
 use super::name::folded;
-use super::partition::{Partition, RemovedReplica, Replica};
+use super::partition::{Partition, RemovedReplica, ReplicaAssignment};
 
 pub(super) use moves::is_to_begin_anew;
 
@@ -221,8 +221,8 @@ impl ClusterImage {
     }
 
     /// The replicas of the controller group, one on each broker.
-    pub fn controller_replicas(&self) -> impl ExactSizeIterator<Item = Replica> {
-        self.brokers.values().map(|broker| Replica {
+    pub fn controller_replicas(&self) -> impl ExactSizeIterator<Item = ReplicaAssignment> {
+        self.brokers.values().map(|broker| ReplicaAssignment {
             id: broker.controller_replica,
             broker: broker.id,
         })
@@ -376,7 +376,7 @@ impl ClusterImage {
             Event::BrokerStateSet { broker, state } => self.set_broker_state(*broker, *state)?,
             Event::BrokerRemoved { broker } => self.remove_broker(*broker)?,
             Event::BrokerSetBack { broker } => self.set_back_broker(*broker)?,
-            Event::ClusterSucceeded { cluster_id } => self.succeed(*cluster_id)?,
+            Event::ClusterSucceeded { cluster_id } => self.change_cluster_id(*cluster_id)?,
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ pub use logs::{ControllerLogs, DIRECTORY, is_controller_log};
 pub use machine::{
     AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK, default_replication_factor,
 };
-pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, Replica};
+pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAssignment};
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};
 pub use snapshot::BadSnapshot;

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, NewEntry, Unlawful};
+use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, InvalidEntry, NewEntry};
 use highwater_proto::{BrokerId, TopicId};
 use highwater_storage::RaftIndex;
 use highwater_topic::TopicConfig;
@@ -123,7 +123,7 @@ impl ControllerMachine {
                 founder,
             } => self.found(cluster_id, feature_level, founder),
             _ if self.view().cluster_id().is_none() => Err(Error::NotFounded),
-            Command::Succeed { cluster_id } => Ok(self.succeed(cluster_id)),
+            Command::ChangeClusterId { cluster_id } => Ok(self.change_cluster_id(cluster_id)),
             Command::RegisterBroker(registration) => self.register_broker(registration),
             Command::RaiseFeatureLevel {
                 level,
@@ -209,7 +209,7 @@ impl ControllerMachine {
     }
 
     /// It may be asked for again after a crash.
-    fn succeed(&self, cluster_id: Uuid) -> Decision<Response> {
+    fn change_cluster_id(&self, cluster_id: Uuid) -> Decision<Response> {
         if self.view().cluster_id() == Some(cluster_id) {
             return self.unchanged(Response::Done);
         }
@@ -397,7 +397,7 @@ impl ControllerMachine {
             .get_or_insert_with(|| self.applied.as_ref().clone());
         projected
             .apply(index, &events)
-            .expect("decide proposes lawful events");
+            .expect("decide proposes valid events");
         self.proposals.push_back((index, events));
     }
 
@@ -418,7 +418,7 @@ impl ControllerMachine {
             for (index, events) in &self.proposals {
                 image
                     .apply(*index, events)
-                    .expect("they were lawful without what followed them");
+                    .expect("they were valid without what followed them");
             }
             self.projected = Some(image);
         }
@@ -427,20 +427,20 @@ impl ControllerMachine {
     /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).
     ///
     /// # Errors
-    /// [`Unlawful`] when no correct controller of a known version wrote the entry; the state is
+    /// [`InvalidEntry`] when no correct controller of a known version wrote the entry; the state is
     /// then good for nothing.
-    pub fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
-        let unlawful = |reason| Unlawful {
+    pub fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
+        let invalid = |reason| InvalidEntry {
             index: entry.index,
             reason,
         };
         if entry.kind != EntryKind::Events {
-            return Err(unlawful("the controller's log holds no records".to_owned()));
+            return Err(invalid("the controller's log holds no records".to_owned()));
         }
-        let events = event::decode(&entry.data).map_err(unlawful)?;
+        let events = event::decode(&entry.data).map_err(invalid)?;
         Arc::make_mut(&mut self.applied)
             .apply(entry.index, &events)
-            .map_err(unlawful)?;
+            .map_err(invalid)?;
         while self
             .proposals
             .pop_front_if(|(index, _)| *index <= entry.index)

@@ -7,7 +7,7 @@ use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 
 /// One replica of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Replica {
+pub struct ReplicaAssignment {
     /// Its id, never used again.
     pub id: ReplicaId,
     /// The broker that holds it.
@@ -24,7 +24,7 @@ pub struct Partition {
     /// Its Raft group, never used again.
     pub group: GroupId,
     /// Its replicas, the preferred leader first.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ReplicaAssignment>,
     /// The voters that its group began with. Whoever begins with the first entry of the log begins
     /// with them. None where the log is older than the group: then nobody can.
     pub founders: Vec<ReplicaId>,
@@ -45,7 +45,7 @@ pub struct Partition {
 pub struct Reassignment {
     /// The replicas at its end, the preferred leader first. Those that are not replicas of the
     /// partition yet have new ids.
-    pub target: Vec<Replica>,
+    pub target: Vec<ReplicaAssignment>,
     /// Whether it is to be undone. It still ends with `target` where the group's voters are that
     /// already.
     pub is_cancelled: bool,
@@ -79,7 +79,7 @@ pub struct RemovedReplica {
 
 impl Partition {
     /// A new partition with these replicas.
-    pub fn new(group: GroupId, replicas: Vec<Replica>) -> Self {
+    pub fn new(group: GroupId, replicas: Vec<ReplicaAssignment>) -> Self {
         Self {
             group,
             founders: replicas.iter().map(|replica| replica.id).collect(),
@@ -92,29 +92,34 @@ impl Partition {
     }
 
     /// The replica that `broker` runs, or should: of two the new one, and none whose data is lost.
-    pub fn replica_on(&self, broker: BrokerId) -> Option<&Replica> {
-        let is_there =
-            |replica: &&Replica| replica.broker == broker && !self.lost.contains(&replica.id);
+    pub fn replica_on(&self, broker: BrokerId) -> Option<&ReplicaAssignment> {
+        let is_there = |replica: &&ReplicaAssignment| {
+            replica.broker == broker && !self.lost.contains(&replica.id)
+        };
         let old = self.replicas.iter().filter(is_there);
         self.adding().filter(is_there).chain(old).next()
     }
 
     /// The replicas that a reassignment adds.
-    pub fn adding(&self) -> impl Iterator<Item = &Replica> {
+    pub fn adding(&self) -> impl Iterator<Item = &ReplicaAssignment> {
         let target = self.reassignment.iter().flat_map(|moving| &moving.target);
         target.filter(|replica| !self.replicas.contains(replica))
     }
 
     /// The replicas that a reassignment takes away.
-    pub fn removing(&self) -> impl Iterator<Item = &Replica> {
+    pub fn removing(&self) -> impl Iterator<Item = &ReplicaAssignment> {
         let target = self.reassignment.as_ref().map(|moving| &moving.target);
-        let leaves =
-            move |replica: &&Replica| target.is_some_and(|target| !target.contains(replica));
+        let leaves = move |replica: &&ReplicaAssignment| {
+            target.is_some_and(|target| !target.contains(replica))
+        };
         self.replicas.iter().filter(leaves)
     }
 
     /// The replicas that a reassignment which is not cancelled adds on one of these brokers.
-    pub fn leads_to(&self, brokers: &BTreeSet<BrokerId>) -> impl Iterator<Item = &Replica> {
+    pub fn leads_to(
+        &self,
+        brokers: &BTreeSet<BrokerId>,
+    ) -> impl Iterator<Item = &ReplicaAssignment> {
         let moving = self.reassignment.as_ref();
         let is_meant = moving.is_some_and(|moving| !moving.is_cancelled);
         let new = self.adding().filter(move |_| is_meant);
@@ -132,8 +137,9 @@ impl Partition {
     /// Whether a reassignment leaves the brokers as they are: a replica takes the place of one that
     /// is of no use.
     pub fn is_rebuilding(&self) -> bool {
-        let brokers =
-            |replicas: &[Replica]| -> BTreeSet<_> { replicas.iter().map(|at| at.broker).collect() };
+        let brokers = |replicas: &[ReplicaAssignment]| -> BTreeSet<_> {
+            replicas.iter().map(|at| at.broker).collect()
+        };
         let target = self
             .reassignment
             .as_ref()
@@ -143,22 +149,22 @@ impl Partition {
 
     /// Whether its replicas are being changed, or it has not yet begun again.
     pub fn is_changing(&self) -> bool {
-        self.reassignment.is_some() || self.is_refounding()
+        self.reassignment.is_some() || self.is_in_unclean_recovery()
     }
 
     /// Whether its replica is to begin a new group.
-    pub fn is_refounding(&self) -> bool {
+    pub fn is_in_unclean_recovery(&self) -> bool {
         let recovery = self.recovery.as_ref();
         recovery.is_some_and(|recovery| !recovery.has_begun)
     }
 
     /// Its replicas and those that a reassignment adds.
-    pub fn everybody(&self) -> impl Iterator<Item = &Replica> {
+    pub fn everybody(&self) -> impl Iterator<Item = &ReplicaAssignment> {
         self.replicas.iter().chain(self.adding())
     }
 
     /// The replicas that it has or will have.
-    pub fn coming(&self) -> &[Replica] {
+    pub fn coming(&self) -> &[ReplicaAssignment] {
         match &self.reassignment {
             Some(moving) if !moving.is_cancelled => &moving.target,
             _ => &self.replicas,

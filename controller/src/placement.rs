@@ -17,7 +17,7 @@ use super::image::{BrokerState, ClusterImage};
 
 /// A broker that replicas can go to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Place {
+struct BrokerLoad {
     is_down: bool,
     rack: Option<String>,
     replicas: usize,
@@ -27,17 +27,17 @@ struct Place {
 /// Gives brokers to new replicas, one partition after the other.
 #[derive(Clone, Debug)]
 pub(super) struct Placement {
-    places: BTreeMap<BrokerId, Place>,
+    places: BTreeMap<BrokerId, BrokerLoad>,
 }
 
 impl Placement {
     /// A placement that counts with everything in `image`. The brokers in `avoid` are down: they
     /// get only what the others cannot take.
     pub(super) fn new(image: &ClusterImage, avoid: &BTreeSet<BrokerId>) -> Self {
-        let place = |broker: &super::Broker| Place {
+        let place = |broker: &super::Broker| BrokerLoad {
             is_down: avoid.contains(&broker.id),
             rack: broker.rack.clone(),
-            ..Place::default()
+            ..BrokerLoad::default()
         };
         let mut places: BTreeMap<_, _> = image
             .brokers()
@@ -154,10 +154,10 @@ mod tests {
     /// Brokers, numbered from 1, on these racks.
     fn placement(racks: &[Option<u8>], down: &BTreeSet<BrokerId>) -> Placement {
         let places = (1..).map(BrokerId).zip(racks).map(|(id, rack)| {
-            let place = Place {
+            let place = BrokerLoad {
                 is_down: down.contains(&id),
                 rack: rack.map(|rack| rack.to_string()),
-                ..Place::default()
+                ..BrokerLoad::default()
             };
             (id, place)
         });
@@ -166,7 +166,7 @@ mod tests {
         }
     }
 
-    fn spread(placement: &Placement, count: impl Fn(&Place) -> usize) -> usize {
+    fn spread(placement: &Placement, count: impl Fn(&BrokerLoad) -> usize) -> usize {
         let counts = || placement.places.values().map(&count);
         counts().max().unwrap_or(0) - counts().min().unwrap_or(0)
     }

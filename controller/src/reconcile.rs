@@ -5,7 +5,7 @@
 //! member of its group no more. A replica that the image does not know at all is kept and reported.
 //!
 //! Where a new replica takes the place of one on the same broker, only the new one runs: the old
-//! one is laid aside with its data until the change is over.
+//! one is detached with its data until the change is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,8 +35,8 @@ pub enum Presence {
     Running,
     /// Its directory is there, but nothing runs in it.
     Stopped,
-    /// It was laid aside by this process: its log is open, but it takes no part in its group.
-    LaidAside,
+    /// It was detached by this process: its log is open, but it takes no part in its group.
+    Detached,
 }
 
 /// Something to do.
@@ -44,12 +44,12 @@ pub enum Presence {
 pub enum Action {
     /// Start a replica; create its log when it is not there.
     StartReplica(StartReplica),
-    /// Let a replica that was laid aside take its place again: the one that was to take it did not
+    /// Let a replica that was detached take its place again: the one that was to take it did not
     /// come to be.
-    TakeUp(StartReplica),
+    Reattach(StartReplica),
     /// Start a replica as the only one of a new group, whether it runs in another one or was only
     /// found, and report when that is durable.
-    Refound(StartReplica),
+    RecoverAsSoleVoter(StartReplica),
     /// Put a topic's new configuration in force on a running replica.
     Reconfigure {
         /// The replica.
@@ -60,7 +60,7 @@ pub enum Action {
         config: Arc<TopicConfig>,
     },
     /// Stop a replica and keep its log: another one takes its place.
-    LayAside {
+    Detach {
         /// The replica.
         location: Location,
         /// Its Raft group.
@@ -165,7 +165,7 @@ impl Plan {
             for (other, _) in everybody_on(topic.id, index, partition, me) {
                 if other != location && present.get(&other) == Some(&Presence::Running) {
                     let location = other;
-                    self.actions.push(Action::LayAside { location, group });
+                    self.actions.push(Action::Detach { location, group });
                 }
             }
             let start = || StartReplica {
@@ -176,12 +176,12 @@ impl Plan {
                 founders: partition.founders.clone(),
                 config: Arc::clone(&topic.config),
             };
-            if partition.is_refounding() {
-                self.actions.push(Action::Refound(start()));
+            if partition.is_in_unclean_recovery() {
+                self.actions.push(Action::RecoverAsSoleVoter(start()));
                 continue;
             }
             match present.get(&location) {
-                Some(Presence::LaidAside) => self.actions.push(Action::TakeUp(start())),
+                Some(Presence::Detached) => self.actions.push(Action::Reattach(start())),
                 Some(Presence::Running) if is_in_force => {}
                 Some(Presence::Running) => self.actions.push(Action::Reconfigure {
                     location,
@@ -206,7 +206,7 @@ impl Plan {
         let partition = new.partition(location.topic_id, location.partition);
         let is_running = present.get(location) == Some(&Presence::Running);
         if let Some(partition) = partition.filter(|_| is_running) {
-            self.actions.push(Action::LayAside {
+            self.actions.push(Action::Detach {
                 location: *location,
                 group: partition.group,
             });
@@ -299,7 +299,7 @@ mod tests {
 
     use super::*;
     use crate::event::Event;
-    use crate::partition::{Recovery, Replica};
+    use crate::partition::{Recovery, ReplicaAssignment};
     use highwater_topic::config_keys::{Overrides, resolve};
 
     const ME: BrokerId = BrokerId(1);
@@ -313,7 +313,7 @@ mod tests {
     /// here.
     fn topic(number: u64) -> Topic {
         let group = 100 + number * 10;
-        let replica = |id, broker| Replica {
+        let replica = |id, broker| ReplicaAssignment {
             id: ReplicaId(id),
             broker,
         };
@@ -406,7 +406,7 @@ mod tests {
     fn what_is_left_of_a_partition_begins_a_new_group_however_it_is_found_and_until_that_is_reported()
      {
         let mut image = image(&[created(1), recovered(1)]);
-        let refound = Action::Refound(StartReplica {
+        let recover_as_sole_voter = Action::RecoverAsSoleVoter(StartReplica {
             location: here(1),
             topic_name: topic(1).name,
             is_coordinator: false,
@@ -418,7 +418,7 @@ mod tests {
             let present = [(here(1), presence)];
             assert_eq!(
                 actions(None, &image, &present),
-                std::slice::from_ref(&refound)
+                std::slice::from_ref(&recover_as_sole_voter)
             );
         }
         let reported = Event::RecoveryReported {
@@ -439,11 +439,11 @@ mod tests {
         };
         let present = |presence| BTreeMap::from([(given_up, presence)]);
         let plan = reconcile(None, &image, OTHER, &present(Presence::Running));
-        let lay_aside = Action::LayAside {
+        let detach = Action::Detach {
             location: given_up,
             group: GroupId(900),
         };
-        let others = plan.actions.iter().filter(|action| **action != lay_aside);
+        let others = plan.actions.iter().filter(|action| **action != detach);
         assert!(
             others
                 .clone()
@@ -552,7 +552,7 @@ mod tests {
 
     /// Topic 1, whose partition 0 is to have these replicas.
     fn moving(target: &[(u64, BrokerId)]) -> Vec<Event> {
-        let replica = |(id, broker): &(u64, BrokerId)| Replica {
+        let replica = |(id, broker): &(u64, BrokerId)| ReplicaAssignment {
             id: ReplicaId(*id),
             broker: *broker,
         };
@@ -586,7 +586,7 @@ mod tests {
     fn a_new_replica_runs_in_place_of_the_old_one_which_is_kept_until_that_is_over() {
         let mut image = image(&moving(&[(500, ME), (111, OTHER)]));
         let location = at(110);
-        let aside = Action::LayAside {
+        let aside = Action::Detach {
             location,
             group: GROUP,
         };
@@ -598,10 +598,7 @@ mod tests {
         // After a restart the old one is not started.
         let found = [(location, Presence::Stopped)];
         assert_eq!(actions(None, &image, &found), [start_at(500)]);
-        let both = [
-            (location, Presence::LaidAside),
-            (at(500), Presence::Running),
-        ];
+        let both = [(location, Presence::Detached), (at(500), Presence::Running)];
         assert_eq!(actions(Some(&image), &image, &both), []);
 
         image.apply(RaftIndex(2), &[ended(true)]).unwrap();
@@ -625,7 +622,7 @@ mod tests {
     #[test]
     fn a_replica_takes_its_place_again_where_the_new_one_came_for_nothing() {
         let mut image = image(&moving(&[(500, ME), (111, OTHER)]));
-        let both = [(at(110), Presence::LaidAside), (at(500), Presence::Running)];
+        let both = [(at(110), Presence::Detached), (at(500), Presence::Running)];
         image.apply(RaftIndex(2), &[ended(false)]).unwrap();
         let Action::StartReplica(start) = start(1) else {
             unreachable!("it starts a replica")
@@ -636,7 +633,7 @@ mod tests {
         };
         assert_eq!(
             actions(Some(&image), &image, &both),
-            [delete, Action::TakeUp(start)]
+            [delete, Action::Reattach(start)]
         );
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use highwater_consensus::machine::{
-    CommittedEntry, Decision, Machine, NewEntry, Role, Timestamp, Unlawful,
+    CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
 use highwater_storage::RaftIndex;
 use tokio::sync::watch;
@@ -130,7 +130,7 @@ impl Machine for ControllerReplica {
         self.machine.retract(from);
     }
 
-    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         self.machine.apply(entry)
     }
 

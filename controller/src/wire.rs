@@ -138,7 +138,7 @@ variants! {
         ContinueMoves { ; without avoid } as ContinueMovesCommand;
         RemoveBroker { broker: broker_id } as RemoveBrokerCommand;
         !Found;
-        !Succeed;
+        !ChangeClusterId;
     }
 }
 
@@ -488,7 +488,7 @@ mod tests {
         };
         assert_eq!(found.encode(), None);
         let cluster_id = Uuid::from_u128(2);
-        assert_eq!(Command::Succeed { cluster_id }.encode(), None);
+        assert_eq!(Command::ChangeClusterId { cluster_id }.encode(), None);
     }
 
     #[test]

@@ -82,7 +82,7 @@ pub enum Command {
 
 /// What a member wants of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub enum HeartbeatKind {
     /// To become a member, or to begin again as one.
     Join,
     /// To stay one, knowing this epoch.
@@ -101,7 +101,7 @@ pub struct Heartbeat {
     /// The member.
     pub member: Arc<str>,
     /// What it wants.
-    pub presence: Presence,
+    pub presence: HeartbeatKind,
     /// The name under which it comes back with another id.
     pub instance: Option<Arc<str>>,
     /// Where it is.

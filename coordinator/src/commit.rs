@@ -30,16 +30,16 @@ pub(super) fn decide(
             commit.items.iter().map(|_| None).collect()
         }
         Some((member, epoch)) => {
-            let seat = group
-                .and_then(|group| group.seat(member))
+            let record = group
+                .and_then(|group| group.record(member))
                 .ok_or(Error::UnknownMember)?;
-            if seat.held.is_away {
+            if record.held.is_away {
                 return Err(Error::Away);
             }
-            if *epoch > seat.held.epoch {
+            if *epoch > record.held.epoch {
                 return Err(Error::FencedEpoch {
                     asked: *epoch,
-                    current: seat.held.epoch,
+                    current: record.held.epoch,
                 });
             }
             let refusal = |since: Option<Epoch>| match since {
@@ -53,16 +53,16 @@ pub(super) fn decide(
             commit
                 .items
                 .iter()
-                .map(|item| refusal(seat.held.since(item.partition)))
+                .map(|item| refusal(record.held.since(item.partition)))
                 .collect()
         }
     };
-    let lawful = commit
+    let valid = commit
         .items
         .into_iter()
         .zip(&refusals)
         .filter(|(_, refusal)| refusal.is_none());
-    let change = committed(lawful.map(|(item, _)| item), now_ms);
+    let change = committed(valid.map(|(item, _)| item), now_ms);
     Ok((change, refusals))
 }
 
@@ -93,8 +93,8 @@ fn check_kafka_member(group: &Group, commit: &KafkaCommit) -> Result<(), Error> 
             _ => Ok(()),
         };
     }
-    let seat = group.seat(&commit.identity.member);
-    let held = &seat.ok_or(Error::UnknownMember)?.held;
+    let record = group.record(&commit.identity.member);
+    let held = &record.ok_or(Error::UnknownMember)?.held;
     if held.is_away {
         return Err(Error::Away);
     }
@@ -135,7 +135,10 @@ pub(super) fn delete(
             members: group.member_count(),
         })?,
         None => {
-            let topics = group.seats.values().flat_map(|seat| &seat.member.topics);
+            let topics = group
+                .records
+                .values()
+                .flat_map(|record| &record.member.topics);
             topics.copied().collect()
         }
     };
@@ -147,8 +150,8 @@ pub(super) fn delete(
         .iter()
         .map(|partition| is_read(partition).then_some(Error::Subscribed))
         .collect();
-    let lawful = delete.partitions.into_iter().zip(&refusals);
-    let removed: Vec<_> = lawful
+    let valid = delete.partitions.into_iter().zip(&refusals);
+    let removed: Vec<_> = valid
         .filter(|(_, refusal)| refusal.is_none())
         .map(|(partition, _)| partition)
         .collect();
@@ -167,10 +170,10 @@ pub(super) fn check_asker(group: Option<&Group>, fetch: &FetchOffsets) -> Result
     if group.is_some_and(|group| group.classic.is_some()) {
         return Ok(());
     }
-    let seat = group
-        .and_then(|group| group.seat(member))
+    let record = group
+        .and_then(|group| group.record(member))
         .ok_or(Error::UnknownMember)?;
-    let held = &seat.held;
+    let held = &record.held;
     if held.is_away {
         return Err(Error::Away);
     }

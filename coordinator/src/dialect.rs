@@ -1,6 +1,6 @@
 //! How the heartbeats of Kafka's KIP-848 clients differ from those of Highwater's own.
 
-use super::command::{Heartbeat, Presence};
+use super::command::{Heartbeat, HeartbeatKind};
 use super::error::Error;
 use super::group::Group;
 
@@ -30,7 +30,7 @@ pub(super) fn complete(group: &Group, heartbeat: &mut Heartbeat) -> Result<(), E
     let Dialect::Kafka(omitted) = heartbeat.dialect else {
         return Ok(());
     };
-    if heartbeat.presence == Presence::Join {
+    if heartbeat.presence == HeartbeatKind::Join {
         return Ok(());
     }
     let instance = heartbeat.instance.as_ref();
@@ -38,8 +38,10 @@ pub(super) fn complete(group: &Group, heartbeat: &mut Heartbeat) -> Result<(), E
     if holder.is_some_and(|holder| *holder != heartbeat.member) {
         return Err(Error::FencedInstance);
     }
-    let seat = group.seat(&heartbeat.member).ok_or(Error::UnknownMember)?;
-    let (member, held) = (&seat.member, &seat.held);
+    let record = group
+        .record(&heartbeat.member)
+        .ok_or(Error::UnknownMember)?;
+    let (member, held) = (&record.member, &record.held);
     heartbeat.instance = instance.or(member.instance.as_ref()).cloned();
     heartbeat.assignor = heartbeat.assignor.or(member.assignor);
     if let Some(subscription) = &mut heartbeat.subscription {
@@ -52,7 +54,7 @@ pub(super) fn complete(group: &Group, heartbeat: &mut Heartbeat) -> Result<(), E
     }
     if omitted.owned {
         heartbeat.owned = held.partitions().collect();
-    } else if heartbeat.presence == Presence::Stay(held.epoch) {
+    } else if heartbeat.presence == HeartbeatKind::Stay(held.epoch) {
         // It may acknowledge an assignment that a later one has replaced.
         heartbeat.owned.retain(|owned| held.since(*owned).is_some());
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::classic::group::Change as ClassicChange;
-use super::member::{Epoch, Held, Member};
+use super::member::{CurrentAssignment, Epoch, Member};
 use super::offsets::{CommittedOffset, PartitionOffset};
 
 /// A change of one group.
@@ -36,7 +36,10 @@ pub(super) enum Change {
         target: Arc<BTreeSet<TopicIdPartition>>,
     },
     /// What a member has.
-    HeldSet { member: Arc<str>, held: Arc<Held> },
+    HeldSet {
+        member: Arc<str>,
+        held: Arc<CurrentAssignment>,
+    },
     /// Offsets, committed at this time.
     OffsetsCommitted {
         at_ms: i64,

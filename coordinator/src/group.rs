@@ -7,13 +7,13 @@ use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::classic::group::ClassicGroup;
 use super::event::Change;
-use super::member::{Epoch, Held, Seat};
+use super::member::{CurrentAssignment, Epoch, MemberRecord};
 
 /// The membership of one group.
 ///
 /// Invariants: `owners` says exactly who holds what; `instances` names exactly the members that
 /// have an instance id; `empty_since_ms` is there exactly when there are no members; no epoch in it
-/// is above `epoch`; a group with `classic` has no seats.
+/// is above `epoch`; a group with `classic` has no member records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Group {
     pub(super) epoch: Epoch,
@@ -21,7 +21,7 @@ pub(super) struct Group {
     pub(super) catalog_version: u64,
     /// The topics that some member reads, with their numbers of partitions.
     pub(super) topics: Arc<BTreeMap<TopicId, u32>>,
-    pub(super) seats: BTreeMap<Arc<str>, Seat>,
+    pub(super) records: BTreeMap<Arc<str>, MemberRecord>,
     pub(super) instances: BTreeMap<Arc<str>, Arc<str>>,
     pub(super) owners: BTreeMap<TopicIdPartition, Arc<str>>,
     pub(super) empty_since_ms: Option<i64>,
@@ -36,7 +36,7 @@ impl Group {
             epoch: Epoch(0),
             catalog_version: 0,
             topics: Arc::default(),
-            seats: BTreeMap::new(),
+            records: BTreeMap::new(),
             instances: BTreeMap::new(),
             owners: BTreeMap::new(),
             empty_since_ms: Some(at_ms),
@@ -50,11 +50,11 @@ impl Group {
 
     pub(super) fn member_count(&self) -> usize {
         let classic = self.classic.as_ref();
-        classic.map_or(self.seats.len(), |classic| classic.members.len())
+        classic.map_or(self.records.len(), |classic| classic.members.len())
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        self.seats.values().all(Seat::is_settled)
+        self.records.values().all(MemberRecord::is_settled)
     }
 
     /// Applies a change of members. The error says why no correct coordinator wrote it.
@@ -81,15 +81,15 @@ impl Group {
                     return Err("a KIP-848 member joins classic members".to_owned());
                 }
                 self.empty_since_ms = None;
-                let seat = self
-                    .seats
+                let record = self
+                    .records
                     .entry(Arc::clone(&member.id))
-                    .or_insert_with(|| Seat {
+                    .or_insert_with(|| MemberRecord {
                         member: Arc::clone(member),
                         held: Arc::default(),
                         target: Arc::default(),
                     });
-                seat.member = Arc::clone(member);
+                record.member = Arc::clone(member);
                 if let Some(instance) = &member.instance {
                     let before = self
                         .instances
@@ -101,11 +101,11 @@ impl Group {
             }
             Change::MemberRemoved { member, at_ms } => self.remove(member, *at_ms)?,
             Change::TargetSet { member, target } => {
-                self.seat_mut(member)?.target = Arc::clone(target);
+                self.record_mut(member)?.target = Arc::clone(target);
             }
             Change::HeldSet { member, held } => self.set_held(member, held)?,
             Change::Classic { at_ms, change } => {
-                if !self.seats.is_empty() {
+                if !self.records.is_empty() {
                     return Err("a group of KIP-848 members has a classic event".to_owned());
                 }
                 self.classic.get_or_insert_default().apply(change)?;
@@ -120,32 +120,32 @@ impl Group {
         Ok(())
     }
 
-    fn seat_mut(&mut self, member: &str) -> Result<&mut Seat, String> {
-        self.seats
+    fn record_mut(&mut self, member: &str) -> Result<&mut MemberRecord, String> {
+        self.records
             .get_mut(member)
             .ok_or_else(|| format!("there is no member {member}"))
     }
 
     fn remove(&mut self, member: &str, at_ms: i64) -> Result<(), String> {
-        let seat = self
-            .seats
+        let record = self
+            .records
             .remove(member)
             .ok_or_else(|| format!("there is no member {member}"))?;
-        for partition in seat.held.partitions() {
+        for partition in record.held.partitions() {
             self.owners.remove(&partition);
         }
-        if let Some(instance) = &seat.member.instance {
+        if let Some(instance) = &record.member.instance {
             self.instances.remove(instance);
         }
-        if self.seats.is_empty() {
+        if self.records.is_empty() {
             self.empty_since_ms = Some(at_ms);
         }
         Ok(())
     }
 
-    fn set_held(&mut self, member: &Arc<str>, held: &Arc<Held>) -> Result<(), String> {
-        let seat = self.seat_mut(member)?;
-        let before = std::mem::replace(&mut seat.held, Arc::clone(held));
+    fn set_held(&mut self, member: &Arc<str>, held: &Arc<CurrentAssignment>) -> Result<(), String> {
+        let record = self.record_mut(member)?;
+        let before = std::mem::replace(&mut record.held, Arc::clone(held));
         for partition in before
             .partitions()
             .filter(|partition| held.since(*partition).is_none())
@@ -167,8 +167,8 @@ impl Group {
         Ok(())
     }
 
-    /// The seat of a member.
-    pub(super) fn seat(&self, member: &str) -> Option<&Seat> {
-        self.seats.get(member)
+    /// The record of a member.
+    pub(super) fn record(&self, member: &str) -> Option<&MemberRecord> {
+        self.records.get(member)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_proto::TopicIdPartition;
 
-use super::observed::RemovedMember;
+use super::leader_notes::RemovedMember;
 
 /// What one command told, in order.
 #[derive(Debug, Default)]

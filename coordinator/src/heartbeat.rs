@@ -4,103 +4,109 @@ use std::sync::Arc;
 
 use highwater_proto::TopicIdPartition;
 
-use super::command::{Expiry, Heartbeat, Presence, Response};
+use super::command::{Expiry, Heartbeat, HeartbeatKind, Response};
 use super::dialect::Dialect;
-use super::draft::Draft;
 use super::error::Error;
 use super::event::Change;
 use super::group::Group;
+use super::group_update::GroupUpdate;
 use super::machine::Limits;
-use super::member::{Epoch, Held, Member, Seat};
+use super::member::{CurrentAssignment, Epoch, Member, MemberRecord};
 use super::subscription::Resolver;
 
-/// Decides about a heartbeat. `draft` holds the events afterwards; on an error they do not count.
+/// Decides about a heartbeat. `update` holds the events afterwards; on an error they do not
+/// count.
 ///
 /// # Errors
 /// Why the member is refused.
 pub(super) fn decide(
-    draft: &mut Draft,
+    update: &mut GroupUpdate,
     heartbeat: &Heartbeat,
     limits: &Limits,
     now_ms: i64,
 ) -> Result<Response, Error> {
     match heartbeat.presence {
-        Presence::Join if draft.group().classic.is_some() && !draft.group().is_empty() => {
+        HeartbeatKind::Join if update.group().classic.is_some() && !update.group().is_empty() => {
             let problem = "the members use Kafka's classic protocol";
             return Err(Error::InconsistentProtocol { problem });
         }
-        Presence::Join => join(draft, heartbeat, limits, now_ms)?,
-        Presence::Stay(epoch) => stay(draft, heartbeat, epoch)?,
-        Presence::Leave => {
-            find(draft.group(), heartbeat)?;
-            remove(draft, &heartbeat.member, now_ms);
-            draft.retarget(Some(&heartbeat.catalog));
+        HeartbeatKind::Join => join(update, heartbeat, limits, now_ms)?,
+        HeartbeatKind::Stay(epoch) => stay(update, heartbeat, epoch)?,
+        HeartbeatKind::Leave => {
+            find(update.group(), heartbeat)?;
+            remove(update, &heartbeat.member, now_ms);
+            update.retarget(Some(&heartbeat.catalog));
             return Ok(Response::Done);
         }
-        Presence::LeaveForAWhile => {
-            let seat = find(draft.group(), heartbeat)?;
-            if seat.member.instance.is_none() {
+        HeartbeatKind::LeaveForAWhile => {
+            let record = find(update.group(), heartbeat)?;
+            if record.member.instance.is_none() {
                 let problem = "only a member with an instance id can leave for a while";
                 return Err(Error::Invalid { problem });
             }
-            let held = Held {
+            let held = CurrentAssignment {
                 is_away: true,
-                ..seat.held.as_ref().clone()
+                ..record.held.as_ref().clone()
             };
-            set_held(draft, &heartbeat.member, held);
+            set_held(update, &heartbeat.member, held);
             return Ok(Response::Done);
         }
     }
     let known = match heartbeat.presence {
-        Presence::Stay(epoch) => epoch,
+        HeartbeatKind::Stay(epoch) => epoch,
         _ => Epoch(0),
     };
-    let before = Arc::clone(&find(draft.group(), heartbeat)?.held);
-    reconcile(draft, heartbeat, known);
-    Ok(answer(draft.group(), heartbeat, known, &before))
+    let before = Arc::clone(&find(update.group(), heartbeat)?.held);
+    reconcile(update, heartbeat, known);
+    Ok(answer(update.group(), heartbeat, known, &before))
 }
 
 /// Removes members whose time is over, unless that is no longer so. The target follows once.
-pub(super) fn expire(draft: &mut Draft, expired: &[(Arc<str>, Expiry)], now_ms: i64) {
+pub(super) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], now_ms: i64) {
     let mut has_removed = false;
     for (member, expiry) in expired {
-        let is_over = draft.group().seat(member).is_some_and(|seat| match expiry {
-            Expiry::Session => true,
-            Expiry::Rebalance => !seat.held.revoking.is_empty(),
-        });
+        let is_over = update
+            .group()
+            .record(member)
+            .is_some_and(|record| match expiry {
+                Expiry::Session => true,
+                Expiry::Rebalance => !record.held.revoking.is_empty(),
+            });
         if is_over {
-            remove(draft, member, now_ms);
+            remove(update, member, now_ms);
             has_removed = true;
         }
     }
     if has_removed {
-        draft.retarget(None);
+        update.retarget(None);
     }
 }
 
 /// The member that a heartbeat is from.
-fn find<'a>(group: &'a Group, heartbeat: &Heartbeat) -> Result<&'a Seat, Error> {
-    let seat = group.seat(&heartbeat.member).ok_or(Error::UnknownMember)?;
-    if seat.member.instance != heartbeat.instance {
+fn find<'a>(group: &'a Group, heartbeat: &Heartbeat) -> Result<&'a MemberRecord, Error> {
+    let record = group
+        .record(&heartbeat.member)
+        .ok_or(Error::UnknownMember)?;
+    if record.member.instance != heartbeat.instance {
         return Err(Error::FencedInstance);
     }
-    Ok(seat)
+    Ok(record)
 }
 
-fn remove(draft: &mut Draft, member: &Arc<str>, at_ms: i64) {
-    draft.record(Change::MemberRemoved {
+fn remove(update: &mut GroupUpdate, member: &Arc<str>, at_ms: i64) {
+    update.record(Change::MemberRemoved {
         member: Arc::clone(member),
         at_ms,
     });
 }
 
-fn set_held(draft: &mut Draft, member: &Arc<str>, held: Held) {
-    if draft
+fn set_held(update: &mut GroupUpdate, member: &Arc<str>, held: CurrentAssignment) {
+    if update
         .group()
-        .seat(member)
-        .is_some_and(|seat| *seat.held != held)
+        .record(member)
+        .is_some_and(|record| *record.held != held)
     {
-        draft.record(Change::HeldSet {
+        update.record(Change::HeldSet {
             member: Arc::clone(member),
             held: Arc::new(held),
         });
@@ -108,7 +114,7 @@ fn set_held(draft: &mut Draft, member: &Arc<str>, held: Held) {
 }
 
 fn join(
-    draft: &mut Draft,
+    update: &mut GroupUpdate,
     heartbeat: &Heartbeat,
     limits: &Limits,
     now_ms: i64,
@@ -125,16 +131,16 @@ fn join(
         let problem = "`owned` is not empty: a member that joins owns nothing";
         return Err(Error::Invalid { problem });
     }
-    if heartbeat.catalog.version() < draft.group().catalog_version {
+    if heartbeat.catalog.version() < update.group().catalog_version {
         return Err(Error::MetadataBehind);
     }
-    let known = draft.group().seat(&heartbeat.member);
+    let known = update.group().record(&heartbeat.member);
     if known.is_some_and(|known| known.member.instance != heartbeat.instance) {
         return Err(Error::FencedInstance);
     }
     let is_known = known.is_some();
-    let replaced = replaced(draft.group(), heartbeat)?;
-    if !is_known && replaced.is_none() && draft.group().seats.len() >= limits.max_members {
+    let replaced = replaced(update.group(), heartbeat)?;
+    if !is_known && replaced.is_none() && update.group().records.len() >= limits.max_members {
         return Err(Error::GroupFull {
             limit: limits.max_members,
         });
@@ -151,34 +157,34 @@ fn join(
         subscription: subscription.clone(),
         assignor: heartbeat.assignor,
     };
-    let mut must_retarget = draft.look_up(&heartbeat.catalog);
-    match (replaced, draft.group().seat(&member.id)) {
+    let mut must_retarget = update.look_up(&heartbeat.catalog);
+    match (replaced, update.group().record(&member.id)) {
         (Some(old), _) => {
             must_retarget |= wants_otherwise(&old.member, &member);
-            take_over(draft, &old, member, now_ms);
+            take_over(update, &old, member, now_ms);
         }
         (None, Some(known)) => {
             must_retarget |= wants_otherwise(&known.member, &member);
-            let held = Held {
+            let held = CurrentAssignment {
                 is_away: false,
                 ..known.held.as_ref().clone()
             };
-            set_held(draft, &heartbeat.member, held);
-            draft.set_member(member);
+            set_held(update, &heartbeat.member, held);
+            update.set_member(member);
         }
         (None, None) => {
             must_retarget = true;
-            draft.set_member(member);
+            update.set_member(member);
         }
     }
     if must_retarget {
-        draft.retarget(Some(&heartbeat.catalog));
+        update.retarget(Some(&heartbeat.catalog));
     }
     Ok(())
 }
 
 /// The member whose place a joining one with the same instance id takes.
-fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<Seat>, Error> {
+fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>, Error> {
     let Some(instance) = &heartbeat.instance else {
         return Ok(None);
     };
@@ -189,20 +195,20 @@ fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<Seat>, Error>
     else {
         return Ok(None);
     };
-    match group.seat(holder) {
-        Some(seat) if seat.held.is_away => Ok(Some(seat.clone())),
+    match group.record(holder) {
+        Some(record) if record.held.is_away => Ok(Some(record.clone())),
         Some(_) => Err(Error::UnreleasedInstance),
         None => Ok(None),
     }
 }
 
 /// Puts a static member that is back in the place of the one that left: nobody's target changes.
-fn take_over(draft: &mut Draft, old: &Seat, member: Member, now_ms: i64) {
+fn take_over(update: &mut GroupUpdate, old: &MemberRecord, member: Member, now_ms: i64) {
     let id = Arc::clone(&member.id);
-    remove(draft, &old.member.id, now_ms);
-    draft.set_member(member);
+    remove(update, &old.member.id, now_ms);
+    update.set_member(member);
     if !old.target.is_empty() {
-        draft.record(Change::TargetSet {
+        update.record(Change::TargetSet {
             member: id,
             target: Arc::clone(&old.target),
         });
@@ -214,9 +220,9 @@ fn wants_otherwise(before: &Member, now: &Member) -> bool {
     before.topics != now.topics || before.assignor != now.assignor || before.rack != now.rack
 }
 
-fn stay(draft: &mut Draft, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Error> {
-    let seat = find(draft.group(), heartbeat)?;
-    let held = &seat.held;
+fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Error> {
+    let record = find(update.group(), heartbeat)?;
+    let held = &record.held;
     if held.is_away {
         return Err(Error::Away);
     }
@@ -240,12 +246,12 @@ fn stay(draft: &mut Draft, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Er
         let problem = "`subscription` is empty: leave the group instead";
         return Err(Error::Invalid { problem });
     }
-    let before = Arc::clone(&seat.member);
+    let before = Arc::clone(&record.member);
     let is_same = *subscription == before.subscription && heartbeat.assignor == before.assignor;
     if is_same {
         return Ok(());
     }
-    if heartbeat.catalog.version() < draft.group().catalog_version {
+    if heartbeat.catalog.version() < update.group().catalog_version {
         return Err(Error::MetadataBehind);
     }
     let member = Member {
@@ -255,9 +261,9 @@ fn stay(draft: &mut Draft, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Er
         ..before.as_ref().clone()
     };
     let must_retarget = wants_otherwise(&before, &member);
-    draft.set_member(member);
-    if draft.look_up(&heartbeat.catalog) || must_retarget {
-        draft.retarget(Some(&heartbeat.catalog));
+    update.set_member(member);
+    if update.look_up(&heartbeat.catalog) || must_retarget {
+        update.retarget(Some(&heartbeat.catalog));
     }
     Ok(())
 }
@@ -267,20 +273,20 @@ fn stay(draft: &mut Draft, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Er
 /// What it does not own counts as let go only if it knows of an epoch that is not older than the
 /// grant: it may otherwise not have heard of that yet, and take the partition up when it does.
 /// That cannot happen to Kafka's clients, whose heartbeats do not overlap.
-fn reconcile(draft: &mut Draft, heartbeat: &Heartbeat, known: Epoch) {
+fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
     let (member, owned) = (&heartbeat.member, &heartbeat.owned);
-    let group = draft.group();
-    let Some(seat) = group.seat(member) else {
+    let group = update.group();
+    let Some(record) = group.record(member) else {
         return;
     };
-    let mut held = seat.held.as_ref().clone();
+    let mut held = record.held.as_ref().clone();
     let has_let_go = |partition: &TopicIdPartition, since: &Epoch| {
         !owned.contains(partition) && (known >= *since || heartbeat.dialect != Dialect::Native)
     };
     if held.revoking.is_empty() {
         let leaving = held
             .assigned
-            .extract_if(.., |partition, _| !seat.target.contains(partition));
+            .extract_if(.., |partition, _| !record.target.contains(partition));
         held.revoking = leaving.collect();
     }
     held.revoking
@@ -291,7 +297,7 @@ fn reconcile(draft: &mut Draft, heartbeat: &Heartbeat, known: Epoch) {
             let owner = group.owners.get(*partition);
             !held.assigned.contains_key(*partition) && owner.is_none_or(|owner| owner == member)
         };
-        let given: Vec<_> = seat.target.iter().filter(is_free).copied().collect();
+        let given: Vec<_> = record.target.iter().filter(is_free).copied().collect();
         if !given.is_empty() {
             held.epoch = group.epoch.next();
             held.assigned
@@ -300,14 +306,19 @@ fn reconcile(draft: &mut Draft, heartbeat: &Heartbeat, known: Epoch) {
             held.epoch = group.epoch;
         }
     }
-    set_held(draft, member, held);
+    set_held(update, member, held);
 }
 
-fn answer(group: &Group, heartbeat: &Heartbeat, known: Epoch, before: &Held) -> Response {
-    let seat = group
-        .seat(&heartbeat.member)
-        .expect("whoever joins or stays has a seat");
-    let held = &seat.held;
+fn answer(
+    group: &Group,
+    heartbeat: &Heartbeat,
+    known: Epoch,
+    before: &CurrentAssignment,
+) -> Response {
+    let record = group
+        .record(&heartbeat.member)
+        .expect("whoever joins or stays has a record");
+    let held = &record.held;
     let is_as_it_knows = known == held.epoch
         && match heartbeat.dialect {
             Dialect::Native => held.assigned.keys().eq(heartbeat.owned.iter()),
@@ -320,8 +331,8 @@ fn answer(group: &Group, heartbeat: &Heartbeat, known: Epoch, before: &Held) -> 
     Response::Member {
         epoch: held.epoch,
         assignment: (!is_as_it_knows).then(|| held.assigned.keys().copied().collect()),
-        session_timeout_ms: seat.member.session_timeout_ms,
-        revoke_within_ms: (!held.revoking.is_empty()).then_some(seat.member.rebalance_timeout_ms),
-        is_settled: seat.is_settled(),
+        session_timeout_ms: record.member.session_timeout_ms,
+        revoke_within_ms: (!held.revoking.is_empty()).then_some(record.member.rebalance_timeout_ms),
+        is_settled: record.is_settled(),
     }
 }

@@ -41,15 +41,15 @@ pub mod classic;
 mod command;
 mod commit;
 mod dialect;
-mod draft;
 mod error;
 mod event;
 mod group;
+mod group_update;
 mod heard;
 mod heartbeat;
+mod leader_notes;
 mod machine;
 mod member;
-mod observed;
 mod offsets;
 mod published;
 mod replica;
@@ -68,14 +68,14 @@ pub use assignor::Assignor;
 pub use catalog::{Catalog, CatalogTopic};
 pub use command::{
     Command, Commit, CommitItem, DeleteOffsets, ExpiredMember, Expiry, FetchOffsets, Heartbeat,
-    KafkaCommit, Presence, Response,
+    HeartbeatKind, KafkaCommit, Response,
 };
 pub use dialect::{Dialect, Omitted};
 pub use error::Error;
 pub use heard::Heard;
+pub use leader_notes::RemovedMember;
 pub use machine::{CoordinatorMachine, Limits};
 pub use member::Epoch;
-pub use observed::RemovedMember;
 pub use offsets::CommittedOffset;
 pub use published::CoordinatorView;
 pub use replica::CoordinatorReplica;

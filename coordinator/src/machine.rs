@@ -14,13 +14,13 @@ use highwater_storage::RaftIndex;
 use super::catalog::Catalog;
 use super::classic::rebalance::Rebalance;
 use super::command::{
-    Command, CommitItem, ExpiredMember, Expiry, FetchOffsets, Heartbeat, Presence, Response,
+    Command, CommitItem, ExpiredMember, Expiry, FetchOffsets, Heartbeat, HeartbeatKind, Response,
 };
-use super::draft::Draft;
 use super::error::Error;
 use super::event::{Change, Event};
 use super::group::Group;
-use super::member::Seat;
+use super::group_update::GroupUpdate;
+use super::member::MemberRecord;
 use super::offsets::Offsets;
 use super::snapshot::{self, BadSnapshot};
 use super::state::State;
@@ -122,8 +122,8 @@ impl CoordinatorMachine {
     pub(super) fn sessions(&self) -> Vec<(Arc<str>, Arc<str>, u32)> {
         let mut sessions = Vec::new();
         for (id, group) in self.groups() {
-            for seat in group.seats.values() {
-                let member = &seat.member;
+            for record in group.records.values() {
+                let member = &record.member;
                 sessions.push((
                     Arc::clone(id),
                     Arc::clone(&member.id),
@@ -141,8 +141,8 @@ impl CoordinatorMachine {
     }
 
     /// A member, as the next decision sees it.
-    pub(super) fn seat(&self, group: &str, member: &str) -> Option<&Seat> {
-        self.view(group)?.seat(member)
+    pub(super) fn record(&self, group: &str, member: &str) -> Option<&MemberRecord> {
+        self.view(group)?.record(member)
     }
 
     /// The latest time of a commit or a departure that is known here, in milliseconds since the
@@ -293,14 +293,14 @@ impl CoordinatorMachine {
 
     fn heartbeat(&self, mut heartbeat: Heartbeat, now: Timestamp) -> Decided {
         let group = self.shared(&heartbeat.group);
-        if group.is_none() && heartbeat.presence == Presence::Join {
+        if group.is_none() && heartbeat.presence == HeartbeatKind::Join {
             self.check_room()?;
         }
-        let mut draft = Draft::new(&heartbeat.group, group);
-        dialect::complete(draft.group(), &mut heartbeat)?;
-        let response = heartbeat::decide(&mut draft, &heartbeat, &self.limits, now.0)?;
-        let decision = self.propose(draft.into_events(), response);
-        if heartbeat.presence == Presence::Join {
+        let mut update = GroupUpdate::new(&heartbeat.group, group);
+        dialect::complete(update.group(), &mut heartbeat)?;
+        let response = heartbeat::decide(&mut update, &heartbeat, &self.limits, now.0)?;
+        let decision = self.propose(update.into_events(), response);
+        if heartbeat.presence == HeartbeatKind::Join {
             self.check_bytes(&decision)?;
         }
         Ok(decision)
@@ -367,14 +367,14 @@ impl CoordinatorMachine {
         let mut events = Vec::new();
         for (id, expired) in by_group {
             if let Some(group) = self.shared(&id) {
-                let mut draft = Draft::new(&id, Some(group));
+                let mut update = GroupUpdate::new(&id, Some(group));
                 if group.classic.is_some() {
                     let silent = expired.iter().map(|(member, _)| member);
-                    Rebalance::new(&mut draft, now.0).expire(silent, rebalances.contains(&id));
+                    Rebalance::new(&mut update, now.0).expire(silent, rebalances.contains(&id));
                 } else {
-                    heartbeat::expire(&mut draft, &expired, now.0);
+                    heartbeat::expire(&mut update, &expired, now.0);
                 }
-                events.extend(draft.into_events());
+                events.extend(update.into_events());
             }
         }
         self.propose(events, Response::Done)
@@ -385,15 +385,15 @@ impl CoordinatorMachine {
         let mut events = Vec::new();
         let mut changed = 0;
         for (id, group) in self.groups() {
-            if group.seats.is_empty() || group.catalog_version >= catalog.version() {
+            if group.records.is_empty() || group.catalog_version >= catalog.version() {
                 continue;
             }
-            let mut draft = Draft::new(id, Some(group));
-            if !draft.look_up(catalog) {
+            let mut update = GroupUpdate::new(id, Some(group));
+            if !update.look_up(catalog) {
                 continue;
             }
-            draft.retarget(Some(catalog));
-            events.extend(draft.into_events());
+            update.retarget(Some(catalog));
+            events.extend(update.into_events());
             changed += 1;
             if changed == GROUPS_PER_ENTRY {
                 return self.propose(events, Response::More);

@@ -50,7 +50,7 @@ pub(super) struct Member {
 /// Invariant: `assigned` and `revoking` have no partition in common, and no other member of the
 /// group has any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct CurrentAssignment {
     /// The epoch with which it was told last.
     pub(super) epoch: Epoch,
     /// The epoch that it is known to know: an answer with a newer one may have been lost.
@@ -63,7 +63,7 @@ pub(super) struct Held {
     pub(super) revoking: BTreeMap<TopicIdPartition, Epoch>,
 }
 
-impl Held {
+impl CurrentAssignment {
     /// The epoch since which it has the partition, if it has.
     pub(super) fn since(&self, partition: TopicIdPartition) -> Option<Epoch> {
         let since = self
@@ -81,13 +81,13 @@ impl Held {
 
 /// A member, what it has, and what it is to have in the end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Seat {
+pub(super) struct MemberRecord {
     pub(super) member: Arc<Member>,
-    pub(super) held: Arc<Held>,
+    pub(super) held: Arc<CurrentAssignment>,
     pub(super) target: Arc<BTreeSet<TopicIdPartition>>,
 }
 
-impl Seat {
+impl MemberRecord {
     /// Whether the member has what it is to have.
     pub(super) fn is_settled(&self) -> bool {
         self.held.revoking.is_empty()

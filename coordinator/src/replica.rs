@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{
-    CommittedEntry, Decision, Machine, NewEntry, Role, Timestamp, Unlawful,
+    CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
 use highwater_storage::RaftIndex;
 
@@ -15,13 +15,15 @@ use super::catalog::Catalog;
 use super::classic::deadlines::Deadlines;
 use super::classic::group::{Change as ClassicChange, ClassicGroup};
 use super::classic::{self, Action, Profile};
-use super::command::{Command, ExpiredMember, Expiry, Heartbeat, KafkaCommit, Presence, Response};
+use super::command::{
+    Command, ExpiredMember, Expiry, Heartbeat, HeartbeatKind, KafkaCommit, Response,
+};
 use super::error::Error;
 use super::event::{Change, Event};
 use super::heard::{Heard, News};
+use super::leader_notes::{LeaderNotes, RemovedMember};
 use super::machine::{CoordinatorMachine, Limits};
-use super::member::Seat;
-use super::observed::{Observed, RemovedMember};
+use super::member::MemberRecord;
 use super::published::CoordinatorView;
 use super::sessions::Sessions;
 use super::snapshot::BadSnapshot;
@@ -41,7 +43,7 @@ pub struct CoordinatorReplica {
     /// The latest time that a command brought.
     time: Duration,
     /// Likewise; nothing at all is at stake here.
-    observed: Observed,
+    notes: LeaderNotes,
     /// The clocks begin again with the next command that brings a time.
     must_restart: bool,
     /// Whether the time of day can be trusted, as the last tick said.
@@ -68,7 +70,7 @@ impl CoordinatorReplica {
             sessions: Sessions::default(),
             deadlines: Deadlines::new(limits.initial_rebalance_delay_ms),
             time: Duration::ZERO,
-            observed: Observed::default(),
+            notes: LeaderNotes::default(),
             must_restart: true,
             trusts_clock: false,
             changed: Vec::new(),
@@ -140,7 +142,7 @@ impl CoordinatorReplica {
                 revoke_within: revoke_within_ms.map(millis),
                 paused,
             });
-        } else if presence == Presence::Leave {
+        } else if presence == HeartbeatKind::Leave {
             heard.note(News::Gone { group, member });
         }
         Ok(decision)
@@ -249,8 +251,8 @@ impl CoordinatorReplica {
                 member.map(|member| removed_classic(&member.profile, expired.expiry, now))
             }
             None => {
-                let seat = self.machine.seat(&group, id);
-                seat.map(|seat| removed(expired, seat, now))
+                let record = self.machine.record(&group, id);
+                record.map(|record| removed(expired, record, now))
             }
         };
         let is_known = member.is_some();
@@ -292,11 +294,11 @@ impl CoordinatorReplica {
                 }
                 if !self.must_restart {
                     let assigned = &member.assigned;
-                    member.paused = self.observed.paused(&group.id, &member.id, at, assigned);
+                    member.paused = self.notes.paused(&group.id, &member.id, at, assigned);
                 }
             }
             let is_member = |id: &Arc<str>| group.members.iter().any(|member| member.id == *id);
-            let removed = self.observed.removed(&group.id);
+            let removed = self.notes.removed(&group.id);
             let gone = removed.filter(|removed| !is_member(&removed.id));
             group.removed = gone.take(MAX_REMOVED_SHOWN).cloned().collect();
         }
@@ -305,14 +307,14 @@ impl CoordinatorReplica {
 }
 
 /// A member that is about to be removed, as it is remembered.
-fn removed(expired: &ExpiredMember, seat: &Seat, now: Timestamp) -> RemovedMember {
+fn removed(expired: &ExpiredMember, record: &MemberRecord, now: Timestamp) -> RemovedMember {
     RemovedMember {
-        id: Arc::clone(&seat.member.id),
-        instance: seat.member.instance.clone(),
-        client_id: seat.member.client_id.clone(),
+        id: Arc::clone(&record.member.id),
+        instance: record.member.instance.clone(),
+        client_id: record.member.client_id.clone(),
         expiry: expired.expiry,
         at_ms: now.0,
-        had: seat.held.partitions().collect(),
+        had: record.held.partitions().collect(),
     }
 }
 
@@ -374,7 +376,7 @@ impl Machine for CoordinatorReplica {
                 News::ClocksRestart(at) => {
                     self.must_restart = false;
                     self.sessions = self.new_clocks(at);
-                    self.observed.forget_paused();
+                    self.notes.forget_paused();
                     self.follow_rebalances();
                 }
                 News::Time(at) => self.time = self.time.max(at),
@@ -394,14 +396,14 @@ impl Machine for CoordinatorReplica {
                 } => {
                     self.sessions
                         .heard(&group, &member, at, session, revoke_within);
-                    self.observed.heard(&group, &member, at, &paused);
+                    self.notes.heard(&group, &member, at, &paused);
                 }
                 News::LookedAt(at) => self.sessions.look_later(at),
                 News::Gone { group, member } => {
                     self.sessions.forget(&group, &member);
-                    self.observed.forget(&group, &member);
+                    self.notes.forget(&group, &member);
                 }
-                News::Removed { group, member } => self.observed.remove(&group, member),
+                News::Removed { group, member } => self.notes.remove(&group, member),
             }
         }
     }
@@ -421,7 +423,7 @@ impl Machine for CoordinatorReplica {
         }
     }
 
-    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         for Event { group, change } in self.machine.apply(entry)? {
             if let Change::Classic { change, .. } = &change
                 && let ClassicChange::Removed(member) = change
@@ -461,7 +463,7 @@ impl Machine for CoordinatorReplica {
         self.deadlines.clear();
         if !serves {
             self.sessions = Sessions::default();
-            self.observed = Observed::default();
+            self.notes = LeaderNotes::default();
         }
         self.view.wake_all();
     }

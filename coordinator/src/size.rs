@@ -7,7 +7,7 @@ use highwater_proto::TopicIdPartition;
 
 use super::classic::group::{Change, ClassicGroup};
 use super::group::Group;
-use super::member::{Held, Member, Seat};
+use super::member::{CurrentAssignment, Member, MemberRecord};
 
 /// A tag and a length, or a tag and a number of 32 bits.
 const SMALL: usize = 7;
@@ -23,8 +23,8 @@ pub(super) fn of_group(id: &str, group: &Group) -> usize {
 }
 
 /// A member, with what it has and is to have.
-pub(super) fn of_seat(seat: &Seat) -> usize {
-    SMALL + of_member(&seat.member) + of_target(&seat.target) + of_held(&seat.held)
+pub(super) fn of_record(record: &MemberRecord) -> usize {
+    SMALL + of_member(&record.member) + of_target(&record.target) + of_held(&record.held)
 }
 
 /// A committed offset with so many bytes of metadata.
@@ -106,7 +106,7 @@ fn of_target(target: &BTreeSet<TopicIdPartition>) -> usize {
     bytes
 }
 
-fn of_held(held: &Held) -> usize {
+fn of_held(held: &CurrentAssignment) -> usize {
     let partitions = held.assigned.len() + held.revoking.len();
     SMALL + 2 * NUMBER + SMALL + partitions * (SMALL + TOPIC_ID + SMALL + NUMBER)
 }

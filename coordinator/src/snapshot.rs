@@ -9,7 +9,7 @@ use prost::Message;
 
 use super::classic;
 use super::group::Group;
-use super::member::{Held, Member, Seat};
+use super::member::{CurrentAssignment, Member, MemberRecord};
 use super::offsets::Offsets;
 use super::state::{Entry, State};
 use super::wire as codec;
@@ -27,10 +27,10 @@ pub struct BadSnapshot {
 
 /// The state as bytes; equal states give equal bytes.
 pub(super) fn encode(state: &State) -> Bytes {
-    let encode_seat = |seat: &Seat| wire::CoordinatedMemberState {
-        member: Some(codec::encode_member(&seat.member)),
-        target: Some(codec::encode_target("", seat.target.iter())),
-        held: Some(codec::encode_held("", &seat.held)),
+    let encode_record = |record: &MemberRecord| wire::CoordinatedMemberState {
+        member: Some(codec::encode_member(&record.member)),
+        target: Some(codec::encode_target("", record.target.iter())),
+        held: Some(codec::encode_held("", &record.held)),
     };
     let encode_group = |(id, entry): (&Arc<str>, &Entry)| {
         let group = &entry.group;
@@ -42,7 +42,7 @@ pub(super) fn encode(state: &State) -> Bytes {
                 &group.topics,
             )),
             empty_since_ms: group.empty_since_ms,
-            members: group.seats.values().map(encode_seat).collect(),
+            members: group.records.values().map(encode_record).collect(),
             offsets: entry.offsets.iter().map(codec::encode_committed).collect(),
             classic: group.classic.as_ref().map(classic::wire::encode_group),
         }
@@ -114,7 +114,7 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
 fn add_member(group: &mut Group, wire: wire::CoordinatedMemberState) -> Result<(), String> {
     let member: Member =
         codec::decode_member(wire.member.ok_or("a member says nothing of itself")?)?;
-    let held: Held = codec::decode_held(wire.held.unwrap_or_default())?;
+    let held: CurrentAssignment = codec::decode_held(wire.held.unwrap_or_default())?;
     let target = codec::decode_indexes(wire.target.unwrap_or_default().partitions)?;
     let id = Arc::clone(&member.id);
     let mut own = |partition: TopicIdPartition| {
@@ -129,12 +129,12 @@ fn add_member(group: &mut Group, wire: wire::CoordinatedMemberState) -> Result<(
             .instances
             .insert(Arc::clone(instance), Arc::clone(&id));
     }
-    let seat = Seat {
+    let record = MemberRecord {
         member: Arc::new(member),
         held: Arc::new(held),
         target: Arc::new(target.into_iter().collect()),
     };
-    if group.seats.insert(Arc::clone(&id), seat).is_some() {
+    if group.records.insert(Arc::clone(&id), record).is_some() {
         return Err(format!("member {id} stands twice"));
     }
     Ok(())

@@ -19,9 +19,9 @@ pub(super) struct Entry {
 impl Entry {
     /// What it takes in a snapshot at most.
     pub(super) fn bytes(&self, id: &str) -> usize {
-        let seats = self.group.seats.values().map(size::of_seat);
+        let records = self.group.records.values().map(size::of_record);
         let classic = self.group.classic.as_ref().map_or(0, size::of_classic);
-        size::of_group(id, &self.group) + classic + seats.sum::<usize>() + self.offsets.bytes()
+        size::of_group(id, &self.group) + classic + records.sum::<usize>() + self.offsets.bytes()
     }
 }
 
@@ -128,17 +128,17 @@ impl State {
 
 /// What the part of a group that an event changes takes in a snapshot at most.
 fn touched(event: &Event, group: &Group) -> usize {
-    let of_seat = |member: &str| group.seat(member).map_or(0, size::of_seat);
+    let of_record = |member: &str| group.record(member).map_or(0, size::of_record);
     let classic = group.classic.as_ref();
     match &event.change {
         Change::EpochSet { .. } => size::of_group(&event.group, group),
-        Change::MemberSet(member) => of_seat(&member.id) + classic.map_or(0, size::of_classic),
+        Change::MemberSet(member) => of_record(&member.id) + classic.map_or(0, size::of_classic),
         Change::Classic { change, .. } => {
             classic.map_or(0, |group| size::of_classic_part(group, change))
         }
         Change::MemberRemoved { member, .. }
         | Change::TargetSet { member, .. }
-        | Change::HeldSet { member, .. } => of_seat(member),
+        | Change::HeldSet { member, .. } => of_record(member),
         Change::OffsetsCommitted { .. }
         | Change::OffsetsRemoved(_)
         | Change::OffsetsExpired { .. }

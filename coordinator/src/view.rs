@@ -9,10 +9,10 @@ use highwater_proto::TopicIdPartition;
 use super::assignor::Assignor;
 use super::catalog::Catalog;
 use super::classic::{self, Generation, Phase};
-use super::draft::assignor_of;
 use super::group::Group;
-use super::member::{Epoch, Seat};
-use super::observed::RemovedMember;
+use super::group_update::assignor_of;
+use super::leader_notes::RemovedMember;
+use super::member::{Epoch, MemberRecord};
 use super::state::Entry;
 use super::subscription::Subscription;
 
@@ -182,7 +182,7 @@ pub(super) fn describe(id: &Arc<str>, group: &Group, catalog: &Catalog) -> Group
         None => (
             group.epoch,
             assignor_of(group).name().to_owned(),
-            group.seats.values().map(describe_member).collect(),
+            group.records.values().map(describe_member).collect(),
         ),
     };
     GroupView {
@@ -197,15 +197,15 @@ pub(super) fn describe(id: &Arc<str>, group: &Group, catalog: &Catalog) -> Group
     }
 }
 
-fn describe_member(seat: &Seat) -> MemberView {
-    let (member, held) = (&seat.member, &seat.held);
+fn describe_member(record: &MemberRecord) -> MemberView {
+    let (member, held) = (&record.member, &record.held);
     let state = if held.is_away {
         MemberState::Away
     } else if !held.revoking.is_empty()
-        || held.assigned.keys().any(|has| !seat.target.contains(has))
+        || held.assigned.keys().any(|has| !record.target.contains(has))
     {
         MemberState::Revoking
-    } else if seat.is_settled() {
+    } else if record.is_settled() {
         MemberState::Stable
     } else {
         MemberState::Waiting
@@ -221,7 +221,7 @@ fn describe_member(seat: &Seat) -> MemberView {
         subscription: member.subscription.clone(),
         assigned: held.assigned.keys().copied().collect(),
         revoking: held.revoking.keys().copied().collect(),
-        target: seat.target.iter().copied().collect(),
+        target: record.target.iter().copied().collect(),
         session_timeout_ms: member.session_timeout_ms,
         assignor: member.assignor,
         rebalance_timeout_ms: member.rebalance_timeout_ms,

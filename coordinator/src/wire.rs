@@ -13,7 +13,7 @@ use wire::coordinator_event::Event as WireEvent;
 use super::assignor::Assignor;
 use super::classic;
 use super::event::{Change, Event};
-use super::member::{Epoch, Held, Member};
+use super::member::{CurrentAssignment, Epoch, Member};
 use super::offsets::{CommittedOffset, PartitionOffset};
 use super::subscription::Subscription;
 
@@ -217,7 +217,7 @@ pub(super) fn encode_target<'a>(
     }
 }
 
-pub(super) fn encode_held(member: &str, held: &Held) -> wire::MemberHeldSet {
+pub(super) fn encode_held(member: &str, held: &CurrentAssignment) -> wire::MemberHeldSet {
     let encode = |held: &BTreeMap<TopicIdPartition, Epoch>| {
         let one = |(partition, since): (&TopicIdPartition, &Epoch)| wire::HeldPartition {
             topic_id: encode_topic(partition.topic),
@@ -236,7 +236,7 @@ pub(super) fn encode_held(member: &str, held: &Held) -> wire::MemberHeldSet {
     }
 }
 
-pub(super) fn decode_held(set: wire::MemberHeldSet) -> Result<Held, String> {
+pub(super) fn decode_held(set: wire::MemberHeldSet) -> Result<CurrentAssignment, String> {
     let decode = |held: Vec<wire::HeldPartition>| {
         let one = |held: wire::HeldPartition| {
             let partition = partition(&held.topic_id, held.partition)?;
@@ -244,7 +244,7 @@ pub(super) fn decode_held(set: wire::MemberHeldSet) -> Result<Held, String> {
         };
         held.into_iter().map(one).collect::<Result<_, String>>()
     };
-    Ok(Held {
+    Ok(CurrentAssignment {
         epoch: Epoch(set.epoch),
         known_epoch: Epoch(set.known_epoch),
         is_away: set.is_away,
@@ -377,7 +377,7 @@ mod tests {
             assignor: Some(Assignor::Range),
             topics: [one.topic, two.topic].into(),
         };
-        let held = Held {
+        let held = CurrentAssignment {
             epoch: Epoch(3),
             known_epoch: Epoch(2),
             is_away: true,

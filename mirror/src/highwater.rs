@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_client::{Admin, Client, RawClient, Start, TopicSummary};
+use highwater_client::{Admin, Client, RawClient, StartOffset, TopicSummary};
 use highwater_proto::{ApiError, Offset, ProducerEpoch, ProducerId, Reason, TopicPartition, v1};
 
 use crate::{
@@ -80,8 +80,8 @@ impl Cluster for HighwaterCluster {
     async fn bounds(&self, partition: &Partition) -> Result<Bounds> {
         let Partition { topic, index, .. } = partition;
         let find = |start| self.admin.find_offset(topic, *index, start);
-        let start = find(Start::Earliest).await?.offset.0;
-        let end = find(Start::Latest).await?.offset.0;
+        let start = find(StartOffset::Earliest).await?.offset.0;
+        let end = find(StartOffset::Latest).await?.offset.0;
         Ok(Bounds {
             start,
             stable_end: end,

@@ -4,8 +4,9 @@
 //! this term's leader has proposed beyond it, `producers` what is remembered of idempotent
 //! producers, and [`PartitionMachine`] decides on all three. [`retention`] says what may leave and
 //! when a segment ends, by the age that [`TimeMarks`] give the records. [`PartitionReplica`] is the
-//! shell around them: it is the [`Machine`](highwater_consensus::machine::Machine) that a shard runs, and
-//! it publishes into [`PartitionShared`], from which readers are served without asking the shard.
+//! shell around them: it is the [`Machine`](highwater_consensus::machine::Machine) that a shard
+//! runs, and it publishes into [`PartitionShared`], from which readers are served without asking
+//! the shard.
 //!
 //! Left out: transactions and compaction.
 
@@ -29,5 +30,5 @@ pub use machine::{Command, FirstSequence, Limits, PartitionMachine, Response, Tr
 pub use marks::TimeMarks;
 pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;
-pub use shared::{PartitionShared, Standing, Watch};
+pub use shared::{PartitionRole, PartitionShared, Watch};
 pub use state::{BadSnapshot, State};

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use highwater_consensus::machine::{
-    BatchFacts, CommittedEntry, Decision, EntryKind, NewEntry, Timestamp, Unlawful,
+    BatchFacts, CommittedEntry, Decision, EntryKind, InvalidEntry, NewEntry, Timestamp,
 };
 use highwater_proto::batch::{self, BatchHeader, ProducerStamp};
 use highwater_storage::{Offset, RaftIndex};
@@ -10,7 +10,7 @@ use highwater_topic::{TimestampType, TopicConfig};
 
 use super::error::Error;
 use super::pending::Pending;
-use super::producers::{Place, ProducerSummary, Progress};
+use super::producers::{ProducerSummary, Progress, SequenceCheck};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 
 /// A batch without a timestamp carries this instead.
@@ -167,8 +167,8 @@ impl PartitionMachine {
         self.pending.next_offset().unwrap_or(self.state.next_offset)
     }
 
-    /// See [`Machine::decide`](highwater_consensus::machine::Machine::decide); `config` is the topic's
-    /// configuration in force.
+    /// See [`Machine::decide`](highwater_consensus::machine::Machine::decide); `config` is the
+    /// topic's configuration in force.
     ///
     /// # Errors
     /// Why the command is refused; nothing was written.
@@ -246,9 +246,9 @@ impl PartitionMachine {
             return self.admit(stamp, first).map(|()| None);
         };
         match progress.place(stamp, record_count) {
-            Place::Next => Ok(None),
-            Place::Stored => self.duplicate(stamp, record_count).map(Some),
-            Place::OutOfOrder => Err(Error::OutOfOrderSequence {
+            SequenceCheck::Next => Ok(None),
+            SequenceCheck::Stored => self.duplicate(stamp, record_count).map(Some),
+            SequenceCheck::OutOfOrder => Err(Error::OutOfOrderSequence {
                 producer_id: stamp.id,
                 epoch: stamp.epoch,
                 expected: if stamp.epoch == progress.epoch {
@@ -258,7 +258,7 @@ impl PartitionMachine {
                 },
                 found: stamp.sequence,
             }),
-            Place::Fenced => Err(Error::InvalidProducerEpoch {
+            SequenceCheck::Fenced => Err(Error::InvalidProducerEpoch {
                 producer_id: stamp.id,
                 found: stamp.epoch,
                 current: progress.epoch,
@@ -437,14 +437,14 @@ impl PartitionMachine {
     /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).
     ///
     /// # Errors
-    /// [`Unlawful`] when no correct leader of a known version wrote the entry; the state is
+    /// [`InvalidEntry`] when no correct leader of a known version wrote the entry; the state is
     /// unchanged.
-    pub fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
+    pub fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         let applied = match entry.kind {
             EntryKind::Batch(facts) => self.state.apply_batch(entry.base_offset, &facts),
             EntryKind::Events => self.state.apply_events(&entry.data),
         };
-        applied.map_err(|reason| Unlawful {
+        applied.map_err(|reason| InvalidEntry {
             index: entry.index,
             reason,
         })?;
@@ -455,16 +455,16 @@ impl PartitionMachine {
     /// See [`Machine::apply_lost`](highwater_consensus::machine::Machine::apply_lost).
     ///
     /// # Errors
-    /// [`Unlawful`] when the hole does not begin where the log ends; the state is unchanged.
+    /// [`InvalidEntry`] when the hole does not begin where the log ends; the state is unchanged.
     pub fn apply_lost(
         &mut self,
         index: RaftIndex,
         base_offset: Offset,
         offset_count: u32,
-    ) -> Result<(), Unlawful> {
+    ) -> Result<(), InvalidEntry> {
         self.state
             .apply_lost(base_offset, offset_count)
-            .map_err(|reason| Unlawful { index, reason })?;
+            .map_err(|reason| InvalidEntry { index, reason })?;
         self.pending.applied(index);
         Ok(())
     }

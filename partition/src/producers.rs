@@ -44,7 +44,7 @@ pub(super) struct Progress {
 
 /// Where a batch lies, seen from its producer's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum SequenceCheck {
     /// Right behind the last one, or first of a newer epoch: append it.
     Next,
     /// All of its records are stored.
@@ -80,27 +80,27 @@ impl Progress {
     }
 
     /// Where a batch with this stamp lies.
-    pub(super) fn place(&self, stamp: &ProducerStamp, record_count: u32) -> Place {
+    pub(super) fn place(&self, stamp: &ProducerStamp, record_count: u32) -> SequenceCheck {
         if stamp.epoch < self.epoch {
-            return Place::Fenced;
+            return SequenceCheck::Fenced;
         }
         if stamp.epoch > self.epoch {
             return if stamp.sequence == Sequence(0) {
-                Place::Next
+                SequenceCheck::Next
             } else {
-                Place::OutOfOrder
+                SequenceCheck::OutOfOrder
             };
         }
         if stamp.sequence == self.next {
-            return Place::Next;
+            return SequenceCheck::Next;
         }
         // Records from the batch's first to the last stored one, around the circle.
         let reach = distance(stamp.sequence, self.next);
         let count = u64::from(record_count);
         if reach <= self.records && reach < HALF_CIRCLE && reach >= count {
-            Place::Stored
+            SequenceCheck::Stored
         } else {
-            Place::OutOfOrder
+            SequenceCheck::OutOfOrder
         }
     }
 }
@@ -378,17 +378,17 @@ mod tests {
     fn a_batch_is_next_stored_out_of_order_or_fenced() {
         let ten = progress(10, 10);
         for (epoch, sequence, count, place) in [
-            (3, 10, 4, Place::Next),
-            (3, 6, 4, Place::Stored),
-            (3, 0, 1, Place::Stored),
-            (3, 0, 10, Place::Stored),
-            (3, 0, 11, Place::OutOfOrder),
-            (3, 9, 2, Place::OutOfOrder),
-            (3, 11, 1, Place::OutOfOrder),
-            (3, i32::MAX, 1, Place::OutOfOrder),
-            (2, 10, 1, Place::Fenced),
-            (4, 0, 1, Place::Next),
-            (4, 10, 1, Place::OutOfOrder),
+            (3, 10, 4, SequenceCheck::Next),
+            (3, 6, 4, SequenceCheck::Stored),
+            (3, 0, 1, SequenceCheck::Stored),
+            (3, 0, 10, SequenceCheck::Stored),
+            (3, 0, 11, SequenceCheck::OutOfOrder),
+            (3, 9, 2, SequenceCheck::OutOfOrder),
+            (3, 11, 1, SequenceCheck::OutOfOrder),
+            (3, i32::MAX, 1, SequenceCheck::OutOfOrder),
+            (2, 10, 1, SequenceCheck::Fenced),
+            (4, 0, 1, SequenceCheck::Next),
+            (4, 10, 1, SequenceCheck::OutOfOrder),
         ] {
             let found = ten.place(&stamp(epoch, sequence), count);
             assert_eq!(
@@ -401,13 +401,19 @@ mod tests {
     #[test]
     fn sequences_wrap_around_to_zero() {
         let before = progress(i32::MAX - 1, CIRCLE - 2);
-        assert_eq!(before.place(&stamp(3, i32::MAX - 1), 4), Place::Next);
+        assert_eq!(
+            before.place(&stamp(3, i32::MAX - 1), 4),
+            SequenceCheck::Next
+        );
         let after = before.after(&stamp(3, i32::MAX - 1), 4);
         assert_eq!(after, progress(2, CIRCLE + 2));
-        assert_eq!(after.place(&stamp(3, i32::MAX - 1), 4), Place::Stored);
-        assert_eq!(after.place(&stamp(3, 2), 1), Place::Next);
-        assert_eq!(after.place(&stamp(3, 3), 1), Place::OutOfOrder);
-        assert_eq!(after.place(&stamp(3, 1), 2), Place::OutOfOrder);
+        assert_eq!(
+            after.place(&stamp(3, i32::MAX - 1), 4),
+            SequenceCheck::Stored
+        );
+        assert_eq!(after.place(&stamp(3, 2), 1), SequenceCheck::Next);
+        assert_eq!(after.place(&stamp(3, 3), 1), SequenceCheck::OutOfOrder);
+        assert_eq!(after.place(&stamp(3, 1), 2), SequenceCheck::OutOfOrder);
     }
 
     #[test]
@@ -415,8 +421,11 @@ mod tests {
         // After a hole that an operator accepted, the count begins anew.
         let behind_a_hole = progress(10, 10).after(&stamp(3, 50), 5);
         assert_eq!(behind_a_hole, progress(55, 5));
-        assert_eq!(behind_a_hole.place(&stamp(3, 50), 5), Place::Stored);
-        assert_eq!(behind_a_hole.place(&stamp(3, 40), 5), Place::OutOfOrder);
+        assert_eq!(behind_a_hole.place(&stamp(3, 50), 5), SequenceCheck::Stored);
+        assert_eq!(
+            behind_a_hole.place(&stamp(3, 40), 5),
+            SequenceCheck::OutOfOrder
+        );
     }
 
     #[test]

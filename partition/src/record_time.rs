@@ -13,7 +13,7 @@ pub enum Error {
     /// The log cannot be read there.
     #[error(transparent)]
     Read(#[from] highwater_storage::Error),
-    /// What stands there is no lawful batch.
+    /// What stands there is no valid batch.
     #[error(transparent)]
     Header(#[from] batch::Error),
     /// Its records cannot be decoded.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{
-    CommittedEntry, Decision, Machine, NewEntry, Role, Timestamp, Unlawful,
+    CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
 use highwater_storage::{Offset, RaftIndex};
 
@@ -69,7 +69,7 @@ impl Machine for PartitionReplica {
         self.shared.set_log_end(self.machine.log_end());
     }
 
-    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         self.machine.apply(entry)
     }
 
@@ -78,7 +78,7 @@ impl Machine for PartitionReplica {
         index: RaftIndex,
         base_offset: Offset,
         offset_count: u32,
-    ) -> Result<(), Unlawful> {
+    ) -> Result<(), InvalidEntry> {
         self.machine.apply_lost(index, base_offset, offset_count)
     }
 
@@ -115,7 +115,7 @@ mod tests {
     use highwater_storage::Term;
 
     use super::*;
-    use crate::Standing;
+    use crate::PartitionRole;
     use crate::testing::{config, produce};
     use highwater_topic::TopicConfig;
 
@@ -173,8 +173,8 @@ mod tests {
             (Offset(3), Offset(3))
         );
         assert_eq!(
-            shared.standing(),
-            Standing::Following {
+            shared.role(),
+            PartitionRole::Following {
                 term: Term(2),
                 leader: None
             }
@@ -191,7 +191,7 @@ mod tests {
             term: Term(2),
             serving: true,
         });
-        assert_eq!(shared.standing(), Standing::Serving { term: Term(2) });
+        assert_eq!(shared.role(), PartitionRole::Serving { term: Term(2) });
         assert_eq!(shared.high_watermark(), Offset(3));
     }
 

@@ -16,7 +16,7 @@ use super::marks::TimeMarks;
 
 /// Where the replica stands, for readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum PartitionRole {
     /// Leads `term` and serves. Fetches, produces and offset queries are answered.
     Serving {
         /// The term it leads, which is the leader epoch.
@@ -38,7 +38,7 @@ pub enum Standing {
     Quarantined,
 }
 
-impl Standing {
+impl PartitionRole {
     /// Whether it leads and serves.
     #[must_use]
     pub fn is_serving(self) -> bool {
@@ -73,7 +73,7 @@ const NO_LEADER: u64 = 0;
 pub struct PartitionShared {
     /// Kind of standing in the low bits, term above: one word, so that a reader never pairs one's
     /// term with the other.
-    standing: AtomicU64,
+    role: AtomicU64,
     leader: AtomicU64,
     /// Since when no leader is known, while none is. Taken where that changes, and where somebody
     /// asks.
@@ -92,7 +92,7 @@ impl PartitionShared {
     /// term.
     pub fn new(config: Arc<TopicConfig>, leaderships: Arc<Leaderships>) -> Self {
         Self {
-            standing: AtomicU64::new(FOLLOWING),
+            role: AtomicU64::new(FOLLOWING),
             leader: AtomicU64::new(NO_LEADER),
             leaderless_since: Mutex::new(Some(Instant::now())),
             high_watermark: AtomicU64::new(0),
@@ -106,18 +106,18 @@ impl PartitionShared {
     }
 
     /// Where the replica stands. The leader may already be that of a newer term: it is a hint.
-    pub fn standing(&self) -> Standing {
-        let word = self.standing.load(Ordering::SeqCst);
+    pub fn role(&self) -> PartitionRole {
+        let word = self.role.load(Ordering::SeqCst);
         let term = Term(word >> KIND_BITS);
         match word & ((1 << KIND_BITS) - 1) {
-            SERVING => Standing::Serving { term },
-            OPENING => Standing::Opening { term },
+            SERVING => PartitionRole::Serving { term },
+            OPENING => PartitionRole::Opening { term },
             FOLLOWING => {
                 let leader = self.leader.load(Ordering::Relaxed);
                 let leader = (leader != NO_LEADER).then_some(ReplicaId(leader));
-                Standing::Following { term, leader }
+                PartitionRole::Following { term, leader }
             }
-            _ => Standing::Quarantined,
+            _ => PartitionRole::Quarantined,
         }
     }
 
@@ -172,18 +172,18 @@ impl PartitionShared {
     pub async fn wait_until(
         &self,
         by: tokio::time::Instant,
-        is_wanted: impl Fn(Standing) -> bool,
-    ) -> Option<Standing> {
-        let wanted = || Some(self.standing()).filter(|standing| is_wanted(*standing));
+        is_wanted: impl Fn(PartitionRole) -> bool,
+    ) -> Option<PartitionRole> {
+        let wanted = || Some(self.role()).filter(|role| is_wanted(*role));
         // Most need not wait, and this is on the way of each fetch.
-        if let Some(standing) = wanted() {
-            return Some(standing);
+        if let Some(role) = wanted() {
+            return Some(role);
         }
         let changed = Arc::new(Notify::new());
         let _watch = self.watch(Arc::clone(&changed));
         loop {
-            if let Some(standing) = wanted() {
-                return Some(standing);
+            if let Some(role) = wanted() {
+                return Some(role);
             }
             let waited = tokio::time::timeout_at(by, changed.notified());
             waited.await.ok()?;
@@ -207,7 +207,7 @@ impl PartitionShared {
         let leader = leader.map_or(NO_LEADER, |leader| leader.0);
         let leader_before = self.leader.swap(leader, Ordering::Relaxed);
         let word = term.0 << KIND_BITS | kind;
-        let word_before = self.standing.swap(word, Ordering::SeqCst);
+        let word_before = self.role.swap(word, Ordering::SeqCst);
         if (word_before, leader_before) != (word, leader) {
             self.note_leaderless(kind == FOLLOWING && leader == NO_LEADER);
             self.watchers.wake();
@@ -350,41 +350,41 @@ mod tests {
     #[test]
     fn readers_see_the_standing_with_its_term() {
         let shared = shared();
-        let nobody = Standing::Following {
+        let nobody = PartitionRole::Following {
             term: Term(0),
             leader: None,
         };
-        assert_eq!(shared.standing(), nobody);
+        assert_eq!(shared.role(), nobody);
         let leader = Some(ReplicaId(9));
-        for (role, standing) in [
+        for (role, shown) in [
             (
                 Role::Leader {
                     term: Term(3),
                     serving: false,
                 },
-                Standing::Opening { term: Term(3) },
+                PartitionRole::Opening { term: Term(3) },
             ),
             (
                 Role::Leader {
                     term: Term(3),
                     serving: true,
                 },
-                Standing::Serving { term: Term(3) },
+                PartitionRole::Serving { term: Term(3) },
             ),
             (
                 Role::Follower {
                     term: Term(4),
                     leader,
                 },
-                Standing::Following {
+                PartitionRole::Following {
                     term: Term(4),
                     leader,
                 },
             ),
-            (Role::Quarantined, Standing::Quarantined),
+            (Role::Quarantined, PartitionRole::Quarantined),
         ] {
             shared.set_role(role);
-            assert_eq!(shared.standing(), standing);
+            assert_eq!(shared.role(), shown);
         }
     }
 

@@ -17,6 +17,7 @@ mod inspect;
 mod journal;
 mod last_time;
 mod log;
+mod new_cluster_id;
 mod numbered;
 mod parallel;
 mod poison;
@@ -29,7 +30,6 @@ mod segment;
 mod space;
 mod starts;
 mod store;
-mod succession;
 
 pub use checkpoint::{CapturedLog, Checkpoint};
 pub use config::Config;
@@ -43,9 +43,9 @@ pub use log::{
     AppliedState, Batches, Damage, HardState, Log, LogReader, LogSpec, MissingFrames, SegmentInfo,
     Staged, StagedFrom, Staging, Unsynced,
 };
+pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;
 pub use repair::{Finding, Repair};
 pub use space::Space;
 pub use starts::Starts;
 pub use store::{Health, Opened, Pressure, RecoveredLog, Store};
-pub use succession::{Part, Succession};

@@ -203,7 +203,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::{Fault, Operation, Shortage, SimFs};
+    use crate::fs::{Fault, FsOperation, Shortage, SimFs};
 
     #[test]
     fn file_is_used_again_and_the_limit_holds() {
@@ -277,7 +277,7 @@ mod tests {
         let path = Path::new("a");
         pool.take(path, 4096).unwrap();
         pool.give(path, 4096).unwrap();
-        fs.inject(Fault::new(Operation::Open, "a").no_handles());
+        fs.inject(Fault::new(FsOperation::Open, "a").no_handles());
         let refused = pool.take(path, 4096).unwrap_err();
         assert_eq!(refused.shortage(), Some(Shortage::Handles));
         assert_eq!(fs.len(path).unwrap(), None);

@@ -16,11 +16,11 @@ use crate::identity::{Format, Identity};
 use crate::journal::{self, Random, Record, Start, Ticket, Turn};
 use crate::last_time;
 use crate::log::{AppliedState, Damage, HardState, Log, LogParts, LogShared, LogSpec};
+use crate::new_cluster_id::NewClusterId;
 use crate::recovery;
 use crate::segment::Generation;
 use crate::space::Space;
 use crate::starts::Starts;
-use crate::succession::Succession;
 use crate::{LogId, Offset, checkpoint};
 
 const LOCK: &str = "lock";
@@ -219,31 +219,31 @@ impl Store {
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`]: then it is not known which cluster the directory belongs
     /// to.
-    pub fn succession(&self) -> Result<Option<Succession>> {
-        Succession::read(&*self.directory.fs)
+    pub fn new_cluster_id(&self) -> Result<Option<NewClusterId>> {
+        NewClusterId::read(&*self.directory.fs)
     }
 
     /// Has the directory go over to another cluster at its next start. Blocks.
     ///
     /// # Errors
     /// When that cannot be written.
-    pub fn prepare_succession(&self, succession: Succession) -> Result<()> {
-        succession.write(&*self.directory.fs)
+    pub fn prepare_new_cluster_id(&self, new_cluster_id: NewClusterId) -> Result<()> {
+        new_cluster_id.write(&*self.directory.fs)
     }
 
     /// The directory belongs to the cluster that it was to go over to. Blocks.
     ///
     /// # Errors
     /// When that cannot be written: it is done again at the next start.
-    pub fn succeed(&self, succession: Succession) -> Result<()> {
+    pub fn change_cluster_id(&self, new_cluster_id: NewClusterId) -> Result<()> {
         let mut identity = lock(&self.identity);
         let succeeded = Identity {
-            cluster: Some(succession.cluster),
+            cluster: Some(new_cluster_id.cluster),
             ..*identity
         };
         succeeded.write(&*self.directory.fs)?;
         *identity = succeeded;
-        Succession::remove(&*self.directory.fs)
+        NewClusterId::remove(&*self.directory.fs)
     }
 
     /// Creates an empty log whose group starts with `applied` (index 0 and the first members).

@@ -125,10 +125,10 @@ impl Ownership {
                 self.gives_up(member, partition);
             }
             Happening::Did(partition, offset) => {
-                let is_lawful = self.owners.get(&partition) == Some(&member)
+                let is_valid = self.owners.get(&partition) == Some(&member)
                     || self.finishing.get(&partition) == Some(&member)
                     || self.unaware.contains(&(member, partition));
-                if !is_lawful {
+                if !is_valid {
                     let owner = self.owners.get(&partition);
                     self.violations
                         .push(format!("{line}, which is {owner:?}'s"));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_broker::fs::{Fs, MemoryFs};
 use highwater_broker::{Broker, BrokerBuilder, Clock};
-use highwater_client::{Client, NewTopic, Record, Start};
+use highwater_client::{Client, NewTopic, Record, StartOffset};
 use highwater_proto::v1;
 use highwater_tests::workload::api::Api;
 use v1::cluster_service_client::ClusterServiceClient;
@@ -77,7 +77,10 @@ async fn fill(client: &Client, topic: &str, records: usize, value: &str, timesta
 }
 
 async fn log_start(client: &Client, topic: &str) -> u64 {
-    let found = client.admin().find_offset(topic, 0, Start::Earliest).await;
+    let found = client
+        .admin()
+        .find_offset(topic, 0, StartOffset::Earliest)
+        .await;
     found.expect("it works in this test").offset.0
 }
 
@@ -286,7 +289,9 @@ async fn the_one_of_three_brokers_whose_clock_is_wrong_deletes_and_leads_nothing
     tokio::time::timeout(PATIENCE, leads_nothing).await.unwrap();
     for partition in 0..3 {
         let admin = client.admin();
-        let start = admin.find_offset("t", partition, Start::Earliest).await;
+        let start = admin
+            .find_offset("t", partition, StartOffset::Earliest)
+            .await;
         assert_eq!(start.unwrap().offset.0, 0);
     }
     for right in &brokers[..2] {

@@ -1,7 +1,7 @@
 //! The client crate and a broker in one program, as somebody's tests have them.
 
 use highwater_broker::Broker;
-use highwater_client::{Client, Error, Moves, NewTopic, Reason, Reassignment, Record, Start};
+use highwater_client::{Client, Error, Moves, NewTopic, Reason, Reassignment, Record, StartOffset};
 
 async fn round_trip(client: &Client) -> Result<(), Error> {
     let flights = NewTopic::new("flights").partitions(3);
@@ -14,7 +14,7 @@ async fn round_trip(client: &Client) -> Result<(), Error> {
 
     let mut consumer = client
         .consumer()
-        .assign("flights", receipt.partition, Start::Earliest)
+        .assign("flights", receipt.partition, StartOffset::Earliest)
         .build()
         .await?;
     let record = consumer.recv().await?;
@@ -76,14 +76,14 @@ async fn reread(client: &Client) -> Result<(), Error> {
 
     let mut consumer = client
         .consumer()
-        .assign("flights", 0, Start::Earliest)
+        .assign("flights", 0, StartOffset::Earliest)
         .build()
         .await?;
     for _ in 0..ROUNDS {
         for offset in 0..RECORDS {
             assert_eq!(consumer.recv().await?.offset, offset);
         }
-        consumer.seek("flights", 0, Start::Earliest)?;
+        consumer.seek("flights", 0, StartOffset::Earliest)?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use highwater_broker::{Broker, BrokerBuilder};
-use highwater_client::{Client, Error, NewTopic, Record, Start, Tls, TlsProblem};
+use highwater_client::{Client, Error, NewTopic, Record, StartOffset, Tls, TlsProblem};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
@@ -71,7 +71,7 @@ async fn round_trip(client: &Client) -> Result<(), Error> {
     let producer = client.producer().build()?;
     producer.send(Record::to("t").value("v")).await?.await?;
     producer.close().await?;
-    let consumer = client.consumer().assign("t", 0, Start::Earliest);
+    let consumer = client.consumer().assign("t", 0, StartOffset::Earliest);
     let record = consumer.build().await?.recv().await?;
     assert_eq!(record.value.as_deref(), Some(&b"v"[..]));
     Ok(())

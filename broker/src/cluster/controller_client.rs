@@ -26,7 +26,7 @@ use crate::controller::{
 use crate::peer::{CountedChannel, Peers};
 use crate::raft::machine::Role;
 use crate::raft::{self, Shards};
-use crate::replica::{self, Hosted, Replica};
+use crate::replica::{self, GroupMachine, Hosted};
 
 /// Memory of a command beside the text it holds, for the mailbox.
 const COMMAND_BYTES: usize = 512;
@@ -37,7 +37,7 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 /// Sends commands to the active controller.
 #[derive(Clone)]
 pub(crate) struct ControllerClient {
-    shards: Shards<Replica>,
+    shards: Shards<GroupMachine>,
     cluster: Arc<ClusterView>,
     peers: Peers,
     hosted: Arc<Hosted>,
@@ -53,7 +53,7 @@ enum Question {
 
 /// What was answered.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct ControllerReply {
     /// The result.
     pub(crate) response: Response,
     /// Version of the first image that surely shows it.
@@ -61,7 +61,7 @@ pub(crate) struct Answered {
 }
 
 /// Where the active controller is, as far as this broker knows.
-enum Place {
+enum ControllerLocation {
     Here,
     At(BrokerId),
     Unknown,
@@ -69,7 +69,7 @@ enum Place {
 
 impl ControllerClient {
     pub(crate) fn new(
-        shards: Shards<Replica>,
+        shards: Shards<GroupMachine>,
         cluster: Arc<ClusterView>,
         peers: Peers,
         hosted: Arc<Hosted>,
@@ -145,7 +145,7 @@ impl ControllerClient {
     ///
     /// # Errors
     /// As [`ask`](Self::ask), and `NOT_CONTROLLER` at once.
-    pub(crate) async fn execute_here(&self, command: Command) -> Result<Answered, ApiError> {
+    pub(crate) async fn execute_here(&self, command: Command) -> Result<ControllerReply, ApiError> {
         let command = match command {
             Command::RecoverPartition(recover) => {
                 Command::RecoverPartition(self.traced(recover).await)
@@ -159,7 +159,7 @@ impl ControllerClient {
         let by = Instant::now() + self.timeout;
         let executing =
             replica::execute(&self.shards, CONTROLLER_GROUP, command, COMMAND_BYTES, by);
-        Ok(Answered {
+        Ok(ControllerReply {
             response: executing.await.map_err(refusal)?,
             // The replica publishes before it answers.
             metadata_version: self.cluster.image().version(),
@@ -171,10 +171,10 @@ impl ControllerClient {
     ///
     /// # Errors
     /// `NOT_CONTROLLER` where it is not, or did not hear from a majority in time.
-    pub(crate) async fn barrier_here(&self) -> Result<Answered, ApiError> {
+    pub(crate) async fn barrier_here(&self) -> Result<ControllerReply, ApiError> {
         let by = Instant::now() + self.timeout;
         match self.shards.confirm_leadership(CONTROLLER_GROUP, by).await {
-            Ok(()) => Ok(Answered {
+            Ok(()) => Ok(ControllerReply {
                 response: Response::Done,
                 metadata_version: self.cluster.image().version(),
             }),
@@ -184,13 +184,17 @@ impl ControllerClient {
     }
 
     /// Puts the question to whoever is the active controller.
-    async fn put(&self, question: &Question, deadline: Instant) -> Result<Answered, ApiError> {
+    async fn put(
+        &self,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<ControllerReply, ApiError> {
         loop {
             let mut role = self.cluster.watch_role();
             let outcome = match self.place() {
-                Place::Here => self.put_here(question).await,
-                Place::At(broker) => self.put_to(broker, question, deadline).await,
-                Place::Unknown => Err(not_controller("none is elected at the moment")),
+                ControllerLocation::Here => self.put_here(question).await,
+                ControllerLocation::At(broker) => self.put_to(broker, question, deadline).await,
+                ControllerLocation::Unknown => Err(not_controller("none is elected at the moment")),
             };
             let error = match outcome {
                 Err(error) if is_worth_another_try(&error) => error,
@@ -205,7 +209,7 @@ impl ControllerClient {
         }
     }
 
-    async fn put_here(&self, question: &Question) -> Result<Answered, ApiError> {
+    async fn put_here(&self, question: &Question) -> Result<ControllerReply, ApiError> {
         match question {
             Question::Execute(command) => self.execute_here(command.clone()).await,
             Question::Barrier => self.barrier_here().await,
@@ -217,7 +221,7 @@ impl ControllerClient {
         broker: BrokerId,
         question: &Question,
         deadline: Instant,
-    ) -> Result<Answered, ApiError> {
+    ) -> Result<ControllerReply, ApiError> {
         // A broker that joins has no image yet.
         let cluster_id = self.peers.cluster_id().unwrap_or_default();
         let channel = self.peers.channel(broker)?;
@@ -228,15 +232,15 @@ impl ControllerClient {
         }
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> ControllerLocation {
         let leader = match self.cluster.role() {
-            Some(Role::Leader { .. }) => return Place::Here,
+            Some(Role::Leader { .. }) => return ControllerLocation::Here,
             Some(Role::Follower { leader, .. }) => leader,
             Some(Role::Quarantined) | None => None,
         };
         leader
             .and_then(|leader| self.peers.routes().broker_of(leader))
-            .map_or(Place::Unknown, Place::At)
+            .map_or(ControllerLocation::Unknown, ControllerLocation::At)
     }
 
     /// This broker's image once it is at least of this version; `None` when it is not in time.
@@ -291,7 +295,7 @@ async fn call(
     cluster_id: Uuid,
     me: BrokerId,
     question: &Question,
-) -> Result<Answered, ApiError> {
+) -> Result<ControllerReply, ApiError> {
     let asking_broker_id = me.0;
     let mut client = ControllerServiceClient::new(channel);
     let cluster_id = crate::controller::wire::encode_cluster_id(cluster_id);
@@ -306,7 +310,7 @@ async fn call(
                 // Nothing was to be changed, so that nothing is unknown.
                 not_controller(status.message())
             })?;
-            return Ok(Answered {
+            return Ok(ControllerReply {
                 response: Response::Done,
                 metadata_version: answered.into_inner().metadata_version,
             });
@@ -326,7 +330,7 @@ async fn call(
     })?;
     let answered = answered.into_inner();
     let result = answered.result.ok_or_else(unexpected)?;
-    Ok(Answered {
+    Ok(ControllerReply {
         response: Response::decode(result).map_err(|_| unexpected())?,
         metadata_version: answered.metadata_version,
     })

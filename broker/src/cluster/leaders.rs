@@ -9,7 +9,7 @@ use highwater_storage::Term;
 use tokio::sync::watch;
 
 use crate::controller::{CONTROLLER_GROUP, ClusterImage, Partition};
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::peer::LeaderTable;
 use crate::raft::ReplicaId;
 use crate::raft::machine::Role;
@@ -26,7 +26,7 @@ pub(crate) struct Leaders {
 }
 
 /// A leader that somebody told of; `None`: of that term none is known.
-type Told = (Option<BrokerId>, Term);
+type KnownLeader = (Option<BrokerId>, Term);
 
 impl Leaders {
     /// Whether a broker is up, as this one sees it.
@@ -47,10 +47,12 @@ impl Leaders {
             let found = replicas.find(|candidate| candidate.id == replica);
             found.map(|replica| replica.broker)
         };
-        let seen_here = match hosted.map(|hosted| hosted.shared.standing()) {
-            Some(Standing::Serving { term } | Standing::Opening { term }) => (Some(self.me), term),
-            Some(Standing::Following { term, leader }) => (leader.and_then(on), term),
-            Some(Standing::Quarantined) | None => (None, Term(0)),
+        let seen_here = match hosted.map(|hosted| hosted.shared.role()) {
+            Some(PartitionRole::Serving { term } | PartitionRole::Opening { term }) => {
+                (Some(self.me), term)
+            }
+            Some(PartitionRole::Following { term, leader }) => (leader.and_then(on), term),
+            Some(PartitionRole::Quarantined) | None => (None, Term(0)),
         };
         let announced = self.table.get(partition.group);
         let announced =
@@ -104,7 +106,7 @@ impl Leaders {
     /// What was announced, without a leadership of this broker that its own replica knows to be
     /// over. Nobody announces an end, and where a majority is gone there is no next leader to outdo
     /// it.
-    fn not_over(&self, announced: Told, seen_here: Told) -> Told {
+    fn not_over(&self, announced: KnownLeader, seen_here: KnownLeader) -> KnownLeader {
         let (leader, term) = announced;
         let is_over =
             leader == Some(self.me) && seen_here.0 != Some(self.me) && seen_here.1 >= term;
@@ -113,7 +115,7 @@ impl Leaders {
 }
 
 /// What is known of the higher term; of one term, whoever knows its leader.
-fn newer(one: Told, other: Told) -> Told {
+fn newer(one: KnownLeader, other: KnownLeader) -> KnownLeader {
     match one.1.cmp(&other.1) {
         std::cmp::Ordering::Less => other,
         std::cmp::Ordering::Greater => one,
@@ -124,13 +126,13 @@ fn newer(one: Told, other: Told) -> Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::Replica;
+    use crate::controller::ReplicaAssignment;
     use crate::raft::{GroupId, Leadership};
 
     const GROUP: GroupId = GroupId(7);
 
     fn partition(replicas: &[(u64, u32)]) -> Partition {
-        let replicas = replicas.iter().map(|(id, broker)| Replica {
+        let replicas = replicas.iter().map(|(id, broker)| ReplicaAssignment {
             id: ReplicaId(*id),
             broker: BrokerId(*broker),
         });

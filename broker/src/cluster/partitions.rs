@@ -76,7 +76,7 @@ impl Partitions {
         let hosted = self.hosted.load();
         let led = hosted
             .iter()
-            .filter(|partition| partition.shared.standing().is_serving());
+            .filter(|partition| partition.shared.role().is_serving());
         let under_replicated = led.filter_map(|partition| {
             let topic = image.topic(partition.topic.id)?;
             let placed = topic.partition(partition.index)?;

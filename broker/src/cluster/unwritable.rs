@@ -43,7 +43,7 @@ impl Partitions {
     fn is_below_min_in_sync(&self, partition: &Partition, here: &HostedPartition) -> bool {
         let wanted = here.shared.config().min_insync_replicas as usize;
         // A leader that was elected just now has yet to say who keeps up with it.
-        here.shared.standing().is_serving()
+        here.shared.role().is_serving()
             && (1..wanted).contains(&self.leaders.in_sync(partition).len())
     }
 }
@@ -74,14 +74,14 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::controller::Replica;
+    use crate::controller::ReplicaAssignment;
     use crate::peer::LeaderTable;
     use crate::raft::{GroupId, ReplicaId};
 
     #[test]
     fn a_partition_needs_a_majority_of_its_replicas_to_have_a_leader() {
         let is_leaderless = |on: &[u32], up: &[u32]| {
-            let replicas = on.iter().map(|broker| Replica {
+            let replicas = on.iter().map(|broker| ReplicaAssignment {
                 id: ReplicaId(u64::from(*broker) * 10),
                 broker: BrokerId(*broker),
             });

@@ -12,7 +12,7 @@ use tracing::debug;
 use wire::watermark_service_server::WatermarkService;
 
 use crate::controller::ClusterView;
-use crate::net::Origin;
+use crate::net::ConnectionInfo;
 use crate::partition::record_time::record_time;
 use crate::peer::check_member;
 use crate::replica::{Hosted, HostedPartition, HostedPartitions};
@@ -37,7 +37,7 @@ impl Watermarks {
     /// large.
     fn check(
         &self,
-        origin: Option<&Origin>,
+        origin: Option<&ConnectionInfo>,
         (cluster_id, asking): (&[u8], u32),
         questions: usize,
     ) -> Result<(), ApiError> {
@@ -62,7 +62,7 @@ impl WatermarkService for Watermarks {
         &self,
         request: Request<wire::GetHighWatermarksRequest>,
     ) -> Result<Response<wire::GetHighWatermarksResponse>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let request = request.into_inner();
         let sender = (&request.cluster_id[..], request.asking_broker_id);
         self.check(origin.as_ref(), sender, request.partitions.len())?;
@@ -90,7 +90,7 @@ impl WatermarkService for Watermarks {
         &self,
         request: Request<wire::MeasureLagRequest>,
     ) -> Result<Response<wire::MeasureLagResponse>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let request = request.into_inner();
         let sender = (&request.cluster_id[..], request.asking_broker_id);
         self.check(origin.as_ref(), sender, request.partitions.len())?;
@@ -122,7 +122,7 @@ fn measure_lag(
     let topic = TopicId::from_slice(&question.topic_id)?;
     let partition = hosted.get(topic, PartitionIndex(question.partition))?;
     // A sole replica that has not needed to be elected since the start knows its end all the same.
-    let leads = partition.shared.standing().is_serving();
+    let leads = partition.shared.role().is_serving();
     if !leads && !partition.is_sole_replica {
         return None;
     }
@@ -157,6 +157,6 @@ pub(crate) async fn high_watermark(
     let by = Instant::now() + READ_INDEX_LIMIT;
     let confirming = partition.shards.confirm_leadership(partition.group, by);
     confirming.await.ok()?;
-    let leads = partition.shared.standing().is_serving();
+    let leads = partition.shared.role().is_serving();
     leads.then(|| partition.shared.high_watermark())
 }

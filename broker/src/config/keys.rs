@@ -7,7 +7,7 @@ use serde::Serialize;
 use toml::{Table, Value};
 
 use super::Config;
-use super::setting::{Declared, Kind, Place, Setting as _};
+use super::setting::{Declared, KeyPath, Kind, Setting as _};
 
 /// How far a misspelt name may be from a known one to be worth suggesting (1 is equal).
 const LEAST_SIMILARITY: f64 = 0.7;
@@ -18,7 +18,7 @@ pub(super) const VARIABLE_PREFIX: &str = "HIGHWATER_";
 /// Sections and keys in the order of their declaration.
 pub(super) static DECLARED: LazyLock<Vec<Declared>> = LazyLock::new(|| {
     let mut found = Vec::new();
-    Config::declare(Place::default(), &mut found);
+    Config::declare(KeyPath::default(), &mut found);
     found
 });
 

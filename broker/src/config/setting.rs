@@ -39,7 +39,7 @@ macro_rules! settings {
 
         impl $crate::config::setting::Setting for $name {
             fn declare(
-                place: $crate::config::setting::Place,
+                place: $crate::config::setting::KeyPath,
                 found: &mut Vec<$crate::config::setting::Declared>,
             ) {
                 found.push($crate::config::setting::Declared {
@@ -64,13 +64,13 @@ pub(super) use settings;
 /// A type that a key, or a whole section, may have.
 pub(super) trait Setting {
     /// Adds what it declares, itself first.
-    fn declare(place: Place, found: &mut Vec<Declared>);
+    fn declare(place: KeyPath, found: &mut Vec<Declared>);
 }
 
 /// A section or key as declared.
 #[derive(Clone, Debug)]
 pub(super) struct Declared {
-    pub(super) place: Place,
+    pub(super) place: KeyPath,
     /// What values it takes; `None` for a section.
     pub(super) kind: Option<Kind>,
     /// The least and the largest number. `None` also where these follow from other keys: then its
@@ -87,14 +87,14 @@ pub(super) fn bound(found: &mut [Declared], bounds: RangeInclusive<u64>) {
 
 /// Where something stands in the configuration, and what it is for.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Place {
+pub(super) struct KeyPath {
     /// The dotted key; empty for the whole.
     pub(super) key: String,
     /// The documentation of its field.
     pub(super) documentation: &'static str,
 }
 
-impl Place {
+impl KeyPath {
     /// A field in it.
     pub(super) fn inner(&self, field: &str, documentation: &'static str) -> Self {
         let key = if self.key.is_empty() {
@@ -153,7 +153,7 @@ macro_rules! key_types {
     ($($type:ty => $kind:expr;)+) => {
         $(
             impl Setting for $type {
-                fn declare(place: Place, found: &mut Vec<Declared>) {
+                fn declare(place: KeyPath, found: &mut Vec<Declared>) {
                     found.push(Declared { place, kind: Some($kind), bounds: None });
                 }
             }

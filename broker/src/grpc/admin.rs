@@ -185,7 +185,7 @@ impl From<PartitionDescription> for v1::PartitionDescription {
 
 impl From<LocalReplica> for v1::ReplicaDescription {
     fn from(replica: LocalReplica) -> Self {
-        let standing = match replica.standing {
+        let standing = match replica.role {
             ReplicaStanding::Starting => v1::ReplicaStanding::Starting,
             ReplicaStanding::Leading => v1::ReplicaStanding::Leading,
             ReplicaStanding::Opening => v1::ReplicaStanding::Opening,

@@ -22,7 +22,7 @@ use super::call::Call;
 use super::dispatch::{self, Answering, Operations, Request, SERVED};
 use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::produce::Pipeline;
-use crate::net::{self, Listener, Origin};
+use crate::net::{self, ConnectionInfo, Listener};
 
 /// Bytes that are read ahead. Small, because each idle connection holds them.
 const BUFFER_BYTES: usize = 2048;
@@ -67,7 +67,7 @@ pub(crate) async fn serve(
 
 struct Connection {
     operations: Arc<Operations>,
-    origin: Origin,
+    origin: ConnectionInfo,
     first_method: usize,
     stop: CancellationToken,
     window: Semaphore,
@@ -78,7 +78,7 @@ struct Connection {
 impl Connection {
     fn new(
         operations: &Arc<Operations>,
-        origin: Origin,
+        origin: ConnectionInfo,
         first_method: usize,
         stop: &CancellationToken,
     ) -> Self {

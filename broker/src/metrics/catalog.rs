@@ -45,7 +45,7 @@ pub(crate) struct Entry {
 
 /// Metrics that are shown together.
 ///
-/// Making one panics where its name is taken or not lawful. All are made when a broker starts, so
+/// Making one panics where its name is taken or not valid. All are made when a broker starts, so
 /// that every test of a broker sees it.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
@@ -55,7 +55,7 @@ pub(crate) struct Catalog {
 }
 
 /// Why making and registering a metric succeeds.
-const LAWFUL: &str = "names are constants, lawful and used once";
+const VALID: &str = "names are constants, valid and used once";
 
 impl Catalog {
     /// What is made from here on belongs to this section of the reference page.
@@ -64,13 +64,13 @@ impl Catalog {
     }
 
     pub(crate) fn counter(&mut self, name: &'static str, help: &'static str) -> IntCounter {
-        let counter = IntCounter::new(name, help).expect(LAWFUL);
+        let counter = IntCounter::new(name, help).expect(VALID);
         self.add(Kind::Counter, name, help, &[], counter)
     }
 
     /// A counter of fractions.
     pub(crate) fn real_counter(&mut self, name: &'static str, help: &'static str) -> Counter {
-        let counter = Counter::new(name, help).expect(LAWFUL);
+        let counter = Counter::new(name, help).expect(VALID);
         self.add(Kind::Counter, name, help, &[], counter)
     }
 
@@ -80,18 +80,18 @@ impl Catalog {
         help: &'static str,
         labels: &'static [&'static str],
     ) -> IntCounterVec {
-        let counters = IntCounterVec::new(Opts::new(name, help), labels).expect(LAWFUL);
+        let counters = IntCounterVec::new(Opts::new(name, help), labels).expect(VALID);
         self.add(Kind::Counter, name, help, labels, counters)
     }
 
     pub(crate) fn gauge(&mut self, name: &'static str, help: &'static str) -> IntGauge {
-        let gauge = IntGauge::new(name, help).expect(LAWFUL);
+        let gauge = IntGauge::new(name, help).expect(VALID);
         self.add(Kind::Gauge, name, help, &[], gauge)
     }
 
     /// A gauge of fractions.
     pub(crate) fn real_gauge(&mut self, name: &'static str, help: &'static str) -> Gauge {
-        let gauge = Gauge::new(name, help).expect(LAWFUL);
+        let gauge = Gauge::new(name, help).expect(VALID);
         self.add(Kind::Gauge, name, help, &[], gauge)
     }
 
@@ -101,7 +101,7 @@ impl Catalog {
         help: &'static str,
         labels: &'static [&'static str],
     ) -> IntGaugeVec {
-        let gauges = IntGaugeVec::new(Opts::new(name, help), labels).expect(LAWFUL);
+        let gauges = IntGaugeVec::new(Opts::new(name, help), labels).expect(VALID);
         self.add(Kind::Gauge, name, help, labels, gauges)
     }
 
@@ -112,7 +112,7 @@ impl Catalog {
         help: &'static str,
         labels: &'static [&'static str],
     ) -> GaugeVec {
-        let gauges = GaugeVec::new(Opts::new(name, help), labels).expect(LAWFUL);
+        let gauges = GaugeVec::new(Opts::new(name, help), labels).expect(VALID);
         self.add(Kind::Gauge, name, help, labels, gauges)
     }
 
@@ -123,7 +123,7 @@ impl Catalog {
         buckets: &[f64],
     ) -> Histogram {
         let options = HistogramOpts::new(name, help).buckets(buckets.to_vec());
-        let histogram = Histogram::with_opts(options).expect(LAWFUL);
+        let histogram = Histogram::with_opts(options).expect(VALID);
         self.add(Kind::Histogram, name, help, &[], histogram)
     }
 
@@ -135,7 +135,7 @@ impl Catalog {
         buckets: &[f64],
     ) -> HistogramVec {
         let options = HistogramOpts::new(name, help).buckets(buckets.to_vec());
-        let histograms = HistogramVec::new(options, labels).expect(LAWFUL);
+        let histograms = HistogramVec::new(options, labels).expect(VALID);
         self.add(Kind::Histogram, name, help, labels, histograms)
     }
 
@@ -149,7 +149,7 @@ impl Catalog {
     ) -> C {
         self.registry
             .register(Box::new(collector.clone()))
-            .expect(LAWFUL);
+            .expect(VALID);
         self.entries.push(Entry {
             section: self.section,
             name,

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use super::call_span::CallSpan;
-use super::listener::Origin;
+use super::listener::ConnectionInfo;
 use super::meter::Measure;
 use super::metered_body::{MessageCharges, MeteredBody};
 use super::paid_body::{AnswerCharges, paid};
@@ -125,7 +125,7 @@ where
         let connection = request
             .extensions()
             .get()
-            .map(|origin: &Origin| origin.cut.clone());
+            .map(|origin: &ConnectionInfo| origin.cut.clone());
         let name = number.and_then(|number| self.rules.schema.method_names().get(number));
         let span = CallSpan::begin(name.map(String::as_str), request.headers());
         let rules = Arc::clone(&self.rules);
@@ -255,7 +255,7 @@ impl Rules {
 
 /// The caller of a request of any protocol, whose client calls itself `name`.
 pub(crate) fn caller(
-    origin: Option<&Origin>,
+    origin: Option<&ConnectionInfo>,
     name: Option<&str>,
     deadline: Option<Instant>,
 ) -> Caller {

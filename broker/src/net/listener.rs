@@ -307,7 +307,7 @@ impl Listener {
         };
         let clients = self.clients.as_ref();
         let listing = clients.map(|(clients, protocol)| clients.add(*protocol, transport.peer()));
-        let origin = Origin {
+        let origin = ConnectionInfo {
             client: listing.as_ref().map(|listing| Arc::clone(&listing.client)),
             cut: ConnectionCut::of(&self.abort),
             listener: self.name.clone(),
@@ -419,7 +419,7 @@ impl ListenerName {
 
 /// Which connection a request came by; stands among the request's extensions.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct ConnectionInfo {
     /// Cuts the connection off.
     pub(super) cut: ConnectionCut,
     /// The listener it came in by.
@@ -430,7 +430,7 @@ pub(crate) struct Origin {
     brokers: Option<Arc<[BrokerId]>>,
 }
 
-impl Origin {
+impl ConnectionInfo {
     /// Whether the other end may speak as `broker`. Without TLS nothing can be said against it.
     pub(crate) fn may_be(&self, broker: BrokerId) -> bool {
         self.brokers()
@@ -449,7 +449,7 @@ pub(crate) struct Connection {
     transport: Transport,
     /// What the client said before the connection was handed out, as far as it is not read yet.
     first_words: Bytes,
-    origin: Origin,
+    origin: ConnectionInfo,
     is_cut: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Held for its drop.
     _place: OwnedSemaphorePermit,
@@ -466,9 +466,9 @@ impl Connection {
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Origin;
+    type ConnectInfo = ConnectionInfo;
 
-    fn connect_info(&self) -> Origin {
+    fn connect_info(&self) -> ConnectionInfo {
         self.origin.clone()
     }
 }
@@ -666,7 +666,7 @@ mod tests {
         let _client = speak(listener.address().unwrap().unwrap()).await;
         let mut accepted = listener.next().await.unwrap().unwrap();
         assert_eq!(accepted.read_u8().await.unwrap(), b'x');
-        let Origin { cut, listener, .. } = accepted.connect_info();
+        let ConnectionInfo { cut, listener, .. } = accepted.connect_info();
         assert_eq!(listener.as_str(), "test");
         let mut byte = [0];
         let mut reading = std::pin::pin!(accepted.read(&mut byte));

@@ -17,7 +17,7 @@ mod stall;
 pub(crate) use call_span::CALL_TARGET;
 pub(crate) use gate::{GateLayer, caller, explain};
 pub(crate) use listener::{
-    Connection, Connections, HalfOpenLimits, Listener, ListenerName, Origin,
+    Connection, ConnectionInfo, Connections, HalfOpenLimits, Listener, ListenerName,
 };
 pub(crate) use metered_body::MessageCharges;
 pub(crate) use paid_body::AnswerCharges;

@@ -20,10 +20,10 @@ use tracing::{debug, info, warn};
 
 use super::tasks::every;
 use crate::controller::ClusterView;
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::peer::Peers;
-use crate::raft::{GroupId, Operation, ReplicaId, Shards};
-use crate::replica::{Hosted, Replica};
+use crate::raft::{GroupId, ReplicaId, ShardOperation, Shards};
+use crate::replica::{GroupMachine, Hosted};
 
 /// Time between two looks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ const MOVED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Hands leaderships over.
 pub(super) struct Balance {
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
     pub(super) peers: Peers,
@@ -105,7 +105,7 @@ impl Balance {
             .iter()
             .chain(coordinators)
             .filter_map(|partition| {
-                let Standing::Serving { term } = partition.shared.standing() else {
+                let PartitionRole::Serving { term } = partition.shared.role() else {
                     return None;
                 };
                 let group = partition.group;
@@ -124,7 +124,7 @@ impl Balance {
     fn hand_over(&self, due: Vec<Misplaced>) -> usize {
         let mut count = 0;
         for Misplaced { group, to, .. } in due {
-            let handover = Operation::TransferLeader { group, to };
+            let handover = ShardOperation::TransferLeader { group, to };
             match self.shards.operate(group, handover) {
                 Ok(()) => count += 1,
                 Err(error) => {

@@ -22,8 +22,8 @@ use tracing::{info, warn};
 use crate::cluster::ControllerClient;
 use crate::controller::{CONTROLLER_GROUP, ClusterView, Command};
 use crate::raft::machine::Role;
-use crate::raft::{FollowerStatus, MemberChange, Members, Operation, ReplicaId, Shards};
-use crate::replica::Replica;
+use crate::raft::{FollowerStatus, MemberChange, Members, ReplicaId, ShardOperation, Shards};
+use crate::replica::GroupMachine;
 
 /// Time between two looks at the group while it is led here.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -178,7 +178,7 @@ fn largest_odd(most: usize) -> usize {
 
 /// Looks after the group.
 pub(super) struct ControllerMembership {
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) controller: ControllerClient,
     /// As configured.
@@ -234,14 +234,14 @@ impl ControllerMembership {
             }
             return;
         };
-        let changing = self
-            .shards
-            .perform(CONTROLLER_GROUP, |answer| Operation::ChangeMembers {
-                group: CONTROLLER_GROUP,
-                term: Some(status.term),
-                changes: changes.clone(),
-                answer,
-            });
+        let changing =
+            self.shards
+                .perform(CONTROLLER_GROUP, |answer| ShardOperation::ChangeMembers {
+                    group: CONTROLLER_GROUP,
+                    term: Some(status.term),
+                    changes: changes.clone(),
+                    answer,
+                });
         match tokio::time::timeout(CHANGE_TIMEOUT, changing).await {
             Ok(Ok(members)) => info!(
                 voters = ?members.voters.iter().map(|id| id.0).collect::<Vec<_>>(),

@@ -19,7 +19,7 @@ use crate::controller::wire::{
     decode_registration, encode_brokers, encode_cluster_id, encode_registration,
 };
 use crate::controller::{self, ClusterView, Command, Registration, Start};
-use crate::net::Origin;
+use crate::net::ConnectionInfo;
 use crate::node::joining::check_feature_level;
 use crate::peer::{Address, Peers, check_member, check_speaker};
 use crate::raft::{GroupId, ReplicaId};
@@ -53,7 +53,7 @@ impl Controller {
     /// give it.
     async fn admit(
         &self,
-        origin: Option<&Origin>,
+        origin: Option<&ConnectionInfo>,
         asking: u32,
         command: Command,
     ) -> Result<Command, ApiError> {
@@ -163,7 +163,7 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::ExecuteRequest>,
     ) -> Result<Response<wire::ExecuteResponse>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
         let command = request.command.ok_or_else(|| invalid("no command"))?;
@@ -181,7 +181,10 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::BarrierRequest>,
     ) -> Result<Response<wire::BarrierResponse>, Status> {
-        let (asked, origin) = (request.get_ref(), request.extensions().get::<Origin>());
+        let (asked, origin) = (
+            request.get_ref(),
+            request.extensions().get::<ConnectionInfo>(),
+        );
         self.check_cluster(&asked.cluster_id)?;
         check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
         let answered = self.client.barrier_here().await?;
@@ -194,7 +197,10 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::ExamineReplicaRequest>,
     ) -> Result<Response<wire::ExamineReplicaResponse>, Status> {
-        let (asked, origin) = (request.get_ref(), request.extensions().get::<Origin>());
+        let (asked, origin) = (
+            request.get_ref(),
+            request.extensions().get::<ConnectionInfo>(),
+        );
         self.check_cluster(&asked.cluster_id)?;
         check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
         let request = request.into_inner();
@@ -212,7 +218,10 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderResponse>, Status> {
-        let (asked, origin) = (request.get_ref(), request.extensions().get::<Origin>());
+        let (asked, origin) = (
+            request.get_ref(),
+            request.extensions().get::<ConnectionInfo>(),
+        );
         self.check_cluster(&asked.cluster_id)?;
         check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
         let (group, to) = (GroupId(asked.group_id), ReplicaId(asked.to_replica_id));
@@ -224,7 +233,10 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::DescribeQuorumRequest>,
     ) -> Result<Response<wire::DescribeQuorumResponse>, Status> {
-        let (asked, origin) = (request.get_ref(), request.extensions().get::<Origin>());
+        let (asked, origin) = (
+            request.get_ref(),
+            request.extensions().get::<ConnectionInfo>(),
+        );
         self.check_cluster(&asked.cluster_id)?;
         check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
         Ok(Response::new(self.client.quorum_here().await?))
@@ -234,7 +246,7 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::JoinRequest>,
     ) -> Result<Response<wire::JoinResponse>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let request = request.into_inner();
         let broker = request.broker.ok_or_else(|| invalid("no broker"))?;
         let registration = decode_registration(broker).map_err(invalid)?;

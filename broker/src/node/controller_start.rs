@@ -13,14 +13,14 @@
 //! is given another replica, which is filled by the others and takes the place of the old one in
 //! the group. The data of partitions stays where it is meanwhile.
 
+mod controller_recovery;
 mod replacing;
-mod succession;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_storage::{Identity, LogSpec, RecoveredLog, Store, Succession};
+use highwater_storage::{Identity, LogSpec, NewClusterId, RecoveredLog, Store};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -38,8 +38,8 @@ use crate::controller::{
 use crate::health::{HealthFinding, Readiness};
 use crate::peer::Peers;
 use crate::raft::machine::Role;
-use crate::raft::{FoundLog, LogSource, Members, Operation, ReplicaId, Shards};
-use crate::replica::Replica;
+use crate::raft::{FoundLog, LogSource, Members, ReplicaId, ShardOperation, Shards};
+use crate::replica::GroupMachine;
 
 /// The controller's log is rolled at this size; its snapshot replaces what is older.
 const SEGMENT_BYTES: u64 = 4 << 20;
@@ -56,7 +56,7 @@ const JOIN_PAUSE: Duration = Duration::from_millis(500);
 /// What a start works with.
 pub(super) struct ControllerStart<'a> {
     pub(super) config: &'a Config,
-    pub(super) shards: &'a Shards<Replica>,
+    pub(super) shards: &'a Shards<GroupMachine>,
     pub(super) cluster: &'a Arc<ClusterView>,
     pub(super) peers: &'a Peers,
     pub(super) controller: &'a ControllerClient,
@@ -66,7 +66,7 @@ pub(super) struct ControllerStart<'a> {
     /// Where it is said what the start waits for.
     pub(super) readiness: &'a Readiness,
     /// The cluster that the data directory goes over to with this start.
-    pub(super) succession: Option<Succession>,
+    pub(super) new_cluster_id: Option<NewClusterId>,
 }
 
 impl ControllerStart<'_> {
@@ -123,8 +123,8 @@ impl ControllerStart<'_> {
                 shown(own)
             )));
         }
-        if let Some(succession) = self.succession.filter(|_| begun.is_none()) {
-            self.succeed(succession).await?;
+        if let Some(new_cluster_id) = self.new_cluster_id.filter(|_| begun.is_none()) {
+            self.change_cluster_id(new_cluster_id).await?;
         }
         self.await_voters(&replaced).await?;
         self.delete(replaced).await?;
@@ -271,13 +271,13 @@ impl ControllerStart<'_> {
         let view = Arc::clone(self.cluster);
         let started = self
             .shards
-            .perform(CONTROLLER_GROUP, |answer| Operation::Start {
+            .perform(CONTROLLER_GROUP, |answer| ShardOperation::Start {
                 group: CONTROLLER_GROUP,
                 replica,
                 origin,
                 build: Box::new(move |_reader, applied| {
                     ControllerReplica::new(&applied.snapshot, limits, view)
-                        .map(|replica| Replica::Controller(Box::new(replica)))
+                        .map(|replica| GroupMachine::Controller(Box::new(replica)))
                         .map_err(|error| error.to_string())
                 }),
                 answer,
@@ -285,7 +285,7 @@ impl ControllerStart<'_> {
         started.await?;
         self.shards.operate(
             CONTROLLER_GROUP,
-            Operation::CampaignIfCold {
+            ShardOperation::ElectIfNeeded {
                 group: CONTROLLER_GROUP,
             },
         )?;

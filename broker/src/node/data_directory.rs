@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_storage::fs::Fs;
-use highwater_storage::{Identity, LogId, Opened, RecoveredLog, Store, Succession};
+use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
 use rand::Rng as _;
 use tracing::{info, warn};
 
@@ -20,7 +20,7 @@ pub(super) struct Recovered {
     pub(super) identity: Identity,
     pub(super) logs: BTreeMap<LogId, RecoveredLog>,
     pub(super) controller: ControllerLogs,
-    pub(super) succession: Option<Succession>,
+    pub(super) new_cluster_id: Option<NewClusterId>,
     pub(super) findings: Vec<HealthFinding>,
     pub(super) damaged: BTreeMap<LogId, String>,
     pub(super) last_time: LastTime,
@@ -37,10 +37,10 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
         let logs = std::mem::take(&mut opened.logs);
         let (controller, logs) = logs.into_iter().partition(is_controller_log);
         opened.logs = logs;
-        let succession = opened.store.succession()?;
-        if let Some(succession) = succession {
+        let new_cluster_id = opened.store.new_cluster_id()?;
+        if let Some(new_cluster_id) = new_cluster_id {
             // Whoever belongs to the cluster that ended is a stranger from here on.
-            opened.identity.cluster = Some(succession.cluster);
+            opened.identity.cluster = Some(new_cluster_id.cluster);
         }
         let controller = ControllerLogs::of(controller);
         let last_time = match opened.store.last_time_ms() {
@@ -48,10 +48,10 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
             None if opened.logs.is_empty() && controller.newest.is_none() => LastTime::Empty,
             None => LastTime::Unknown,
         };
-        Ok((opened, controller, succession, last_time))
+        Ok((opened, controller, new_cluster_id, last_time))
     });
     let data_dir = config.data_dir.display().to_string();
-    let (opened, controller, succession, last_time): (Opened, ControllerLogs, _, _) = opened
+    let (opened, controller, new_cluster_id, last_time): (Opened, ControllerLogs, _, _) = opened
         .await
         .map_err(|error| Error::Panicked {
             what: "opening the data directory",
@@ -72,7 +72,7 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
     info!(data_dir, logs = opened.logs.len(), "data directory opened");
     Ok(Recovered {
         controller,
-        succession,
+        new_cluster_id,
         store: opened.store,
         identity: opened.identity,
         logs: opened

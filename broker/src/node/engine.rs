@@ -6,7 +6,7 @@ use highwater_storage::Store;
 use tracing::warn;
 
 use crate::raft::ShardThreads;
-use crate::replica::Replica;
+use crate::replica::GroupMachine;
 
 /// Shards and store. Dropped, it is stopped in order by a thread of its own, which nobody waits
 /// for.
@@ -16,12 +16,12 @@ pub(super) struct Engine {
 }
 
 struct Parts {
-    threads: ShardThreads<Replica>,
+    threads: ShardThreads<GroupMachine>,
     store: Arc<Store>,
 }
 
 impl Engine {
-    pub(super) fn new(threads: ShardThreads<Replica>, store: Arc<Store>) -> Self {
+    pub(super) fn new(threads: ShardThreads<GroupMachine>, store: Arc<Store>) -> Self {
         Self {
             parts: Some(Parts { threads, store }),
         }

@@ -13,7 +13,7 @@ use super::tasks::every;
 use crate::cluster::Coordination;
 use crate::config::GroupsConfig;
 use crate::coordinator::{Command, Response};
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::raft::GroupId;
 use crate::replica::{self, Hosted, HostedCoordinator};
 use crate::trusted_clock::TrustedClock;
@@ -47,7 +47,7 @@ pub(super) async fn run(
         for coordinator in hosted.load().coordinators() {
             let group = coordinator.partition.group;
             let before = told.remove(&group);
-            let Standing::Serving { term } = coordinator.partition.shared.standing() else {
+            let PartitionRole::Serving { term } = coordinator.partition.shared.role() else {
                 continue;
             };
             let before = before.filter(|told| told.term == term);

@@ -49,7 +49,7 @@ use crate::metrics::Metrics;
 use crate::net::Listener;
 use crate::peer::Peers;
 use crate::raft::Shards;
-use crate::replica::{Hosted, Replica};
+use crate::replica::{GroupMachine, Hosted};
 
 pub use error::Error;
 
@@ -69,7 +69,7 @@ pub(crate) struct Node {
     pub(crate) reconciled: watch::Receiver<Arc<ClusterImage>>,
     pub(crate) controller: ControllerClient,
     pub(crate) health: Arc<Health>,
-    pub(crate) shards: Shards<Replica>,
+    pub(crate) shards: Shards<GroupMachine>,
     pub(crate) peers: Peers,
     /// Cancelled when the cluster has removed this broker.
     removed: CancellationToken,

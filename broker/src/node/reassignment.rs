@@ -31,9 +31,10 @@ use crate::controller::{ClusterView, Command, MembersReport, Partition};
 use crate::partition;
 use crate::raft::machine::Role;
 use crate::raft::{
-    FollowerStatus, GroupId, MemberChange, Members, Operation, ReplicaId, ReplicaStatus, Shards,
+    FollowerStatus, GroupId, MemberChange, Members, ReplicaId, ReplicaStatus, ShardOperation,
+    Shards,
 };
-use crate::replica::{Hosted, Replica};
+use crate::replica::{GroupMachine, Hosted};
 
 /// Time between two looks while replicas are changed.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -71,23 +72,23 @@ enum Step {
     Report,
 }
 
-fn decide(standing: &ReassignmentView<'_>) -> Step {
-    let partition = standing.partition;
+fn decide(role: &ReassignmentView<'_>) -> Step {
+    let partition = role.partition;
     let Some(moving) = &partition.reassignment else {
         return Step::Wait;
     };
-    if standing.is_changing {
+    if role.is_changing {
         return Step::Wait;
     }
     let target: BTreeSet<_> = moving.target.iter().map(|replica| replica.id).collect();
-    if standing.are(&target) {
-        return if standing.all_know() {
+    if role.are(&target) {
+        return if role.all_know() {
             Step::Report
         } else {
             Step::Wait
         };
     }
-    let members = standing.members;
+    let members = role.members;
     if moving.is_cancelled {
         let mut joined = partition.adding().map(|replica| replica.id);
         let joined = joined.find(|id| members.learners.contains(id));
@@ -98,7 +99,7 @@ fn decide(standing: &ReassignmentView<'_>) -> Step {
             .collect();
         return match joined {
             Some(learner) => Step::Change(vec![MemberChange::Remove(learner)]),
-            None if standing.are(&before) => Step::Report,
+            None if role.are(&before) => Step::Report,
             None => Step::Wait,
         };
     }
@@ -108,14 +109,14 @@ fn decide(standing: &ReassignmentView<'_>) -> Step {
         .filter(|id| !members.voters.contains(id))
         .collect();
     if let Some(stranger) = new.iter().find(|id| !members.learners.contains(id)) {
-        let may_join = standing.may_begin || standing.has_begun();
+        let may_join = role.may_begin || role.has_begun();
         return if may_join {
             Step::Change(vec![MemberChange::AddLearner(*stranger)])
         } else {
             Step::Wait
         };
     }
-    if !new.iter().all(|id| standing.has_caught_up(*id)) {
+    if !new.iter().all(|id| role.has_caught_up(*id)) {
         return Step::Wait;
     }
     let leaving = members.voters.iter().chain(&members.learners);
@@ -167,7 +168,7 @@ struct Led {
 /// Changes replicas.
 #[derive(Clone)]
 pub(super) struct Reassigner {
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
     pub(super) controller: ControllerClient,
@@ -203,17 +204,17 @@ impl Reassigner {
             }
         };
         let mut begun = 0;
-        let mut standing = Vec::new();
+        let mut role = Vec::new();
         for led in led {
             let partition = image.partition(led.topic_id, led.partition);
             let partition = partition.filter(|at| at.reassignment.is_some());
             if let (Some(partition), Some(status)) = (partition, self.status(led).await) {
                 begun += usize::from(ReassignmentView::of(partition, &status, false).has_begun());
-                standing.push((led, partition, status));
+                role.push((led, partition, status));
             }
         }
         let mut steps = Vec::new();
-        for (led, partition, status) in standing {
+        for (led, partition, status) in role {
             let before = ReassignmentView::of(partition, &status, begun < self.at_once);
             let step = decide(&before);
             if matches!(&step, Step::Change(changes) if joins(changes)) && !before.has_begun() {
@@ -231,8 +232,8 @@ impl Reassigner {
         let hosted = self.hosted.load();
         let led = image.reassigned().filter_map(|(topic, index, partition)| {
             let here = hosted.replica(topic.id, index)?;
-            let partition::Standing::Serving { term } = here.shared.standing() else {
-                here.wake_if_cold();
+            let partition::PartitionRole::Serving { term } = here.shared.role() else {
+                here.elect_if_needed();
                 return None;
             };
             Some(Led {
@@ -276,7 +277,7 @@ impl Reassigner {
         let (topic, partition) = (led.topic_id, led.partition);
         let changed = self
             .shards
-            .perform(led.group, |answer| Operation::ChangeMembers {
+            .perform(led.group, |answer| ShardOperation::ChangeMembers {
                 group: led.group,
                 term: Some(led.term),
                 changes: changes.clone(),
@@ -299,7 +300,7 @@ impl Reassigner {
     async fn report(&self, led: Led, epoch: u64) {
         let still_leads = self
             .shards
-            .perform(led.group, |answer| Operation::ReadIndex {
+            .perform(led.group, |answer| ShardOperation::ReadIndex {
                 group: led.group,
                 answer,
             });

@@ -3,7 +3,7 @@
 //! One task follows the images; what to do about each is decided by [`reconcile`]. What fails is
 //! tried again, because most failures here (a full disk) clear by themselves.
 
-mod laying_aside;
+mod detaching;
 mod unclean_recovery;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -25,10 +25,10 @@ use crate::coordinator::{self, CoordinatorReplica, CoordinatorView};
 use crate::health::Health;
 use crate::partition::{self, PartitionReplica, PartitionShared};
 use crate::raft::{
-    self, BuildMachine, FoundLog, GroupId, LogSource, Members, Operation, ReplicaId, Shards,
+    self, BuildMachine, FoundLog, GroupId, LogSource, Members, ReplicaId, ShardOperation, Shards,
 };
 use crate::replica::{
-    Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic, Replica,
+    GroupMachine, Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic,
 };
 use crate::topic::TopicConfig;
 
@@ -41,7 +41,7 @@ const LONGEST_RETRY: Duration = Duration::from_secs(30);
 /// What a reconciler works with.
 pub(super) struct Parts {
     pub(super) config: Arc<Config>,
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) controller: ControllerClient,
     pub(super) hosted: Arc<Hosted>,
@@ -57,8 +57,8 @@ pub(super) struct Reconciler {
     limits: partition::Limits,
     coordinator_limits: coordinator::Limits,
     running: HashMap<Location, Running>,
-    /// Replicas that were laid aside for others that take their places.
-    laid_aside: HashMap<Location, Running>,
+    /// Replicas that were detached for others that take their places.
+    detached: HashMap<Location, Running>,
     /// Why replicas cannot be started whose logs are lost.
     lost: HashMap<Location, String>,
     done: watch::Sender<Arc<ClusterImage>>,
@@ -97,7 +97,7 @@ impl Reconciler {
             parts,
             limits,
             running: HashMap::new(),
-            laid_aside: HashMap::new(),
+            detached: HashMap::new(),
             lost: HashMap::new(),
             done,
             last: None,
@@ -133,22 +133,19 @@ impl Reconciler {
             .health
             .set_unknown_replicas(self.unknown(&plan.unknown, image));
         let mut starts = Vec::new();
-        let mut take_ups = Vec::new();
+        let mut reattachments = Vec::new();
         let mut unclean_recoveries = Vec::new();
         let mut others = Vec::new();
         for action in plan.actions {
             match action {
                 Action::StartReplica(start) => starts.push(start),
-                Action::TakeUp(start) => take_ups.push(start),
-                Action::Refound(start) => unclean_recoveries.push(start),
+                Action::Reattach(start) => reattachments.push(start),
+                Action::RecoverAsSoleVoter(start) => unclean_recoveries.push(start),
                 other => others.push(other),
             }
         }
         let (leaving, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|action| {
-            matches!(
-                action,
-                Action::DeleteReplica { .. } | Action::LayAside { .. }
-            )
+            matches!(action, Action::DeleteReplica { .. } | Action::Detach { .. })
         });
         if !leaving.is_empty() {
             // Readers lose sight of them first.
@@ -159,8 +156,8 @@ impl Reconciler {
         for action in leaving {
             is_done &= self.carry_out(action).await;
         }
-        for start in take_ups {
-            match self.take_up(start).await {
+        for start in reattachments {
+            match self.reattach(start).await {
                 Ok(to_start) => starts.extend(to_start),
                 Err(error) => {
                     error!(%error, "a replica whose place nobody takes cannot go on");
@@ -194,8 +191,8 @@ impl Reconciler {
             .keys()
             .map(|location| (*location, Presence::Running))
             .collect();
-        let laid_aside = self.laid_aside.keys();
-        present.extend(laid_aside.map(|location| (*location, Presence::LaidAside)));
+        let detached = self.detached.keys();
+        present.extend(detached.map(|location| (*location, Presence::Detached)));
         let mut note = |topic_id, partition, replica: ReplicaId| {
             if self.parts.recovered.contains_key(&LogId(replica.0)) {
                 let location = Location {
@@ -349,7 +346,7 @@ impl Reconciler {
             && founders.len() > 1
             && founders[0] == location.replica;
         async move {
-            let started = shards.perform(group, |answer| Operation::Start {
+            let started = shards.perform(group, |answer| ShardOperation::Start {
                 group,
                 replica: location.replica,
                 origin,
@@ -357,7 +354,8 @@ impl Reconciler {
                 answer,
             });
             let reader = started.await.map_err(|error| (location, error))?.reader;
-            if leads_first && let Err(error) = shards.operate(group, Operation::Campaign { group })
+            if leads_first
+                && let Err(error) = shards.operate(group, ShardOperation::Campaign { group })
             {
                 debug!(group = group.0, %error, "a new partition elects its leader later");
             }
@@ -378,15 +376,15 @@ impl Reconciler {
         &self,
         shared: &Arc<PartitionShared>,
         coordinator: Option<Arc<CoordinatorView>>,
-    ) -> BuildMachine<Replica> {
+    ) -> BuildMachine<GroupMachine> {
         let (partition_limits, coordinator_limits) = (self.limits, self.coordinator_limits);
         let shared = Arc::clone(shared);
         Box::new(move |_reader, applied| match coordinator {
             None => PartitionReplica::new(&applied.snapshot, partition_limits, shared)
-                .map(|replica| Replica::Partition(Box::new(replica)))
+                .map(|replica| GroupMachine::Partition(Box::new(replica)))
                 .map_err(|error| error.to_string()),
             Some(view) => CoordinatorReplica::new(&applied.snapshot, coordinator_limits, view)
-                .map(|replica| Replica::Coordinator {
+                .map(|replica| GroupMachine::Coordinator {
                     replica: Box::new(replica),
                     shared,
                 })
@@ -396,14 +394,16 @@ impl Reconciler {
 
     async fn carry_out(&mut self, action: Action) -> bool {
         let result = match action {
-            Action::StartReplica(_) | Action::TakeUp(_) | Action::Refound(_) => return true,
+            Action::StartReplica(_) | Action::Reattach(_) | Action::RecoverAsSoleVoter(_) => {
+                return true;
+            }
             Action::Reconfigure {
                 location,
                 group,
                 config,
             } => self.reconfigure(location, group, config).await,
             Action::DeleteReplica { location, group } => self.delete(location, group).await,
-            Action::LayAside { location, group } => self.lay_aside(location, group).await,
+            Action::Detach { location, group } => self.detach(location, group).await,
             Action::ReportRemoval { replica } => {
                 let broker = self.me;
                 let command = Command::ReportRemoval { replica, broker };
@@ -442,7 +442,7 @@ impl Reconciler {
         }
         self.parts
             .shards
-            .perform(group, |answer| Operation::SetLogConfig {
+            .perform(group, |answer| ShardOperation::SetLogConfig {
                 group,
                 max_segment_bytes: config.segment_bytes,
                 write_caching: config.write_caching,
@@ -451,13 +451,13 @@ impl Reconciler {
             .await
     }
 
-    /// Deletes a replica, whether it runs, is laid aside, or was only found.
+    /// Deletes a replica, whether it runs, is detached, or was only found.
     async fn delete(&mut self, location: Location, group: GroupId) -> Result<(), raft::Error> {
         let log = LogId(location.replica.0);
         let found = self.parts.recovered.get(&log).cloned();
         self.parts
             .shards
-            .perform(group, |answer| Operation::Delete {
+            .perform(group, |answer| ShardOperation::Delete {
                 group,
                 replica: location.replica,
                 found,
@@ -465,7 +465,7 @@ impl Reconciler {
             })
             .await?;
         self.running.remove(&location);
-        self.laid_aside.remove(&location);
+        self.detached.remove(&location);
         self.parts.recovered.remove(&log);
         self.parts.health.log_deleted(log);
         info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica deleted");

@@ -21,11 +21,11 @@ use super::tasks::every;
 use crate::cluster::ControllerClient;
 use crate::controller::{ClusterImage, ClusterView, Command, Partition, Topic};
 use crate::health::{Health, HealthFinding, HealthState, Help, LogFinding, Trouble, finding};
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::peer::Peers;
 use crate::raft::machine::Role;
-use crate::raft::{Failure, FailureKind, Operation, ReplicaId, Shards};
-use crate::replica::{Hosted, HostedPartition, Replica};
+use crate::raft::{Failure, FailureKind, ReplicaId, ShardOperation, Shards};
+use crate::replica::{GroupMachine, Hosted, HostedPartition};
 
 /// Time between two looks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ const AT_ONCE: usize = 16;
 /// See the module's documentation.
 pub(super) struct ReplicaRepair {
     pub(super) me: BrokerId,
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
     pub(super) peers: Peers,
@@ -114,8 +114,8 @@ impl ReplicaRepair {
                 let Some(here) = here.filter(|_| !partition.is_changing()) else {
                     continue;
                 };
-                let is_mendable = partition.lost.len() * 2 < partition.replicas.len();
-                let help = if is_mendable {
+                let is_repairable = partition.lost.len() * 2 < partition.replicas.len();
+                let help = if is_repairable {
                     Help::Rebuild
                 } else {
                     restore_majority(topic, partition)
@@ -143,13 +143,13 @@ impl ReplicaRepair {
             let Some((_, partition)) = placed(image, hosted.topic.id, hosted.index) else {
                 continue;
             };
-            let is_running = hosted.shared.standing() != Standing::Quarantined;
+            let is_running = hosted.shared.role() != PartitionRole::Quarantined;
             let Some(here) = partition.replica_on(self.me).filter(|_| is_running) else {
                 continue;
             };
             let reason = damaged.get(&LogId(here.id.0));
             if let Some(reason) = reason.filter(|_| partition.replicas.len() > 1) {
-                let operation = Operation::Fail {
+                let operation = ShardOperation::Fail {
                     replica: here.id,
                     reason: format!("a reader met damage: {reason}"),
                 };
@@ -217,7 +217,7 @@ impl ReplicaRepair {
             failed.push((topic, index, failure));
         }
         let is_quarantined = |partition: &&Arc<HostedPartition>| {
-            partition.shared.standing() == Standing::Quarantined
+            partition.shared.role() == PartitionRole::Quarantined
         };
         for partition in hosted.replicas().filter(is_quarantined) {
             let status = self.shards.status(partition.group).await;

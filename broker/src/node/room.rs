@@ -17,7 +17,7 @@ use super::tasks::every;
 use crate::health::Health;
 use crate::peer::Peers;
 use crate::raft::Shards;
-use crate::replica::Replica;
+use crate::replica::GroupMachine;
 
 /// How long a disk must have had room before the broker is given leaderships again. Where it is
 /// filled and freed by turns, leaderships would go to and fro with it, and each handover is a
@@ -28,7 +28,7 @@ const ROOM_LASTS: Duration = Duration::from_secs(30);
 pub(super) struct Room {
     pub(super) period: Duration,
     pub(super) health: Arc<Health>,
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) peers: Peers,
 }
 

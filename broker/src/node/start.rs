@@ -38,7 +38,7 @@ use crate::net::Listener;
 use crate::partition::Leaderships;
 use crate::peer::{self, LocalBroker, Peers, PeersSpec};
 use crate::raft::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
-use crate::replica::{Hosted, Replica};
+use crate::replica::{GroupMachine, Hosted};
 use crate::trusted_clock::TrustedClock;
 
 /// A node whose shards run. A start that fails, or that nobody waits for any more, drops it, which
@@ -50,7 +50,7 @@ pub(super) struct Running {
     controller: ControllerClient,
     peers: Peers,
     clock: Arc<TrustedClock>,
-    shards: Shards<Replica>,
+    shards: Shards<GroupMachine>,
     store: Arc<Store>,
     tasks: Tasks,
     engine: Engine,
@@ -152,7 +152,7 @@ impl Running {
             identity: recovered.identity,
             me,
             readiness,
-            succession: recovered.succession,
+            new_cluster_id: recovered.new_cluster_id,
         };
         let begun = start.begin_again(&mut logs).await?;
         // Nobody may become a member before it is durable that the controller begins again.
@@ -317,7 +317,7 @@ fn start_shards(
     instruments: Instruments,
     peers: &Peers,
     clock: Clock,
-) -> Result<(Shards<Replica>, ShardThreads<Replica>), Error> {
+) -> Result<(Shards<GroupMachine>, ShardThreads<GroupMachine>), Error> {
     let count = NonZeroUsize::new(config.shards.thread_count()).unwrap_or(NonZeroUsize::MIN);
     let mut random = rand::rng();
     let spec = ShardsSpec {

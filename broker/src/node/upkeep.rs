@@ -15,10 +15,10 @@ use super::tasks::every;
 use crate::config::Config;
 use crate::health::Health;
 use crate::partition::retention::{Appended, SegmentAges, new_log_start, should_roll, wants_note};
-use crate::partition::{Command, Response, Standing, TrimTo};
+use crate::partition::{Command, PartitionRole, Response, TrimTo};
 use crate::raft::machine::Timestamp;
-use crate::raft::{Acks, GroupId, Operation, Reply, Shards};
-use crate::replica::{self, Hosted, HostedPartition, Replica};
+use crate::raft::{Acks, GroupId, Reply, ShardOperation, Shards};
+use crate::replica::{self, GroupMachine, Hosted, HostedPartition};
 use crate::trusted_clock::TrustedClock;
 
 /// How long a partition is idle before its files are closed, at most twice that. What was written
@@ -41,7 +41,7 @@ pub(super) async fn run(
     config: Arc<Config>,
     hosted: Arc<Hosted>,
     health: Arc<Health>,
-    shards: Shards<Replica>,
+    shards: Shards<GroupMachine>,
     clock: Arc<TrustedClock>,
 ) {
     let store = health.store();
@@ -89,7 +89,7 @@ fn warn_of_missing_compaction(hosted: &Hosted, warned: &mut HashSet<TopicId>) {
 
 /// Closes what was not used for a while, and has everything checkpointed that changed since the
 /// last time.
-fn rest(store: &Store, shards: &Shards<Replica>) {
+fn rest(store: &Store, shards: &Shards<GroupMachine>) {
     store.close_unused_segments();
     if store.is_behind() {
         shards.request_checkpoint();
@@ -156,7 +156,7 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
     let marks = &shared.marks();
     let appended = Appended { ages, marks };
     if now.is_some_and(|now| should_roll(&segments, appended, &config, now)) {
-        let roll = Operation::Roll {
+        let roll = ShardOperation::Roll {
             group: partition.group,
         };
         if let Err(error) = partition.shards.operate(partition.group, roll) {
@@ -185,8 +185,8 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
 async fn expire_producers(hosted: &Hosted, clock: &TrustedClock) {
     let partitions = hosted.load();
     for partition in partitions.iter() {
-        // A cold partition has met no producer since the start: it need not be woken.
-        if !partition.shared.standing().is_serving() {
+        // An unstarted partition has met no producer since the start: it need not be woken.
+        if !partition.shared.role().is_serving() {
             continue;
         }
         let Some(trusted) = clock.now() else {
@@ -206,9 +206,9 @@ async fn tell(partition: &HostedPartition, command: Command) -> Result<Response,
 /// Whether a command makes sense: this broker leads the partition, or will when it is asked.
 fn may_lead(partition: &HostedPartition) -> bool {
     matches!(
-        partition.shared.standing(),
-        Standing::Serving { .. }
-            | Standing::Opening { .. }
-            | Standing::Following { leader: None, .. }
+        partition.shared.role(),
+        PartitionRole::Serving { .. }
+            | PartitionRole::Opening { .. }
+            | PartitionRole::Following { leader: None, .. }
     )
 }

@@ -17,7 +17,7 @@ use crate::cluster::{ControllerClient, Partitions, coordinator_of};
 use crate::config::Config;
 use crate::controller::{self, Topic};
 use crate::coordinator::{self, Command};
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::peer::Peers;
 use crate::raft;
 use crate::replica::{self, HostedCoordinator};
@@ -44,7 +44,7 @@ pub(crate) struct Coordinators {
 }
 
 /// A coordinator that is led here, as far as is known.
-pub(crate) struct Place {
+pub(crate) struct LocalCoordinator {
     pub(crate) index: PartitionIndex,
     pub(crate) coordinator: HostedCoordinator,
 }
@@ -76,7 +76,7 @@ impl Coordinators {
     /// # Errors
     /// `NOT_COORDINATOR` with who is, `COORDINATOR_NOT_AVAILABLE`, and what the controller says
     /// where the coordinators are to be made first.
-    pub(crate) async fn place_of(&self, group: &str) -> Result<Place, ApiError> {
+    pub(crate) async fn place_of(&self, group: &str) -> Result<LocalCoordinator, ApiError> {
         let topic = self.coordinators().await?;
         let index = coordinator_of(group, topic.partitions.len());
         self.place_at(&topic, index).await
@@ -85,7 +85,7 @@ impl Coordinators {
     /// All coordinators, each as [`place_of`](Self::place_of).
     pub(crate) async fn places(
         &self,
-    ) -> Result<Vec<(PartitionIndex, Result<Place, ApiError>)>, ApiError> {
+    ) -> Result<Vec<(PartitionIndex, Result<LocalCoordinator, ApiError>)>, ApiError> {
         let topic = self.coordinators().await?;
         // Together, since each may wait for its leader.
         let looked_for = topic.numbered().map(|(index, _)| {
@@ -111,7 +111,11 @@ impl Coordinators {
         topic.ok_or_else(|| not_available("this broker has not heard of it yet"))
     }
 
-    async fn place_at(&self, topic: &Topic, index: PartitionIndex) -> Result<Place, ApiError> {
+    async fn place_at(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+    ) -> Result<LocalCoordinator, ApiError> {
         let deadline = Instant::now() + self.config.fetch.leader_wait();
         let is_here = topic
             .partition(index)
@@ -130,9 +134,9 @@ impl Coordinators {
             }
             tokio::time::sleep(START_PAUSE).await;
         };
-        let standing = coordinator.partition.await_leader(deadline).await;
-        if standing.is_some_and(Standing::is_serving) {
-            Ok(Place { index, coordinator })
+        let role = coordinator.partition.await_leader(deadline).await;
+        if role.is_some_and(PartitionRole::is_serving) {
+            Ok(LocalCoordinator { index, coordinator })
         } else {
             Err(self.elsewhere(topic, index, Some(&coordinator)))
         }
@@ -165,7 +169,7 @@ impl Coordinators {
     /// the outcome is not known.
     pub(crate) async fn ask(
         &self,
-        place: &Place,
+        place: &LocalCoordinator,
         command: Command,
         bytes: usize,
     ) -> Result<coordinator::Response, ApiError> {
@@ -184,7 +188,10 @@ impl Coordinators {
     ///
     /// # Errors
     /// As [`ask`](Self::ask); all are definite.
-    pub(crate) async fn confirm_leadership(&self, place: &Place) -> Result<(), ApiError> {
+    pub(crate) async fn confirm_leadership(
+        &self,
+        place: &LocalCoordinator,
+    ) -> Result<(), ApiError> {
         let partition = &place.coordinator.partition;
         let confirming = partition
             .shards
@@ -204,7 +211,7 @@ impl Coordinators {
     }
 
     /// The error with the coordinator, where it says that this broker is not the one to ask.
-    fn with_coordinator(&self, place: &Place, error: ApiError) -> ApiError {
+    fn with_coordinator(&self, place: &LocalCoordinator, error: ApiError) -> ApiError {
         if error.reason != Reason::NotCoordinator {
             return error;
         }

@@ -16,7 +16,9 @@ use highwater_proto::{ApiError, PartitionIndex, TopicId, TopicIdPartition};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::coordinators::{Coordinators, Items, Place, hint_of, not_available, unexpected};
+use super::coordinators::{
+    Coordinators, Items, LocalCoordinator, hint_of, not_available, unexpected,
+};
 use super::metadata::{BrokerMetadata, with_sources};
 use super::named::{self, Named};
 use crate::access::{Caller, Permission, Resource};
@@ -25,7 +27,7 @@ use crate::cluster::Coordination;
 use crate::config::GroupsConfig;
 use crate::coordinator::{
     self, Command, CommittedOffset, DeleteOffsets, Dialect, FetchOffsets, GroupSummary, GroupView,
-    Presence, Subscription,
+    HeartbeatKind, Subscription,
 };
 
 pub(crate) use intake::{client_host, is_about_regex};
@@ -200,7 +202,8 @@ impl Groups {
                     is_settled: true,
                 });
             };
-            let is_news = assignment.is_some() || !matches!(heartbeat.presence, Presence::Stay(_));
+            let is_news =
+                assignment.is_some() || !matches!(heartbeat.presence, HeartbeatKind::Stay(_));
             // What it said to want is known by now.
             heartbeat.subscription = None;
             let is_over = is_news
@@ -246,11 +249,11 @@ impl Groups {
         items.refuse_repeated()?;
         let place = coordinators.place_of(&group).await?;
         coordinators.check_watermarks(&mut items).await;
-        let (positions, lawful) = items.lawful();
+        let (positions, valid) = items.valid();
         let command = Command::Commit(coordinator::Commit {
             group,
             member,
-            items: lawful,
+            items: valid,
         });
         let response = coordinators.ask(&place, command, asker.bytes).await?;
         let coordinator::Response::Items(refusals) = response else {
@@ -394,7 +397,7 @@ impl Groups {
         Ok(list)
     }
 
-    async fn groups_at(&self, place: &Place) -> Result<Vec<GroupSummary>, ApiError> {
+    async fn groups_at(&self, place: &LocalCoordinator) -> Result<Vec<GroupSummary>, ApiError> {
         self.coordinators.confirm_leadership(place).await?;
         match self.coordinators.ask(place, Command::List, 0).await? {
             coordinator::Response::Groups(groups) => Ok(groups),

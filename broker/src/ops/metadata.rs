@@ -192,6 +192,7 @@ pub(crate) fn replica_brokers(partition: &Partition) -> Vec<BrokerId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::CLIENT_LISTENER;
 
     #[test]
     fn clients_are_told_the_listener_they_came_in_by_or_the_one_that_all_have() {

@@ -91,11 +91,11 @@ impl Reader {
         partition: &HostedPartition,
         known_epoch: Option<u64>,
     ) -> Result<u64, ApiError> {
-        let standing = partition
+        let role = partition
             .await_leader(Instant::now() + self.patience())
             .await;
-        let standing = standing.ok_or_else(position::still_opening)?;
-        let term = position::leader_term(partition, standing, known_epoch)
+        let role = role.ok_or_else(position::still_opening)?;
+        let term = position::leader_term(partition, role, known_epoch)
             .map_err(|error| self.partitions.with_leader_of(partition, error))?;
         term.map(|term| term.0).ok_or_else(position::still_opening)
     }

@@ -295,8 +295,8 @@ impl Placement {
         here: &HostedPartition,
         wanted: Option<BrokerId>,
     ) -> Result<(), ApiError> {
-        let standing = here.shared.standing();
-        if !standing.is_serving() {
+        let role = here.shared.role();
+        if !role.is_serving() {
             let refusal = Refusal::NotLeader { leader: None };
             return Err(self
                 .partitions
@@ -308,7 +308,7 @@ impl Placement {
         let to = self.successor(here, wanted)?;
         self.controller.transfer_leader_here(here.group, to)?;
         let by = Instant::now() + self.config.requests.timeout();
-        let handed_over = here.shared.wait_until(by, |now| now != standing);
+        let handed_over = here.shared.wait_until(by, |now| now != role);
         handed_over.await.map(drop).ok_or_else(|| {
             ApiError::new(
                 Reason::RequestTimedOut,
@@ -322,7 +322,7 @@ fn may_alter(caller: &Caller) -> Result<(), ApiError> {
     caller.may(Permission::Alter, Resource::Cluster)
 }
 
-fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::Replica>) -> Vec<BrokerId> {
+fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::ReplicaAssignment>) -> Vec<BrokerId> {
     replicas.map(|replica| replica.broker).collect()
 }
 

@@ -3,14 +3,14 @@
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::{Offset, Term};
 
-use crate::partition::{PartitionShared, Standing};
+use crate::partition::{PartitionRole, PartitionShared};
 use crate::replica::HostedPartition;
 
 /// One look at a partition. An answer is made of one look, so that what it says and what it carries
 /// belong together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View {
-    pub(super) standing: Standing,
+    pub(super) role: PartitionRole,
     pub(super) log_start: Offset,
     pub(super) high_watermark: Offset,
 }
@@ -19,7 +19,7 @@ impl View {
     /// Looks. The log start comes before the high watermark, so that it never passes it.
     pub(super) fn of(shared: &PartitionShared) -> Self {
         Self {
-            standing: shared.standing(),
+            role: shared.role(),
             log_start: shared.log_start(),
             high_watermark: shared.high_watermark(),
         }
@@ -46,13 +46,15 @@ pub(super) enum Position {
 /// where it knows an older one; `STORAGE_ERROR` where the log failed. `Ok(None)`: about to lead.
 pub(super) fn leader_term(
     partition: &HostedPartition,
-    standing: Standing,
+    role: PartitionRole,
     known_epoch: Option<u64>,
 ) -> Result<Option<Term>, ApiError> {
-    let term = match standing {
-        Standing::Serving { term } => term,
-        Standing::Opening { .. } | Standing::Following { leader: None, .. } => return Ok(None),
-        Standing::Following {
+    let term = match role {
+        PartitionRole::Serving { term } => term,
+        PartitionRole::Opening { .. } | PartitionRole::Following { leader: None, .. } => {
+            return Ok(None);
+        }
+        PartitionRole::Following {
             leader: Some(leader),
             ..
         } => {
@@ -63,8 +65,8 @@ pub(super) fn leader_term(
             .with("leader_replica_id", leader.0));
         }
         // Its log takes no more records, but what it holds is read here or nowhere.
-        Standing::Quarantined if partition.is_sole_replica => return Ok(Some(Term(0))),
-        Standing::Quarantined => {
+        PartitionRole::Quarantined if partition.is_sole_replica => return Ok(Some(Term(0))),
+        PartitionRole::Quarantined => {
             return Err(ApiError::new(
                 Reason::NotLeaderOrFollower,
                 "the partition's log failed or is damaged, so it has no leader here: see the broker's health",
@@ -93,7 +95,7 @@ pub(super) fn leader_term(
 
 /// Where somebody reads, and whom it takes for the leader.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct ReadPosition {
     pub(super) offset: Offset,
     /// The leader epoch that the client knows.
     pub(super) known_epoch: Option<u64>,
@@ -108,17 +110,17 @@ pub(super) struct Place {
 pub(super) fn position(
     partition: &HostedPartition,
     view: &View,
-    place: &Place,
+    place: &ReadPosition,
 ) -> Result<Position, ApiError> {
     let offset = place.offset;
     // What is committed is so whoever leads: a follower need not know.
     if place.allow_follower
-        && matches!(view.standing, Standing::Following { .. })
+        && matches!(view.role, PartitionRole::Following { .. })
         && offset >= view.log_start
     {
         return Ok(committed(offset, view.high_watermark));
     }
-    if leader_term(partition, view.standing, place.known_epoch)?.is_none() {
+    if leader_term(partition, view.role, place.known_epoch)?.is_none() {
         return Ok(Position::Opening);
     }
     let View {

@@ -25,7 +25,7 @@ use crate::metrics::Metrics;
 use crate::partition;
 use crate::peer::Peers;
 use crate::raft::{self, GroupId, Reply, ReplySink};
-use crate::replica::{self, HostedPartition, PartitionName, Replica};
+use crate::replica::{self, GroupMachine, HostedPartition, PartitionName};
 
 /// Appends batches to the partitions that are led here.
 pub(crate) struct Appender {
@@ -96,7 +96,7 @@ pub(crate) type Outcome = Result<Appended, ApiError>;
 
 /// The same as the partition's shard says it, for [`Appender::conclude`].
 #[derive(Debug)]
-pub(crate) struct ShardOutcome(raft::Outcome<Replica>);
+pub(crate) struct ShardOutcome(raft::Outcome<GroupMachine>);
 
 /// Where shards put the outcomes of a stream's batches, by the tag that each was sent with.
 #[derive(Debug, Default)]
@@ -117,8 +117,8 @@ impl OutcomeQueue {
     }
 }
 
-impl ReplySink<Replica> for OutcomeQueue {
-    fn answer(&self, tag: u64, outcome: raft::Outcome<Replica>) {
+impl ReplySink<GroupMachine> for OutcomeQueue {
+    fn answer(&self, tag: u64, outcome: raft::Outcome<GroupMachine>) {
         self.outcomes
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -130,7 +130,7 @@ impl ReplySink<Replica> for OutcomeQueue {
 /// A batch whose outcome is not known yet.
 pub(crate) struct Pending {
     to: Writable,
-    answer: oneshot::Receiver<raft::Outcome<Replica>>,
+    answer: oneshot::Receiver<raft::Outcome<GroupMachine>>,
 }
 
 impl Appender {
@@ -221,7 +221,7 @@ impl Appender {
         checked: CheckedBatch,
         acks: Acks,
         charge: Option<Arc<Charge>>,
-        reply: Reply<Replica>,
+        reply: Reply<GroupMachine>,
     ) {
         let acks = match acks {
             Acks::None => raft::Acks::None,
@@ -264,7 +264,7 @@ impl Appender {
         charge: Option<Arc<Charge>>,
         (queue, tag): (&Arc<OutcomeQueue>, u64),
     ) {
-        let queue = Arc::clone(queue) as Arc<dyn ReplySink<Replica>>;
+        let queue = Arc::clone(queue) as Arc<dyn ReplySink<GroupMachine>>;
         self.send(lanes, to, batch, acks, charge, Reply::tagged(queue, tag));
     }
 

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::metadata::reached_by;
-use super::position::{self, Place, Position, View};
+use super::position::{self, Position, ReadPosition, View};
 use super::read_pool::ReadPool;
 use super::{named, records};
 use crate::access::{Caller, Permission};
@@ -22,7 +22,7 @@ use crate::budget::Budget;
 use crate::cluster::Partitions;
 use crate::config::Config;
 use crate::metrics::Metrics;
-use crate::partition::{Standing, Watch};
+use crate::partition::{PartitionRole, Watch};
 use crate::replica::{HostedPartition, PartitionName};
 
 /// Reads the partitions that are here.
@@ -53,7 +53,7 @@ pub(crate) struct ReadFrom<'a> {
 #[derive(Debug)]
 pub(crate) struct PartitionReader {
     partition: Arc<HostedPartition>,
-    place: Place,
+    place: ReadPosition,
     pub(super) max_bytes: u64,
     /// Another broker whose replica is nearer to the client.
     nearer: Option<BrokerId>,
@@ -157,7 +157,7 @@ impl Reader {
         };
         Ok(PartitionReader {
             partition,
-            place: Place {
+            place: ReadPosition {
                 offset: Offset(from.offset),
                 known_epoch: from.known_epoch,
                 allow_follower: from.allow_follower,
@@ -361,7 +361,7 @@ impl PartitionReader {
     /// needed one since the start.
     pub(crate) fn watch(&self, changed: &Arc<Notify>) -> Watch {
         let watch = self.partition.shared.watch(Arc::clone(changed));
-        self.partition.wake_if_cold();
+        self.partition.elect_if_needed();
         watch
     }
 
@@ -383,11 +383,11 @@ impl PartitionReader {
 
 impl Marks {
     fn of(view: &View) -> Self {
-        let leader_epoch = match view.standing {
-            Standing::Serving { term }
-            | Standing::Opening { term }
-            | Standing::Following { term, .. } => term.0,
-            Standing::Quarantined => 0,
+        let leader_epoch = match view.role {
+            PartitionRole::Serving { term }
+            | PartitionRole::Opening { term }
+            | PartitionRole::Following { term, .. } => term.0,
+            PartitionRole::Quarantined => 0,
         };
         Self {
             leader_epoch,

@@ -13,8 +13,8 @@ use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::cluster::{ControllerClient, Partitions};
 use crate::config::Config;
-use crate::controller::{self, Command, Partition, RecoverPartition, Replica, Topic};
-use crate::partition::Standing;
+use crate::controller::{self, Command, Partition, RecoverPartition, ReplicaAssignment, Topic};
+use crate::partition::PartitionRole;
 use crate::peer::Peers;
 use crate::raft::ReplicaStatus;
 use crate::replica::{self, HostedPartition, unknown_topic};
@@ -152,14 +152,14 @@ impl Recovery {
             let mut replicas = partition.replicas.iter();
             return !replicas.any(|replica| leaders.is_up(replica.broker));
         };
-        match here.shared.standing() {
-            Standing::Serving { .. } | Standing::Opening { .. } => false,
-            Standing::Following { leader, .. } => {
-                let leads = |at: &&Replica| Some(at.id) == leader;
+        match here.shared.role() {
+            PartitionRole::Serving { .. } | PartitionRole::Opening { .. } => false,
+            PartitionRole::Following { leader, .. } => {
+                let leads = |at: &&ReplicaAssignment| Some(at.id) == leader;
                 let leader = partition.replicas.iter().find(leads);
                 !leader.is_some_and(|leader| leaders.is_up(leader.broker))
             }
-            Standing::Quarantined => true,
+            PartitionRole::Quarantined => true,
         }
     }
 
@@ -213,7 +213,7 @@ impl Recovery {
             .replicas
             .iter()
             .filter(|at| at.broker != me && !partition.lost.contains(&at.id));
-        let silent = others.filter_map(|Replica { broker, .. }| {
+        let silent = others.filter_map(|ReplicaAssignment { broker, .. }| {
             let silent_for = self.peers.silence(*broker);
             let is_silent = silent_for >= SILENT_FROM || !self.partitions.leaders.is_up(*broker);
             is_silent.then(|| SilentBroker {

@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::partition;
 use crate::raft::{Acks, GroupId, Reply};
-use crate::replica::{self, HostedPartition, Replica};
+use crate::replica::{self, GroupMachine, HostedPartition};
 
 /// A batch on its way to its partition.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Sending {
     pub(crate) partition: Arc<HostedPartition>,
     pub(crate) checked: CheckedBatch,
     pub(crate) acks: Acks,
-    pub(crate) reply: Reply<Replica>,
+    pub(crate) reply: Reply<GroupMachine>,
     /// The memory of its message, which it takes also when its client waits no more.
     pub(crate) charge: Option<Arc<Charge>>,
 }

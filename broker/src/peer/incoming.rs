@@ -20,7 +20,7 @@ use super::shared::{Groups, Shared};
 use super::speaker::check_speaker;
 use super::wire;
 use crate::controller::CONTROLLER_GROUP;
-use crate::net::Origin;
+use crate::net::ConnectionInfo;
 use crate::raft::{self, GroupId, PeerMessage, ReplicaId, TERM_LIMIT};
 
 /// How long a stream may take to say who sends on it.
@@ -64,7 +64,7 @@ impl PeerService for Incoming {
         &self,
         request: Request<Streaming<ControlRequest>>,
     ) -> Result<Response<Self::ControlStream>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
         let sender = self.meet(first.hello, origin.as_ref())?;
@@ -85,7 +85,7 @@ impl PeerService for Incoming {
         &self,
         request: Request<Streaming<DataRequest>>,
     ) -> Result<Response<Self::DataStream>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
         let sender = self.meet(first.hello, origin.as_ref())?;
@@ -102,7 +102,7 @@ impl PeerService for Incoming {
         &self,
         request: Request<SeedRequest>,
     ) -> Result<Response<Self::SeedStream>, Status> {
-        let origin = request.extensions().get::<Origin>().cloned();
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let mut request = request.into_inner();
         let sender = self.meet(request.hello.take(), origin.as_ref())?;
         self.admit_pull(&sender, &request)?;
@@ -141,7 +141,11 @@ impl Incoming {
     }
 
     /// Who sends on a stream that begins with `hello` and came in by a connection of this origin.
-    fn meet(&self, hello: Option<Hello>, origin: Option<&Origin>) -> Result<Sender, Status> {
+    fn meet(
+        &self,
+        hello: Option<Hello>,
+        origin: Option<&ConnectionInfo>,
+    ) -> Result<Sender, Status> {
         let hello = hello.ok_or_else(|| {
             Status::invalid_argument("the first message of a stream says who sends on it")
         })?;

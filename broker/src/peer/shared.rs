@@ -23,10 +23,10 @@ use super::strangers::Strangers;
 use super::{outbox, wire};
 use crate::metrics;
 use crate::raft::{
-    self, GroupId, LogCopyProgress, Operation, PeerMessage, Pull, Pulled, ReplicaId, Shards,
+    self, GroupId, LogCopyProgress, PeerMessage, Pull, Pulled, ReplicaId, ShardOperation, Shards,
     Source, SourceRefusal,
 };
-use crate::replica::Replica;
+use crate::replica::GroupMachine;
 use crate::tls::Tls;
 use crate::trusted_clock::TrustedClock;
 
@@ -78,14 +78,14 @@ pub(crate) trait Groups: Send + Sync + 'static {
 /// An answer that comes, unless a shard has no room for the question or stops.
 pub(crate) type Asked<T> = oneshot::Receiver<T>;
 
-impl Groups for Shards<Replica> {
+impl Groups for Shards<GroupMachine> {
     fn deliver(&self, message: PeerMessage) {
         self.send_message(message);
     }
 
     fn lose_leaders(&self, replicas: HashSet<ReplicaId>) {
         let replicas = Arc::new(replicas);
-        let lost = self.broadcast(|| Operation::LeadersLost {
+        let lost = self.broadcast(|| ShardOperation::LeadersLost {
             replicas: Arc::clone(&replicas),
         });
         if let Err(error) = lost {
@@ -95,7 +95,7 @@ impl Groups for Shards<Replica> {
 
     fn greet_members(&self, replicas: HashSet<ReplicaId>) {
         let replicas = Arc::new(replicas);
-        let greeted = self.broadcast(|| Operation::MembersBack {
+        let greeted = self.broadcast(|| ShardOperation::MembersBack {
             replicas: Arc::clone(&replicas),
         });
         if let Err(error) = greeted {
@@ -132,7 +132,7 @@ impl Groups for Shards<Replica> {
         to: ReplicaId,
         upto: RaftIndex,
     ) -> Asked<Result<Source, SourceRefusal>> {
-        ask(self, group, |answer| Operation::Source {
+        ask(self, group, |answer| ShardOperation::Source {
             group,
             replica,
             to,
@@ -147,7 +147,7 @@ impl Groups for Shards<Replica> {
         replica: ReplicaId,
         from: StagedFrom,
     ) -> Asked<Result<Staging, raft::Error>> {
-        ask(self, group, |answer| Operation::Stage {
+        ask(self, group, |answer| ShardOperation::Stage {
             group,
             replica,
             from,
@@ -157,11 +157,11 @@ impl Groups for Shards<Replica> {
 
     fn pulled(&self, pulled: Pulled) {
         let group = pulled.group();
-        tell(self, group, Operation::LogCopied(pulled));
+        tell(self, group, ShardOperation::LogCopied(pulled));
     }
 
     fn log_copy_progressed(&self, group: GroupId, to: ReplicaId, progress: LogCopyProgress) {
-        let progress = Operation::LogCopyProgress {
+        let progress = ShardOperation::LogCopyProgress {
             group,
             to,
             progress,
@@ -170,22 +170,22 @@ impl Groups for Shards<Replica> {
     }
 
     fn log_copy_failed(&self, group: GroupId, to: ReplicaId) {
-        tell(self, group, Operation::LogCopyFailed { group, to });
+        tell(self, group, ShardOperation::LogCopyFailed { group, to });
     }
 }
 
 /// Asks a shard. One that takes no question drops whoever would answer, which is heard at once.
 fn ask<T>(
-    shards: &Shards<Replica>,
+    shards: &Shards<GroupMachine>,
     group: GroupId,
-    question: impl FnOnce(oneshot::Sender<T>) -> Operation<Replica>,
+    question: impl FnOnce(oneshot::Sender<T>) -> ShardOperation<GroupMachine>,
 ) -> Asked<T> {
     let (answer, asked) = oneshot::channel();
     tell(shards, group, question(answer));
     asked
 }
 
-fn tell(shards: &Shards<Replica>, group: GroupId, operation: Operation<Replica>) {
+fn tell(shards: &Shards<GroupMachine>, group: GroupId, operation: ShardOperation<GroupMachine>) {
     if let Err(error) = shards.operate(group, operation) {
         debug!(group = group.0, %error, "a shard did not hear of a log copy; it begins again");
     }

@@ -6,14 +6,17 @@
 use highwater_proto::{ApiError, BrokerId, Reason};
 
 use crate::controller::ClusterImage;
-use crate::net::Origin;
+use crate::net::ConnectionInfo;
 use crate::tls::broker_name;
 
 /// Refuses somebody who speaks as `broker` with the certificate of another one.
 ///
 /// # Errors
 /// `CLUSTER_AUTHORIZATION_FAILED`, with the name that the certificate should have.
-pub(crate) fn check_speaker(origin: Option<&Origin>, broker: BrokerId) -> Result<(), ApiError> {
+pub(crate) fn check_speaker(
+    origin: Option<&ConnectionInfo>,
+    broker: BrokerId,
+) -> Result<(), ApiError> {
     if origin.is_none_or(|origin| origin.may_be(broker)) {
         return Ok(());
     }
@@ -34,7 +37,7 @@ pub(crate) fn check_speaker(origin: Option<&Origin>, broker: BrokerId) -> Result
 /// As [`check_speaker`], and `BROKER_NOT_AVAILABLE` for a broker that the image does not know,
 /// which may be behind.
 pub(crate) fn check_member(
-    origin: Option<&Origin>,
+    origin: Option<&ConnectionInfo>,
     asking: u32,
     image: &ClusterImage,
 ) -> Result<(), ApiError> {
@@ -42,7 +45,7 @@ pub(crate) fn check_member(
     if let Some(broker) = asking {
         check_speaker(origin, broker)?;
     }
-    let Some(shown) = origin.and_then(Origin::brokers) else {
+    let Some(shown) = origin.and_then(ConnectionInfo::brokers) else {
         return Ok(());
     };
     let mut spoken_for = shown

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use crate::coordinator::CoordinatorView;
-use crate::partition::{self, Leaderships, PartitionShared, Standing};
-use crate::raft::{Acks, GroupId, Operation, Reply, Request, Shards};
-use crate::replica::{self, Command, CommandOf, Replica};
+use crate::partition::{self, Leaderships, PartitionRole, PartitionShared};
+use crate::raft::{Acks, GroupId, Reply, Request, ShardOperation, Shards};
+use crate::replica::{self, Command, CommandOf, GroupMachine};
 
 /// One partition on this broker.
 pub(crate) struct HostedPartition {
@@ -30,7 +30,7 @@ pub(crate) struct HostedPartition {
     /// Reads its log.
     pub(crate) reader: LogReader,
     /// The way to the shard that owns it.
-    pub(crate) shards: Shards<Replica>,
+    pub(crate) shards: Shards<GroupMachine>,
 }
 
 impl std::fmt::Debug for HostedPartition {
@@ -46,7 +46,7 @@ impl HostedPartition {
         command: partition::Command,
         bytes: usize,
         acks: Acks,
-        reply: Reply<Replica>,
+        reply: Reply<GroupMachine>,
     ) {
         self.shards.send(Request {
             group: self.group,
@@ -72,21 +72,21 @@ impl HostedPartition {
 
     /// Waits until it leads here, or somebody else does; `None` where nobody does by then. Has it
     /// elect its leader if it has not needed one since the start.
-    pub(crate) async fn await_leader(&self, by: Instant) -> Option<Standing> {
-        self.wake_if_cold();
-        let leads = |standing: Standing| !standing.is_opening();
+    pub(crate) async fn await_leader(&self, by: Instant) -> Option<PartitionRole> {
+        self.elect_if_needed();
+        let leads = |role: PartitionRole| !role.is_opening();
         self.shared.wait_until(by, leads).await
     }
 
     /// Has it elect its leader if it has not needed one since the start.
-    pub(crate) fn wake_if_cold(&self) {
+    pub(crate) fn elect_if_needed(&self) {
         if matches!(
-            self.shared.standing(),
-            Standing::Following { leader: None, .. }
+            self.shared.role(),
+            PartitionRole::Following { leader: None, .. }
         ) {
-            let operation = Operation::CampaignIfCold { group: self.group };
+            let operation = ShardOperation::ElectIfNeeded { group: self.group };
             if let Err(error) = self.shards.operate(self.group, operation) {
-                debug!(group = self.group.0, %error, "a cold partition could not be woken");
+                debug!(group = self.group.0, %error, "a partition that has not started could not elect its leader");
             }
         }
     }

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::builder::{BrokerBuilder, Ports};
 use super::connector::Connector;
-use super::doors::{self, ClientListeners, Doors};
+use super::listeners::{self, ClientListeners, Listeners};
 use super::services::Services;
 use crate::budget::Budget;
 use crate::cluster::Partitions;
@@ -104,20 +104,21 @@ impl Broker {
         // A start that fails, or that nobody waits for any more, ends what it started.
         let (stop_guard, abort_guard) = (stop.clone().drop_guard(), abort.clone().drop_guard());
         let (connector, incoming) = Connector::new();
-        let doors = Doors::open(&config, ports, incoming, &abort).await?;
-        let addresses = doors.addresses;
+        let listeners = Listeners::open(&config, ports, incoming, &abort).await?;
+        let addresses = listeners.addresses;
         let mut catalog = Catalog::default();
         let (schema, metrics) = methods(&mut catalog);
         let readiness = Readiness::default();
         let pages = Arc::new(Pages::new(readiness.clone(), catalog));
-        let mut servers = begin_serving(doors.http, doors.tls.clone(), &pages, &stop, &abort);
-        let describe = |identity: &Identity| entry(&config, identity, doors.advertised);
+        let mut servers =
+            begin_serving(listeners.http, listeners.tls.clone(), &pages, &stop, &abort);
+        let describe = |identity: &Identity| entry(&config, identity, listeners.advertised);
         let node = Node::start(
             &config,
             fs,
             clock.clone(),
             &metrics,
-            doors.peer,
+            listeners.peer,
             &readiness,
             describe,
         )
@@ -130,7 +131,7 @@ impl Broker {
                 return Err(error);
             }
         };
-        if let Some(tls) = &doors.tls {
+        if let Some(tls) = &listeners.tls {
             node.health.watch_certificate(tls.clone());
         }
         let opening = Opening {
@@ -145,17 +146,17 @@ impl Broker {
             abort: &abort,
         };
         let open = opening
-            .open(doors.clients, doors.connections, doors.tls)
+            .open(listeners.clients, listeners.connections, listeners.tls)
             .await;
         servers.extend(open.servers);
         readiness.set(true);
-        let address = doors::address(&config, addresses);
-        announce(&config, &address, addresses, doors.kafka_address);
+        let address = listeners::address(&config, addresses);
+        announce(&config, &address, addresses, listeners.kafka_address);
         Ok(Self {
             address,
             addresses,
-            named: doors.named,
-            kafka_address: doors.kafka_address,
+            named: listeners.named,
+            kafka_address: listeners.kafka_address,
             connector,
             node,
             readiness,
@@ -458,12 +459,12 @@ async fn unless_aborted(abort: CancellationToken, work: impl Future<Output = ()>
 mod tests {
     use super::*;
     use crate::controller::{CONTROLLER_GROUP, FOUNDING_REPLICA};
-    use crate::raft::Operation;
+    use crate::raft::ShardOperation;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_controller_that_fails_while_it_runs_is_told_of_with_what_to_do() {
         let broker = Broker::builder().in_memory().start().await.unwrap();
-        let failing = Operation::Fail {
+        let failing = ShardOperation::Fail {
             replica: FOUNDING_REPLICA,
             reason: "for a test".to_owned(),
         };

@@ -5,7 +5,7 @@ mod broker;
 mod builder;
 pub mod command_line;
 mod connector;
-mod doors;
+mod listeners;
 mod offline;
 #[cfg(feature = "otlp")]
 mod otlp;

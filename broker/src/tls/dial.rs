@@ -223,7 +223,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::super::Side;
-    use super::super::testing::{Authority, Place};
+    use super::super::testing::{Authority, CertificateFolder};
     use super::*;
     use crate::config::Config;
     use crate::net::{HalfOpenLimits, Listener};
@@ -258,7 +258,8 @@ mod tests {
     /// `directory`.
     async fn pair(directory: impl FnOnce(SocketAddr) -> Arc<Directory>) -> Dial {
         let authority = Authority::new();
-        let tls = |id: u32| Place::new(id, &[&format!("broker-{id}")], &authority).tls();
+        let tls =
+            |id: u32| CertificateFolder::new(id, &[&format!("broker-{id}")], &authority).tls();
         let half_open = HalfOpenLimits::of(&Config::default().server);
         let listener = Listener::new("test", 8, half_open, CancellationToken::new())
             .with_tls(Some(tls(1).acceptor(Side::Peers)))

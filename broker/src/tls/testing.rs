@@ -33,12 +33,12 @@ impl Authority {
 }
 
 /// The files of one broker.
-pub(crate) struct Place {
+pub(crate) struct CertificateFolder {
     directory: tempfile::TempDir,
     pub(crate) config: Config,
 }
 
-impl Place {
+impl CertificateFolder {
     /// With a certificate for `names`, among brokers with those of `authority`.
     pub(crate) fn new(broker: u32, names: &[&str], authority: &Authority) -> Self {
         let directory = tempfile::tempdir().unwrap();

@@ -10,12 +10,12 @@ use tokio_stream::StreamExt as _;
 use tonic::transport::server::Connected as _;
 use tower::Service as _;
 
-use super::testing::{Authority, Place};
+use super::testing::{Authority, CertificateFolder};
 use super::*;
 use crate::net::{HalfOpenLimits, Listener};
 
 fn broker(id: u32, authority: &Authority) -> Tls {
-    Place::new(id, &[&broker_name(BrokerId(id))], authority).tls()
+    CertificateFolder::new(id, &[&broker_name(BrokerId(id))], authority).tls()
 }
 
 /// A listener with `places` for connections, and where it listens.
@@ -40,7 +40,7 @@ async fn dial(tls: &Tls, id: u32, address: SocketAddr) -> std::io::Result<()> {
 }
 
 /// Answers the byte of the next connection, and gives what is known of the other end.
-async fn answer(listener: &mut Listener) -> crate::net::Origin {
+async fn answer(listener: &mut Listener) -> crate::net::ConnectionInfo {
     let mut connection = listener.next().await.unwrap().unwrap();
     let byte = connection.read_u8().await.unwrap();
     connection.write_u8(byte).await.unwrap();
@@ -155,7 +155,7 @@ async fn nobody_comes_in_among_brokers_without_the_certificate_of_one() {
 #[tokio::test]
 async fn an_expired_certificate_is_not_taken() {
     let authority = Authority::new();
-    let place = Place::new(1, &["broker-1"], &authority);
+    let place = CertificateFolder::new(1, &["broker-1"], &authority);
     place.show(authority.issue(&["broker-1"], |params| {
         params.not_after = date_time_ymd(2020, 1, 1);
     }));
@@ -170,7 +170,7 @@ async fn an_expired_certificate_is_not_taken() {
 /// configuration.
 fn judged(change: impl FnOnce(&mut CertificateParams)) -> (Option<Problem>, Problem) {
     let authority = Authority::new();
-    let place = Place::new(1, &["broker-1"], &authority);
+    let place = CertificateFolder::new(1, &["broker-1"], &authority);
     place.show(authority.issue(&["broker-1"], change));
     let started = Tls::of(&place.config, UnixTime::now());
     let (is_error, checked) = match check(&place.config) {
@@ -200,7 +200,7 @@ fn a_certificate_that_other_brokers_would_refuse_is_found_before_they_do() {
     // The clock may come right, and others may trust whom this broker does not.
     let (started, checked) = judged(|params| params.not_before = date_time_ymd(4000, 1, 1));
     assert!(started.is_none() && matches!(checked, Problem::NotValidYet { .. }));
-    let place = Place::new(1, &["broker-1"], &Authority::new());
+    let place = CertificateFolder::new(1, &["broker-1"], &Authority::new());
     place.write("ca.pem", &Authority::new().0.pem());
     place.tls();
     let checked = check(&place.config).unwrap().unwrap().problem;
@@ -210,7 +210,7 @@ fn a_certificate_that_other_brokers_would_refuse_is_found_before_they_do() {
 #[test]
 fn a_renewed_certificate_that_others_would_refuse_leaves_the_old_one_in_force() {
     let authority = Authority::new();
-    let place = Place::new(1, &["broker-1"], &authority);
+    let place = CertificateFolder::new(1, &["broker-1"], &authority);
     let tls = place.tls();
     let first = tls.certificate_end();
     let renew = |change: &dyn Fn(&mut CertificateParams)| {
@@ -233,7 +233,7 @@ fn a_renewed_certificate_that_others_would_refuse_leaves_the_old_one_in_force() 
 #[test]
 fn a_certificate_for_clients_only_never_keeps_a_broker_from_starting() {
     let authority = Authority::new();
-    let mut place = Place::new(1, &["b.example.com"], &authority);
+    let mut place = CertificateFolder::new(1, &["b.example.com"], &authority);
     place.config.server.peer.tls = false;
     assert!(check(&place.config).unwrap().is_none());
     place.show(authority.issue(&["b.example.com"], |params| {
@@ -263,7 +263,7 @@ fn spans_of_time_are_told_in_their_largest_unit() {
 #[tokio::test]
 async fn a_silent_client_loses_its_place_after_the_time_for_a_handshake() {
     let authority = Authority::new();
-    let mut place = Place::new(1, &["broker-1"], &authority);
+    let mut place = CertificateFolder::new(1, &["broker-1"], &authority);
     place.config.server.tls.handshake_timeout_ms = 10;
     let (mut listener, address) = listen(&place.tls(), Side::Clients, 1).await;
     let mut silent = TcpStream::connect(address).await.unwrap();
@@ -308,7 +308,7 @@ async fn a_client_that_begins_without_tls_is_told_so_in_its_own_protocol() {
 #[tokio::test]
 async fn changed_files_are_used_for_the_next_connections_and_bad_ones_are_not() {
     let authority = Authority::new();
-    let place = Place::new(1, &["broker-1", "before"], &authority);
+    let place = CertificateFolder::new(1, &["broker-1", "before"], &authority);
     let (tls, stop) = (place.tls(), CancellationToken::new());
     let watching = tokio::spawn(tls.clone().watch(stop.clone()));
     let first = tls.acceptor(Side::Clients).config();
@@ -342,8 +342,8 @@ async fn changed_files_are_used_for_the_next_connections_and_bad_ones_are_not() 
 #[test]
 fn what_is_wrong_with_a_file_is_said_with_its_key_and_path() {
     let authority = Authority::new();
-    let place = |spoil: &dyn Fn(&mut Place)| {
-        let mut place = Place::new(1, &["broker-1"], &authority);
+    let place = |spoil: &dyn Fn(&mut CertificateFolder)| {
+        let mut place = CertificateFolder::new(1, &["broker-1"], &authority);
         spoil(&mut place);
         place.problem()
     };

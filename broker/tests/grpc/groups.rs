@@ -434,7 +434,7 @@ fn bad_heartbeats() -> Vec<(&'static str, Reason, v1::HeartbeatRequest)> {
             with(&|all| all.rack = "r".repeat(257)),
         ),
         (
-            "an unlawful epoch",
+            "an invalid epoch",
             InvalidRequest,
             with(&|all| all.member_epoch = -3),
         ),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_proto::{ApiError, Reason, v1};
-use highwater_storage::fs::{Fault, Operation, SimFs};
+use highwater_storage::fs::{Fault, FsOperation, SimFs};
 use tokio_stream::StreamExt as _;
 use v1::offset_spec::Spec;
 
@@ -455,8 +455,8 @@ async fn a_full_disk_refuses_records_and_goes_on_when_there_is_room() {
 async fn a_disk_that_failed_is_told_with_the_replicas_that_it_stops() {
     // In which file a write fails, and what the broker and its replica say then.
     for (operation, file, of_broker) in [
-        (Operation::SyncData, "journal", Some("DIRECTORY_FAILED")),
-        (Operation::Write, ".segment", None),
+        (FsOperation::SyncData, "journal", Some("DIRECTORY_FAILED")),
+        (FsOperation::Write, ".segment", None),
     ] {
         let disk = SimFs::new(1);
         let broker = TestBroker::start_on(config(), Arc::new(disk.clone())).await;

@@ -4,7 +4,9 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use futures::FutureExt;
-use highwater_client::{Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Offset, Start};
+use highwater_client::{
+    Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Offset, StartOffset,
+};
 use highwater_terminal::{Progress, parse_count, parse_partition};
 use jiff::Timestamp;
 
@@ -12,7 +14,7 @@ use super::consume_group::{self, Job};
 use crate::arguments::Format;
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
-use crate::context::{Context, tell};
+use crate::context::{CommandContext, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::format_string::FormatString;
@@ -89,7 +91,7 @@ pub(crate) struct Options {
 }
 
 /// Prints records until there are no more wanted, or to be read, or nobody reads them.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot consume topic \"{}\"", options.topic);
     let form = options.form(context.format)?;
     let client = context.connect(&what).await?;
@@ -218,7 +220,7 @@ impl Options {
             .iter()
             .filter(|position| limits.reads(position.partition))
         {
-            let start = Start::Offset(Offset(position.nearest_held()));
+            let start = StartOffset::Offset(Offset(position.nearest_held()));
             consumer = consumer.assign(&self.topic, position.partition, start);
         }
         consumer
@@ -226,7 +228,7 @@ impl Options {
 }
 
 /// Tells the user when an offset is asked for by its number and the partition does not hold it.
-fn note_what_is_not_held(context: &Context, topic: &str, position: &Position) {
+fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Position) {
     let Position {
         partition,
         held,

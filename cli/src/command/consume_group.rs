@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use self::reader::Reader;
 use self::writer::Writer;
 use super::consume::{explain_reading, print_record, tell_of_skipped};
-use crate::context::{Context, tell};
+use crate::context::{CommandContext, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
@@ -82,7 +82,7 @@ pub(super) async fn run(
     job: Job<'_>,
     what: &str,
     client: &Client,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<(), Failure> {
     let is_leaving = Arc::new(AtomicBool::new(false));
     let mut consumer = join(&job, what, client, Arc::clone(&is_leaving)).await?;

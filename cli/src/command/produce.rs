@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::arguments::Format;
 use crate::broker_watch::{self, Activity};
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::early_timestamps::EarlyTimestamps;
 use crate::exit_status::ExitStatus;
 use crate::explain::explain;
@@ -115,7 +115,7 @@ impl From<Codec> for Compression {
 }
 
 /// Sends the lines.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot produce to topic \"{}\"", options.topic);
     let parser = LineParser::new(options.line_form(context.format)?, options.headers());
     let input = Input::open(options.file.as_deref())?;
@@ -301,7 +301,7 @@ impl Sending<'_> {
         &mut self,
         blocks: mpsc::Receiver<Result<Block, lines::Error>>,
         mut interrupts: Interrupts,
-        context: &Context,
+        context: &CommandContext,
     ) -> Ending {
         let (counts, progress) = (self.counts, self.progress);
         let tell = || {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_broker::Broker;
-use highwater_broker::fs::{CrashMode, Fault, Operation, SimFs};
+use highwater_broker::fs::{CrashMode, Fault, FsOperation, SimFs};
 use highwater_client::{NewTopic, Offset};
 use highwater_proto::v1;
 use serde_json::Value;
@@ -21,13 +21,13 @@ async fn a_disk_that_fails_under_one_log_or_under_all() {
     // Which writes fail, and what is said then.
     for (operation, file, cause, words) in [
         (
-            Operation::Write,
+            FsOperation::Write,
             ".segment",
             "log_failed",
             "its replica on broker 1 has taken no records for ",
         ),
         (
-            Operation::SyncData,
+            FsOperation::SyncData,
             "journal",
             "directory_failed",
             ": the data directory failed: ",

@@ -8,7 +8,7 @@ use super::Admin;
 use crate::Error;
 use crate::cluster::MAX_RESPONSE_BYTES;
 use crate::metadata;
-use crate::recovery::{LostPartition, plan};
+use crate::recovery::{OfflinePartition, plan};
 
 impl Admin {
     /// Lists the partitions that have no leader because the majority of their replicas is lost, of
@@ -18,7 +18,7 @@ impl Admin {
     /// # Errors
     /// No broker can be reached, or a broker that is up does not answer. Its replicas would wrongly
     /// count as lost.
-    pub async fn lost_partitions(&self, topics: &[String]) -> Result<Vec<LostPartition>, Error> {
+    pub async fn lost_partitions(&self, topics: &[String]) -> Result<Vec<OfflinePartition>, Error> {
         let brokers = self.metadata(&[]).await?.brokers;
         let up = brokers.into_iter().filter(|broker| broker.alive);
         let asked = up.map(|broker| async move {
@@ -43,8 +43,8 @@ impl Admin {
     /// # Errors
     /// `POLICY_VIOLATION` if the partition has changed since [`Admin::lost_partitions`], if it has
     /// a majority again, or while one of its missing brokers may still come back: see
-    /// [`LostPartition::silent`].
-    pub async fn recover_partition(&self, lost: &LostPartition) -> Result<(), Error> {
+    /// [`OfflinePartition::silent`].
+    pub async fn recover_partition(&self, lost: &OfflinePartition) -> Result<(), Error> {
         let survivor = lost.survivor.as_ref().map(|survivor| survivor.broker);
         let brokers = self.metadata(&[]).await?.brokers;
         let holder = brokers.iter().find(|at| Some(at.broker_id) == survivor);

@@ -12,7 +12,7 @@ use super::{Assignment, Consumer, Shared, Skipped};
 use crate::cluster::Cluster;
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::Topic;
-use crate::{Error, Start};
+use crate::{Error, StartOffset};
 
 /// Sets up a [`Consumer`], or with [`ConsumerBuilder::group`] a
 /// [`GroupConsumer`](crate::GroupConsumer). Made by
@@ -24,7 +24,7 @@ pub struct ConsumerBuilder {
     assignments: Vec<Assignment>,
     rules: Rules,
     /// Topics that are read whole, and where to start in the partitions that they have.
-    topics: Vec<(String, Start)>,
+    topics: Vec<(String, StartOffset)>,
     /// Topics of which partitions are read that are not assigned.
     followed: Vec<String>,
     rack: Option<Arc<str>>,
@@ -63,7 +63,7 @@ impl ConsumerBuilder {
     }
 
     /// Adds a partition to read.
-    pub fn assign(mut self, topic: &str, partition: u32, start: Start) -> Self {
+    pub fn assign(mut self, topic: &str, partition: u32, start: StartOffset) -> Self {
         self.assignments.push(Assignment {
             topic: topic.to_owned(),
             partition,
@@ -73,9 +73,9 @@ impl ConsumerBuilder {
     }
 
     /// Adds a topic to read completely: its present partitions from `start` on, and partitions that
-    /// are added later from their first record. With [`Start::Latest`], the consumer receives every
-    /// record stored from now on.
-    pub fn topic(mut self, name: &str, start: Start) -> Self {
+    /// are added later from their first record. With [`StartOffset::Latest`], the consumer receives
+    /// every record stored from now on.
+    pub fn topic(mut self, name: &str, start: StartOffset) -> Self {
         self.topics.push((name.to_owned(), start));
         self
     }

@@ -10,7 +10,7 @@ use highwater_proto::Offset;
 
 pub(crate) use self::running::RunningHandlers;
 use super::{ConsumedRecord, Consumer};
-use crate::{Error, Start};
+use crate::{Error, StartOffset};
 
 /// How far a partition is processed, from [`ByKey::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,9 @@ impl<H, E> std::fmt::Debug for ByKey<'_, H, E> {
 impl<H, E> Drop for ByKey<'_, H, E> {
     fn drop(&mut self) {
         for (topic, partition, offset) in self.handlers.unfinished() {
-            let sought = self.consumer.seek(topic, partition, Start::Offset(offset));
+            let sought = self
+                .consumer
+                .seek(topic, partition, StartOffset::Offset(offset));
             sought.expect("what was received is assigned as long as the consumer is borrowed");
         }
     }

@@ -33,10 +33,10 @@ use super::broker_subscription::{BrokerSubscription, SubscriptionId};
 use super::partition::{Partition, State};
 use super::plan::{Ask, Cursor, Locate, Open, Plan, Pushed, Read};
 use super::prefetched::{Content, Item, Prefetched};
-use crate::leader_probe::{SUBSCRIPTION_PATIENCE, LeaderProbe};
+use crate::leader_probe::{LeaderProbe, SUBSCRIPTION_PATIENCE};
 use crate::metadata::Metadata;
 use crate::retry::{Backoff, wants_metadata};
-use crate::{Error, Start};
+use crate::{Error, StartOffset};
 
 /// Where a consumer group starts in a topic for which it has no committed offset.
 ///
@@ -148,14 +148,17 @@ impl Core {
     }
 
     /// Replaces what is read; returns the cursors, in the order given.
-    pub(crate) fn assign(&mut self, assigned: Vec<(Arc<str>, TopicId, u32, Start)>) -> Vec<Cursor> {
+    pub(crate) fn assign(
+        &mut self,
+        assigned: Vec<(Arc<str>, TopicId, u32, StartOffset)>,
+    ) -> Vec<Cursor> {
         self.prefetched.clear();
         self.followed.clear();
         self.topics_changed = true;
         self.subscriptions
             .iter_mut()
             .for_each(BrokerSubscription::set_stale);
-        let starts: Vec<Start> = assigned.iter().map(|(_, _, _, start)| *start).collect();
+        let starts: Vec<StartOffset> = assigned.iter().map(|(_, _, _, start)| *start).collect();
         self.partitions = assigned
             .into_iter()
             .map(|(topic, topic_id, partition, _)| Partition::new(topic, topic_id, partition))
@@ -177,7 +180,7 @@ impl Core {
         topic: Arc<str>,
         topic_id: TopicId,
         partition: u32,
-        start: Start,
+        start: StartOffset,
     ) -> usize {
         self.topics_changed = true;
         let place = match self.places.get(&(topic_id, partition)) {
@@ -203,7 +206,7 @@ impl Core {
 
     /// Reads a partition from elsewhere; what was asked for before no longer counts. A paused one
     /// stays paused.
-    pub(crate) fn start(&mut self, place: usize, start: Start) -> Cursor {
+    pub(crate) fn start(&mut self, place: usize, start: StartOffset) -> Cursor {
         let generation = self.renew(place);
         let partition = &mut self.partitions[place];
         partition.is_well();
@@ -222,9 +225,11 @@ impl Core {
         let partition = &self.partitions[place];
         let start = match (partition.state, position, partition.started_at) {
             (State::Halted | State::Paused(_), _, _) => return,
-            (_, Some(offset), _) | (_, None, Some(offset)) => Start::Offset(offset),
+            (_, Some(offset), _) | (_, None, Some(offset)) => StartOffset::Offset(offset),
             (State::ToLocate(start) | State::Locating(start), None, None) => start,
-            (State::ToRead | State::Reading { .. }, None, None) => Start::Offset(partition.offset),
+            (State::ToRead | State::Reading { .. }, None, None) => {
+                StartOffset::Offset(partition.offset)
+            }
         };
         self.renew(place);
         self.partitions[place].state = State::Paused(start);
@@ -242,7 +247,7 @@ impl Core {
     pub(crate) fn started_at(&self, place: usize) -> Option<Offset> {
         let partition = &self.partitions[place];
         match partition.state {
-            State::Paused(Start::Offset(offset)) => Some(offset),
+            State::Paused(StartOffset::Offset(offset)) => Some(offset),
             _ => partition.started_at,
         }
     }
@@ -557,7 +562,7 @@ impl Core {
         match result {
             Ok(offset) => {
                 partition.is_well();
-                partition.state = partition.started(Start::Offset(offset));
+                partition.state = partition.started(StartOffset::Offset(offset));
             }
             Err(error) => {
                 let random = (self.random)();
@@ -678,12 +683,12 @@ impl Core {
 }
 
 /// The end of what a partition holds that is closer to an offset which the leader refused.
-fn closest(offset: Offset, error: &ApiError) -> Start {
+fn closest(offset: Offset, error: &ApiError) -> StartOffset {
     let log_start = error.metadata.get("log_start_offset");
     match log_start.and_then(|text| text.parse().ok()) {
-        Some(log_start) if offset >= Offset(log_start) => Start::Latest,
+        Some(log_start) if offset >= Offset(log_start) => StartOffset::Latest,
         // Where the leader does not say, nothing is skipped.
-        _ => Start::Earliest,
+        _ => StartOffset::Earliest,
     }
 }
 
@@ -737,7 +742,7 @@ mod tests {
         metadata
     }
 
-    fn core_with(reset: OffsetReset, starts: &[Start]) -> Core {
+    fn core_with(reset: OffsetReset, starts: &[StartOffset]) -> Core {
         let rules = Rules {
             buffer_bytes: 1_000,
             partition_buffer_bytes: 2_000,
@@ -759,7 +764,7 @@ mod tests {
         TopicId::from_slice(&[1; 16]).unwrap()
     }
 
-    pub(super) fn core(starts: &[Start]) -> Core {
+    pub(super) fn core(starts: &[StartOffset]) -> Core {
         core_with(OffsetReset::Earliest, starts)
     }
 
@@ -837,8 +842,8 @@ mod tests {
         core.pushed(now, subscription, pushed);
     }
 
-    fn at(offset: u64) -> Start {
-        Start::Offset(Offset(offset))
+    fn at(offset: u64) -> StartOffset {
+        StartOffset::Offset(Offset(offset))
     }
 
     #[test]
@@ -866,11 +871,11 @@ mod tests {
 
     #[test]
     fn an_offset_is_looked_up_before_reading_where_none_is_given() {
-        let mut core = core(&[Start::Latest]);
+        let mut core = core(&[StartOffset::Latest]);
         let now = Instant::now();
         let plan = core.poll(now, &metadata());
         assert!(plan.opens.is_empty());
-        assert_eq!(plan.locates[0].start, Start::Latest);
+        assert_eq!(plan.locates[0].start, StartOffset::Latest);
         assert_eq!(core.started_at(0), None);
         assert!(core.poll(now, &metadata()).locates.is_empty());
         core.located(now, plan.locates[0].cursor, Ok(Offset(9)));
@@ -937,7 +942,7 @@ mod tests {
 
     #[test]
     fn a_partition_paused_before_its_offset_is_known_looks_it_up_when_resumed() {
-        let mut core = core(&[Start::Latest]);
+        let mut core = core(&[StartOffset::Latest]);
         let now = Instant::now();
         let late = core.poll(now, &metadata()).locates.remove(0).cursor;
         core.pause(0, None);
@@ -945,7 +950,7 @@ mod tests {
         assert!(core.poll(now, &metadata()).locates.is_empty());
         core.resume(0);
         let plan = core.poll(now, &metadata());
-        assert_eq!(plan.locates[0].start, Start::Latest);
+        assert_eq!(plan.locates[0].start, StartOffset::Latest);
     }
 
     #[test]
@@ -1095,12 +1100,16 @@ mod tests {
     fn the_leaders_out_of_range_and_nothing_else_leads_to_the_closest_offset() {
         use OffsetReset::{Ago, Earliest, Fail, Latest};
         for (reset, log_start, start) in [
-            (Earliest, None, Some(Start::Earliest)),
-            (Earliest, Some(6), Some(Start::Earliest)),
-            (Earliest, Some(1), Some(Start::Latest)),
-            (Latest, Some(6), Some(Start::Earliest)),
-            (Latest, Some(1), Some(Start::Latest)),
-            (Ago(Duration::from_secs(1)), Some(6), Some(Start::Earliest)),
+            (Earliest, None, Some(StartOffset::Earliest)),
+            (Earliest, Some(6), Some(StartOffset::Earliest)),
+            (Earliest, Some(1), Some(StartOffset::Latest)),
+            (Latest, Some(6), Some(StartOffset::Earliest)),
+            (Latest, Some(1), Some(StartOffset::Latest)),
+            (
+                Ago(Duration::from_secs(1)),
+                Some(6),
+                Some(StartOffset::Earliest),
+            ),
             (Fail, Some(6), None),
         ] {
             let mut core = core_with(reset, &[at(5)]);

@@ -32,7 +32,7 @@ use self::plan::Cursor;
 use self::prefetched::{Content, Item};
 use crate::cluster::Cluster;
 use crate::metadata::Topic;
-use crate::{Error, Start};
+use crate::{Error, StartOffset};
 
 /// A record that a consumer received.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub struct Assignment {
     /// Partition.
     pub partition: u32,
     /// Where to start.
-    pub start: Start,
+    pub start: StartOffset,
 }
 
 /// What the consumer and the task that talks to brokers share.
@@ -112,10 +112,10 @@ struct Begun {
 ///
 /// ```no_run
 /// # async fn example(client: highwater_client::Client) -> Result<(), highwater_client::Error> {
-/// use highwater_client::Start;
+/// use highwater_client::StartOffset;
 ///
 /// // All partitions of a topic, from the first record that they hold.
-/// let mut consumer = client.consumer().topic("orders", Start::Earliest).build().await?;
+/// let mut consumer = client.consumer().topic("orders", StartOffset::Earliest).build().await?;
 /// loop {
 ///     let record = consumer.recv().await?;
 ///     println!("{}/{}: {:?}", record.partition, record.offset, record.value);
@@ -166,11 +166,11 @@ impl Consumer {
     /// `UNKNOWN_TOPIC_OR_PARTITION`; [`Error::Config`] if a partition is listed twice. The consumer
     /// then keeps its partitions.
     pub async fn assign(&mut self, assignments: Vec<Assignment>) -> Result<(), Error> {
-        let mut resolved: Vec<(Arc<str>, TopicId, u32, Start)> = Vec::new();
+        let mut resolved: Vec<(Arc<str>, TopicId, u32, StartOffset)> = Vec::new();
         for assignment in assignments {
             let id = self.find(&assignment).await?;
             let topic: Arc<str> = assignment.topic.into();
-            let twice = |(t, _, p, _): &(Arc<str>, TopicId, u32, Start)| {
+            let twice = |(t, _, p, _): &(Arc<str>, TopicId, u32, StartOffset)| {
                 *t == topic && *p == assignment.partition
             };
             if resolved.iter().any(twice) {
@@ -218,7 +218,7 @@ impl Consumer {
     ///
     /// # Errors
     /// [`Error::NotAssigned`].
-    pub fn seek(&mut self, topic: &str, partition: u32, start: Start) -> Result<(), Error> {
+    pub fn seek(&mut self, topic: &str, partition: u32, start: StartOffset) -> Result<(), Error> {
         let place = self.assigned_place(topic, partition)?;
         self.drop_begun_of(place);
         self.assigned[place].position = None;
@@ -229,7 +229,13 @@ impl Consumer {
 
     /// Reads one more partition, or one that was released before, from there. What else is read
     /// goes on.
-    pub(crate) fn add(&mut self, topic: &Arc<str>, id: TopicId, partition: u32, start: Start) {
+    pub(crate) fn add(
+        &mut self,
+        topic: &Arc<str>,
+        id: TopicId,
+        partition: u32,
+        start: StartOffset,
+    ) {
         let place = self
             .shared
             .core()
@@ -485,7 +491,7 @@ impl Consumer {
                 return Some(match (&self.skipped, error.unreadable()) {
                     (Some(skipped), Some(batch)) => {
                         skipped(&error);
-                        let start = Start::Offset(batch.end);
+                        let start = StartOffset::Offset(batch.end);
                         self.shared.core().start(cursor.place, start);
                         self.shared.wake.notify_one();
                         self.pass(cursor.place, batch.end)

@@ -6,16 +6,16 @@ use std::time::Instant;
 use highwater_proto::{Offset, TopicId};
 
 use super::broker_subscription::SubscriptionId;
-use crate::Start;
+use crate::StartOffset;
 use crate::metadata::Leader;
 
 /// How far the reading of a partition is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// Its offset is to be looked up.
-    ToLocate(Start),
+    ToLocate(StartOffset),
     /// Its offset is being looked up.
-    Locating(Start),
+    Locating(StartOffset),
     /// It is to be read, from its offset on.
     ToRead,
     /// It is part of what is read through a subscription.
@@ -31,7 +31,7 @@ pub(super) enum State {
         since: Instant,
     },
     /// Nothing is read of it until it is resumed, from there.
-    Paused(Start),
+    Paused(StartOffset),
     /// It failed; only a seek helps.
     Halted,
 }
@@ -84,9 +84,9 @@ impl Partition {
     }
 
     /// The state in which it goes on from `start`.
-    pub(super) fn started(&mut self, start: Start) -> State {
+    pub(super) fn started(&mut self, start: StartOffset) -> State {
         match start {
-            Start::Offset(offset) => {
+            StartOffset::Offset(offset) => {
                 self.offset = offset;
                 self.started_at = Some(offset);
                 State::ToRead

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use highwater_proto::{ApiError, Offset, TopicId};
 
 use super::broker_subscription::SubscriptionId;
-use crate::Start;
+use crate::StartOffset;
 
 /// A partition as of one assignment or seek: results that name another are too late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -55,7 +55,7 @@ pub(crate) struct Locate {
     pub(crate) cursor: Cursor,
     pub(crate) topic: Arc<str>,
     pub(crate) partition: u32,
-    pub(crate) start: Start,
+    pub(crate) start: StartOffset,
 }
 
 /// What to do now.

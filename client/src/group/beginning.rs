@@ -13,7 +13,7 @@ use std::collections::HashMap;
 
 use highwater_proto::TopicId;
 
-use crate::{OffsetReset, Start};
+use crate::{OffsetReset, StartOffset};
 
 /// What stands before the number in a note. Members that run other versions read it: it stays as it
 /// is.
@@ -70,18 +70,18 @@ pub(super) fn start(
     partition: u32,
     at_first: Option<u32>,
     now_ms: i64,
-) -> Option<Start> {
+) -> Option<StartOffset> {
     if skips_what_is_there(reset) && at_first.is_some_and(|at_first| partition >= at_first) {
-        return Some(Start::Earliest);
+        return Some(StartOffset::Earliest);
     }
     Some(match reset {
-        OffsetReset::Earliest => Start::Earliest,
-        OffsetReset::Latest => Start::Latest,
+        OffsetReset::Earliest => StartOffset::Earliest,
+        OffsetReset::Latest => StartOffset::Latest,
         OffsetReset::Ago(age) => {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-            Start::Timestamp(now_ms.saturating_sub(age_ms).max(0))
+            StartOffset::Timestamp(now_ms.saturating_sub(age_ms).max(0))
         }
-        OffsetReset::Timestamp(timestamp_ms) => Start::Timestamp(timestamp_ms),
+        OffsetReset::Timestamp(timestamp_ms) => StartOffset::Timestamp(timestamp_ms),
         OffsetReset::Fail => return None,
     })
 }
@@ -122,16 +122,16 @@ mod tests {
     fn what_is_skipped_is_what_was_there_when_the_group_began() {
         let hour = OffsetReset::Ago(Duration::from_secs(3_600));
         for (reset, at_first, expected) in [
-            (OffsetReset::Latest, Some(4), Some(Start::Latest)),
-            (OffsetReset::Latest, Some(3), Some(Start::Earliest)),
-            (OffsetReset::Latest, None, Some(Start::Latest)),
-            (hour, Some(4), Some(Start::Timestamp(400_000))),
-            (hour, Some(3), Some(Start::Earliest)),
-            (OffsetReset::Earliest, Some(4), Some(Start::Earliest)),
+            (OffsetReset::Latest, Some(4), Some(StartOffset::Latest)),
+            (OffsetReset::Latest, Some(3), Some(StartOffset::Earliest)),
+            (OffsetReset::Latest, None, Some(StartOffset::Latest)),
+            (hour, Some(4), Some(StartOffset::Timestamp(400_000))),
+            (hour, Some(3), Some(StartOffset::Earliest)),
+            (OffsetReset::Earliest, Some(4), Some(StartOffset::Earliest)),
             (
                 OffsetReset::Timestamp(7),
                 Some(3),
-                Some(Start::Timestamp(7)),
+                Some(StartOffset::Timestamp(7)),
             ),
             (OffsetReset::Fail, Some(3), None),
         ] {

@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use crate::consumer::RunningHandlers;
-use crate::{ConsumedRecord, Error, GroupConsumer, Processed, ProcessingError, Start};
+use crate::{ConsumedRecord, Error, GroupConsumer, Processed, ProcessingError, StartOffset};
 
 use super::Turn;
 use super::membership::Owned;
@@ -31,7 +31,9 @@ impl<H, E> Drop for GroupByKey<'_, H, E> {
     fn drop(&mut self) {
         for (topic, partition, offset) in self.handlers.unfinished() {
             if self.consumer.owns(topic, partition) {
-                let sought = self.consumer.go_on(topic, partition, Start::Offset(offset));
+                let sought = self
+                    .consumer
+                    .go_on(topic, partition, StartOffset::Offset(offset));
                 sought.expect("what a member owns is assigned to its consumer");
             }
         }

@@ -34,7 +34,7 @@ use self::turn::Turn;
 pub use self::worker::{HandlerError, Worker};
 use crate::cluster::{Cluster, Repeat};
 use crate::offsets;
-use crate::{ConsumedRecord, Consumer, Error, Start};
+use crate::{ConsumedRecord, Consumer, Error, StartOffset};
 
 /// How long leaving may take when a consumer is closed.
 const FAREWELL_TIME: Duration = Duration::from_secs(5);
@@ -258,13 +258,13 @@ impl GroupConsumer {
     ///
     /// # Errors
     /// [`Error::NotAssigned`].
-    pub fn seek(&mut self, topic: &str, partition: u32, start: Start) -> Result<(), Error> {
+    pub fn seek(&mut self, topic: &str, partition: u32, start: StartOffset) -> Result<(), Error> {
         self.processed.forget(topic, partition);
         self.go_on(topic, partition, start)
     }
 
     /// The same, where what was given out before still counts.
-    fn go_on(&mut self, topic: &str, partition: u32, start: Start) -> Result<(), Error> {
+    fn go_on(&mut self, topic: &str, partition: u32, start: StartOffset) -> Result<(), Error> {
         self.consumer.seek(topic, partition, start)?;
         let mut owned = self.owned.values_mut();
         let sought = owned.find(|progress| progress.owned.is(topic, partition));
@@ -305,7 +305,7 @@ impl GroupConsumer {
             let Some(position) = self.consumer.position(topic, partition) else {
                 continue;
             };
-            let end = offsets::find(&self.cluster, topic, partition, Start::Latest).await?;
+            let end = offsets::find(&self.cluster, topic, partition, StartOffset::Latest).await?;
             let lag = end.offset.0.saturating_sub(position.0);
             lags.insert(GroupPartition::from(&progress.owned), lag);
         }

@@ -15,7 +15,7 @@ use super::commit;
 use super::membership::Owned;
 use super::task::{Shared, named};
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
-use crate::{Admin, Error, OffsetReset, Start, offsets};
+use crate::{Admin, Error, OffsetReset, StartOffset, offsets};
 
 /// How long may be spent, and twice in a row, on what reading can begin without. No heartbeat is
 /// sent meanwhile.
@@ -62,7 +62,10 @@ impl Starts {
     ///
     /// # Errors
     /// The committed offsets cannot be read; nothing is committed and the reset is to fail.
-    pub(super) async fn of(&mut self, taken: Vec<Owned>) -> Result<Vec<(Owned, Start)>, Error> {
+    pub(super) async fn of(
+        &mut self,
+        taken: Vec<Owned>,
+    ) -> Result<Vec<(Owned, StartOffset)>, Error> {
         let committed = committed(&self.cluster, &self.shared, &taken).await?;
         if beginning::skips_what_is_there(self.reset) {
             let patience = self.patience();
@@ -75,7 +78,7 @@ impl Starts {
         let (mut starts, mut begun) = (Vec::new(), Vec::new());
         for (owned, committed) in taken.into_iter().zip(committed) {
             match committed {
-                Some(offset) => starts.push((owned, Start::Offset(Offset(offset)))),
+                Some(offset) => starts.push((owned, StartOffset::Offset(Offset(offset)))),
                 None => begun.push(self.begin(owned)?),
             }
         }
@@ -91,7 +94,7 @@ impl Starts {
         PATIENCE.min(self.shared.membership().session() / 4)
     }
 
-    fn begin(&self, owned: Owned) -> Result<(Owned, Start), Error> {
+    fn begin(&self, owned: Owned) -> Result<(Owned, StartOffset), Error> {
         let at_first = self.shared.at_first().get(&owned.topic_id).copied();
         match beginning::start(self.reset, owned.partition, at_first, now_ms()) {
             Some(start) => Ok((owned, start)),
@@ -142,7 +145,7 @@ impl Starts {
     /// Commits where partitions are begun, so that a member that dies or goes at once, with nothing
     /// received, takes nothing with it. Where that fails they are begun all the same, and committed
     /// with what is received.
-    async fn settle(&self, begun: Vec<(Owned, Start)>) -> Vec<(Owned, Start)> {
+    async fn settle(&self, begun: Vec<(Owned, StartOffset)>) -> Vec<(Owned, StartOffset)> {
         if begun.is_empty() {
             return begun;
         }
@@ -161,7 +164,7 @@ impl Starts {
         };
         let starts = found.into_iter();
         starts
-            .map(|(owned, offset)| (owned, Start::Offset(offset)))
+            .map(|(owned, offset)| (owned, StartOffset::Offset(offset)))
             .collect()
     }
 }
@@ -170,7 +173,7 @@ impl Starts {
 async fn settle(
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
-    begun: Vec<(Owned, Start)>,
+    begun: Vec<(Owned, StartOffset)>,
 ) -> Result<Vec<(Owned, Offset)>, Error> {
     let lookups = begun.into_iter().map(|(owned, start)| {
         let cluster = Arc::clone(&cluster);

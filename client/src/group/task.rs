@@ -14,7 +14,7 @@ use super::beginning::Partitions;
 use super::membership::{Membership, News, Owned, Setback};
 use super::starts::Starts;
 use crate::cluster::{Cluster, Repeat};
-use crate::{Error, Start};
+use crate::{Error, StartOffset};
 
 /// Time for an answer beside what the coordinator may wait.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ const SHORTEST_TIME: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) enum Event {
     /// Read these, from there.
-    Taken(Vec<(Owned, Start)>),
+    Taken(Vec<(Owned, StartOffset)>),
     /// Commit, stop reading these, and say so.
     Leaving(Vec<Owned>),
     /// Stop reading these at once: others may read them.

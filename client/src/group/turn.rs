@@ -9,7 +9,7 @@ use super::commit::{self, ended, nothing_else};
 use super::membership::Owned;
 use super::task::Event;
 use super::{Commits, GroupConsumer, GroupPartition, Progress, Rebalance};
-use crate::{ConsumedRecord, Error, Start};
+use crate::{ConsumedRecord, Error, StartOffset};
 
 /// What there is to do for a member.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl GroupConsumer {
     }
 
     /// Reads these beside what is read.
-    fn take(&mut self, taken: Vec<(Owned, Start)>) {
+    fn take(&mut self, taken: Vec<(Owned, StartOffset)>) {
         let mut assigned = Vec::new();
         for (owned, start) in taken {
             // It may have been lost, or asked back, meanwhile.
@@ -103,9 +103,9 @@ impl GroupConsumer {
                 .add(&owned.topic, owned.topic_id, owned.partition, start);
             assigned.push(GroupPartition::from(&owned));
             let (committed, is_chosen) = match start {
-                Start::Offset(offset) => (Some(offset), false),
-                Start::Earliest => (None, false),
-                Start::Latest | Start::Timestamp(_) => (None, true),
+                StartOffset::Offset(offset) => (Some(offset), false),
+                StartOffset::Earliest => (None, false),
+                StartOffset::Latest | StartOffset::Timestamp(_) => (None, true),
             };
             let progress = Progress {
                 owned,

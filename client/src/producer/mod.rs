@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub use self::builder::{Acks, ProducerBuilder};
 use self::core::Core;
 pub(crate) use self::core::no_such_partition;
-pub use self::outcome::{Delivery, Receipt};
+pub use self::outcome::{Delivery, RecordMetadata};
 use self::plan::{NotAppended, Resolutions};
 use crate::Error;
 use crate::cluster::Cluster;

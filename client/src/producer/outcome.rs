@@ -97,20 +97,20 @@ impl Outcome {
 
 /// Where an acknowledged record is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receipt {
+pub struct RecordMetadata {
     /// Topic.
     pub topic: Arc<str>,
     /// Partition.
     pub partition: u32,
-    /// Offset in the partition, or [`Receipt::UNKNOWN_OFFSET`]. [`Receipt::known_offset`] tells
-    /// them apart.
+    /// Offset in the partition, or [`RecordMetadata::UNKNOWN_OFFSET`].
+    /// [`RecordMetadata::known_offset`] tells them apart.
     pub offset: u64,
     /// Timestamp as stored, in milliseconds since 1970. If the offset is unknown, the timestamp as
     /// sent.
     pub timestamp_ms: i64,
 }
 
-impl Receipt {
+impl RecordMetadata {
     /// Stands for the offset of a record that is stored, but whose offset the broker no longer
     /// remembers. No record has this offset.
     pub const UNKNOWN_OFFSET: u64 = u64::MAX;
@@ -157,18 +157,20 @@ impl Delivery {
 }
 
 impl Future for Delivery {
-    type Output = Result<Receipt, Error>;
+    type Output = Result<RecordMetadata, Error>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         this.outcome
             .poll(context, &mut this.waker_place)
-            .map_ok(|stored| Receipt {
+            .map_ok(|stored| RecordMetadata {
                 topic: Arc::clone(&this.outcome.topic),
                 partition: this.outcome.partition,
                 offset: stored
                     .base_offset
-                    .map_or(Receipt::UNKNOWN_OFFSET, |base| base + u64::from(this.place)),
+                    .map_or(RecordMetadata::UNKNOWN_OFFSET, |base| {
+                        base + u64::from(this.place)
+                    }),
                 timestamp_ms: stored.log_append_time_ms.unwrap_or(this.timestamp_ms),
             })
     }

@@ -137,13 +137,13 @@ impl Receiving {
         self.next_index() == Some(self.pull.upto.next())
     }
 
-    /// Makes all of it durable: [`Operation::LogCopied`] tells the replica's shard. To be called
-    /// when all frames are there. Blocks.
+    /// Makes all of it durable: [`ShardOperation::LogCopied`] tells the replica's shard. To be
+    /// called when all frames are there. Blocks.
     ///
     /// # Errors
     /// [`BadPiece::End`], or what the disk says.
     ///
-    /// [`Operation::LogCopied`]: crate::Operation::LogCopied
+    /// [`ShardOperation::LogCopied`]: crate::ShardOperation::LogCopied
     pub fn finish(mut self) -> Result<Pulled, ReceiveError> {
         let first = self.pull.upto.next();
         let staging = self.staging.take().ok_or(BadPiece::Order { first })?;
@@ -193,7 +193,7 @@ pub enum ReceiveError {
 /// Whether a log that begins so leads to what is pulled.
 fn check_beginning(pull: &Pull, begins: &StagedFrom) -> Result<(), BadPiece> {
     let has_frames = begins.index <= pull.upto;
-    let is_lawful = if has_frames {
+    let is_valid = if has_frames {
         begins.index > RaftIndex(0)
             && begins.offset <= pull.next_offset
             && begins.term_before <= pull.term
@@ -203,7 +203,7 @@ fn check_beginning(pull: &Pull, begins: &StagedFrom) -> Result<(), BadPiece> {
             && begins.offset == pull.next_offset
             && begins.term_before == pull.term
     };
-    if is_lawful {
+    if is_valid {
         return Ok(());
     }
     Err(BadPiece::Beginning {
@@ -460,8 +460,8 @@ mod tests {
                 .map(|index| entry::from_peer(FrameKind::NoOp, index, term, Bytes::new()))
                 .collect();
             let taken = check_entries(&pull(), Some(RaftIndex(next)), &entries, ENTRY_BYTES);
-            let is_lawful = count == 0 || first <= next && first + count <= 21 && term <= 3;
-            prop_assert_eq!(taken.is_ok(), is_lawful);
+            let is_valid = count == 0 || first <= next && first + count <= 21 && term <= 3;
+            prop_assert_eq!(taken.is_ok(), is_valid);
             if let Ok(frames) = taken {
                 prop_assert_eq!(frames.len() as u64, count);
             }

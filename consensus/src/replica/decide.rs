@@ -27,8 +27,8 @@ struct Gathered {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Decides the queued commands, or refuses them, or lets them wait for the election of a cold
-    /// group. True when Raft has something to do because of it.
+    /// Decides the queued commands, or refuses them, or lets them wait for the election of an
+    /// unstarted group. True when Raft has something to do because of it.
     pub(super) fn decide(&mut self, context: &mut TurnContext<'_>) -> Result<bool, Error> {
         if self.queue.is_empty() {
             return Ok(false);

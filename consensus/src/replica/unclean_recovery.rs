@@ -83,9 +83,9 @@ fn apply<M: Machine>(
         } => machine.apply_lost(index, base_offset, offset_count),
         Committed::ForMachine(entry) => machine.apply(&entry),
     };
-    applied.map_err(|unlawful| Error::Machine {
+    applied.map_err(|invalid| Error::Machine {
         replica,
-        reason: unlawful.to_string(),
+        reason: invalid.to_string(),
     })
 }
 

@@ -10,15 +10,15 @@ use crate::log_copy::SourceRefusal;
 use crate::machine::Machine;
 use crate::registry::Slot;
 use crate::replica::{GroupReplica, Start, TurnContext};
-use crate::request::{FoundLog, Operation, Started};
+use crate::request::{FoundLog, ShardOperation, Started};
 use crate::{Error, GroupId, ReplicaId};
 
 impl<M: Machine> Shard<M> {
     /// Carries out one operation. Whoever asked may have gone: then nobody hears the answer.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
-    pub(super) fn operate(&mut self, operation: Operation<M>, context: &mut TurnContext<'_>) {
+    pub(super) fn operate(&mut self, operation: ShardOperation<M>, context: &mut TurnContext<'_>) {
         match operation {
-            Operation::Start {
+            ShardOperation::Start {
                 group,
                 replica,
                 origin,
@@ -35,12 +35,12 @@ impl<M: Machine> Shard<M> {
                 };
                 drop(answer.send(self.start(start, context)));
             }
-            Operation::Stop { group, answer } => {
+            ShardOperation::Stop { group, answer } => {
                 let slot = self.slot(group);
                 let stopped = slot.map(|slot| self.quarantine(slot, &Error::Stopped));
                 drop(answer.send(stopped));
             }
-            Operation::Unload {
+            ShardOperation::Unload {
                 group,
                 replica,
                 answer,
@@ -48,23 +48,23 @@ impl<M: Machine> Shard<M> {
                 let released = self.release(replica);
                 drop(answer.send(released.ok_or(Error::UnknownGroup(group))));
             }
-            Operation::LayAside {
+            ShardOperation::Detach {
                 replica, answer, ..
             } => {
                 if let Some(slot) = self.replicas.slot_of_replica(replica) {
                     self.quarantine(slot, &Error::Stopped);
-                    self.replicas.lay_aside(slot);
+                    self.replicas.detach(slot);
                 }
                 if answer.send(()).is_err() {
-                    tracing::debug!(replica = replica.0, "who had a replica laid aside has gone");
+                    tracing::debug!(replica = replica.0, "who had a replica detached has gone");
                 }
             }
-            Operation::TakeUp {
+            ShardOperation::Reattach {
                 group,
                 replica,
                 answer,
-            } => drop(answer.send(self.take_up(group, replica))),
-            Operation::Delete {
+            } => drop(answer.send(self.reattach(group, replica))),
+            ShardOperation::Delete {
                 replica,
                 found,
                 answer,
@@ -79,7 +79,7 @@ impl<M: Machine> Shard<M> {
                     None => drop(answer.send(Ok(()))),
                 }
             }
-            Operation::SetLogConfig {
+            ShardOperation::SetLogConfig {
                 group,
                 max_segment_bytes,
                 write_caching,
@@ -90,24 +90,24 @@ impl<M: Machine> Shard<M> {
                 });
                 drop(answer.send(set));
             }
-            Operation::Roll { group } => self.with_group(group, |replica| {
+            ShardOperation::Roll { group } => self.with_group(group, |replica| {
                 replica.log_mut().into_iter().for_each(Log::roll);
                 Ok(())
             }),
-            Operation::CampaignIfCold { group } => {
-                self.with_group(group, GroupReplica::campaign_if_cold);
+            ShardOperation::ElectIfNeeded { group } => {
+                self.with_group(group, GroupReplica::elect_if_needed);
             }
-            Operation::Campaign { group } => {
+            ShardOperation::Campaign { group } => {
                 self.with_group(group, GroupReplica::campaign_if_leaderless);
             }
-            Operation::ReadIndex { group, answer } => match self.slot(group) {
+            ShardOperation::ReadIndex { group, answer } => match self.slot(group) {
                 Ok(slot) => self.with(slot, |replica| {
                     replica.read_index(answer);
                     Ok(())
                 }),
                 Err(error) => drop(answer.send(Err(error))),
             },
-            Operation::ChangeMembers {
+            ShardOperation::ChangeMembers {
                 group,
                 term,
                 changes,
@@ -118,35 +118,37 @@ impl<M: Machine> Shard<M> {
                 }),
                 Err(error) => drop(answer.send(Err(error))),
             },
-            Operation::TransferLeader { group, to } => {
+            ShardOperation::TransferLeader { group, to } => {
                 self.with_group(group, |replica| replica.transfer_leader(to));
             }
-            Operation::TransferAway { group, answer } => {
+            ShardOperation::TransferAway { group, answer } => {
                 let slots = match group {
                     Some(group) => self.replicas.slot(group).into_iter().collect(),
                     None => self.replicas.slots(),
                 };
                 self.transfer_away(slots, answer);
             }
-            Operation::LeaderLost { group } => self.with_group(group, GroupReplica::leader_lost),
-            Operation::LeadersLost { replicas } => {
+            ShardOperation::LeaderLost { group } => {
+                self.with_group(group, GroupReplica::leader_lost)
+            }
+            ShardOperation::LeadersLost { replicas } => {
                 self.with_members(&replicas, |replica| replica.members_lost(&replicas));
             }
-            Operation::MembersBack { replicas } => {
+            ShardOperation::MembersBack { replicas } => {
                 self.with_members(&replicas, |replica| replica.members_back(&replicas));
             }
-            Operation::Capture { logs, answer } => {
+            ShardOperation::Capture { logs, answer } => {
                 drop(answer.send(self.capture(&logs, context)));
             }
-            Operation::Fail { replica, reason } => {
+            ShardOperation::Fail { replica, reason } => {
                 if let Some(slot) = self.replicas.slot_of_replica(replica) {
                     self.quarantine(slot, &Error::LogFailed { replica, reason });
                 }
             }
-            Operation::Fetched(read) => {
+            ShardOperation::Fetched(read) => {
                 self.with_group(read.group, |replica| replica.fetched(read));
             }
-            Operation::Stage {
+            ShardOperation::Stage {
                 group,
                 replica,
                 from,
@@ -158,10 +160,10 @@ impl<M: Machine> Shard<M> {
                 }),
                 Err(error) => drop(answer.send(Err(error))),
             },
-            Operation::LogCopied(pulled) => {
+            ShardOperation::LogCopied(pulled) => {
                 self.with_group(pulled.pull.group, |replica| replica.pulled(pulled));
             }
-            Operation::Source {
+            ShardOperation::Source {
                 group,
                 replica,
                 to,
@@ -173,15 +175,15 @@ impl<M: Machine> Shard<M> {
                 let source = asked.map(|asked| asked.source(replica, to, upto));
                 drop(answer.send(source.unwrap_or(Err(SourceRefusal::NotHere))));
             }
-            Operation::LogCopyProgress {
+            ShardOperation::LogCopyProgress {
                 group,
                 to,
                 progress,
             } => self.with_group(group, |replica| replica.log_copy_progressed(to, progress)),
-            Operation::LogCopyFailed { group, to } => {
+            ShardOperation::LogCopyFailed { group, to } => {
                 self.with_group(group, |replica| replica.log_copy_failed(to));
             }
-            Operation::Status { group, answer } => {
+            ShardOperation::Status { group, answer } => {
                 drop(answer.send(self.status(group)));
             }
         }
@@ -235,7 +237,7 @@ impl<M: Machine> Shard<M> {
         log
     }
 
-    fn take_up(&mut self, group: GroupId, replica: ReplicaId) -> Result<Option<FoundLog>, Error> {
+    fn reattach(&mut self, group: GroupId, replica: ReplicaId) -> Result<Option<FoundLog>, Error> {
         let slot = self.replicas.slot_of_replica(replica);
         let slot = slot.ok_or(Error::UnknownGroup(group))?;
         if self
@@ -245,7 +247,7 @@ impl<M: Machine> Shard<M> {
         {
             return Ok(self.release(replica));
         }
-        if self.replicas.take_up(slot) {
+        if self.replicas.reattach(slot) {
             return Ok(None);
         }
         Err(Error::AlreadyStarted { group, replica })

@@ -10,7 +10,7 @@ mod node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use highwater_storage::fs::{CrashMode, Fault, Operation as FsOperation};
+use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 use highwater_storage::{LogSpec, Offset};
 use highwater_testscript::{Command, Stage};
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -21,8 +21,8 @@ use self::node::{Node, Running};
 use super::machine::{Add, Seen, WordError, Words};
 use crate::machine::Timestamp;
 use crate::{
-    Acks, DiskRead, GroupId, Leadership, LogSource, MemberChange, Members, Operation, Outcome,
-    PeerMessage, ReplicaId, Reply, ReplySink, Request, snapshot,
+    Acks, DiskRead, GroupId, Leadership, LogSource, MemberChange, Members, Outcome, PeerMessage,
+    ReplicaId, Reply, ReplySink, Request, ShardOperation, snapshot,
 };
 
 /// Rounds after which a cluster that does not come to rest is given up.
@@ -75,13 +75,16 @@ impl Stage for Cluster {
             "step" => self.step(command.number(0)?),
             "settle" => self.settle(),
             "propose" => self.propose(command),
-            "wake" => self.operate(command, |group| Operation::CampaignIfCold { group }),
-            "lose-leader" => self.operate(command, |group| Operation::LeaderLost { group }),
+            "wake" => self.operate(command, |group| ShardOperation::ElectIfNeeded { group }),
+            "lose-leader" => self.operate(command, |group| ShardOperation::LeaderLost { group }),
             "transfer" => {
                 let to = ReplicaId(command.number(1)?);
-                self.operate(command, |group| Operation::TransferLeader { group, to })
+                self.operate(command, |group| ShardOperation::TransferLeader {
+                    group,
+                    to,
+                })
             }
-            "campaign" => self.operate(command, |group| Operation::Campaign { group }),
+            "campaign" => self.operate(command, |group| ShardOperation::Campaign { group }),
             "lose-leaders" => self.lose_leaders(command),
             "members-back" => self.members_back(command),
             "read" => self.read(command),
@@ -108,7 +111,7 @@ impl Stage for Cluster {
             "crash" => self.crash(command),
             "restart" => self.restart(command.number(0)?),
             "checkpoint" => self.checkpoint(command.number(0)?),
-            "roll" => self.operate(command, |group| Operation::Roll { group }),
+            "roll" => self.operate(command, |group| ShardOperation::Roll { group }),
             "pull" => self.pull_some(command),
             "lose-pulls" => {
                 self.running(command.number(0)?)?.pulls.clear();
@@ -335,7 +338,7 @@ impl Cluster {
     fn operate(
         &mut self,
         command: &Command<'_>,
-        operation: impl FnOnce(GroupId) -> Operation<Words>,
+        operation: impl FnOnce(GroupId) -> ShardOperation<Words>,
     ) -> Result<Vec<String>, String> {
         let operation = operation(GroupId(group(command)?));
         let number = command.number(0)?;
@@ -349,7 +352,7 @@ impl Cluster {
         let lost = numbers(command, &command.arguments[1..])?;
         let replicas = lost.into_iter().map(|node| replica_of(node, group));
         let replicas = Arc::new(replicas.collect());
-        self.operate(command, |_| Operation::LeadersLost { replicas })
+        self.operate(command, |_| ShardOperation::LeadersLost { replicas })
     }
 
     /// `away 1`: all groups of node 1, or the one that is named, are to be led elsewhere.
@@ -357,7 +360,7 @@ impl Cluster {
         let one = command.value("group").map(|_| group(command)).transpose()?;
         let (answer, answered) = oneshot::channel();
         self.running(command.number(0)?)?.leaving.push(answered);
-        self.operate(command, |_| Operation::TransferAway {
+        self.operate(command, |_| ShardOperation::TransferAway {
             group: one.map(GroupId),
             answer,
         })
@@ -369,14 +372,14 @@ impl Cluster {
         let back = numbers(command, &command.arguments[1..])?;
         let replicas = back.into_iter().map(|node| replica_of(node, group));
         let replicas = Arc::new(replicas.collect());
-        self.operate(command, |_| Operation::MembersBack { replicas })
+        self.operate(command, |_| ShardOperation::MembersBack { replicas })
     }
 
     /// `read 1`: a read whose answer a later turn says.
     fn read(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
         let (answer, answered) = oneshot::channel();
         self.running(command.number(0)?)?.reads.push(answered);
-        self.operate(command, |group| Operation::ReadIndex { group, answer })
+        self.operate(command, |group| ShardOperation::ReadIndex { group, answer })
     }
 
     /// `announced 1`: the leaderships that node 1 announced since the last such command.
@@ -415,7 +418,7 @@ impl Cluster {
             });
         }
         let (answer, mut answered) = oneshot::channel();
-        let mut said = self.operate(command, |group| Operation::ChangeMembers {
+        let mut said = self.operate(command, |group| ShardOperation::ChangeMembers {
             group,
             term: None,
             changes,
@@ -546,7 +549,7 @@ impl Cluster {
         running
             .inbox
             .operations
-            .push(Operation::Capture { logs, answer });
+            .push(ShardOperation::Capture { logs, answer });
         let mut said = self.turn(number)?;
         let captured = captured.blocking_recv().map_err(|_| "no capture")?;
         said.push(format!("{number}: captures {}", captured.len()));

@@ -7,7 +7,7 @@ use highwater_proto::batch::{BatchBuilder, BatchHeader, NewRecord, Records};
 use highwater_storage::{Offset, RaftIndex};
 
 use crate::machine::{
-    CommittedEntry, Decision, EntryKind, Machine, NewEntry, Refusal, Role, Timestamp, Unlawful,
+    CommittedEntry, Decision, EntryKind, InvalidEntry, Machine, NewEntry, Refusal, Role, Timestamp,
 };
 
 /// What a replica's machine shows to the test: it outlives the machine.
@@ -130,13 +130,13 @@ impl Machine for Words {
         }
     }
 
-    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), Unlawful> {
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         let word = word_of(entry.kind, &entry.data);
         if word == "bug" {
             panic!("a bug in the machine");
         }
         if word == "unlawful" {
-            return Err(Unlawful {
+            return Err(InvalidEntry {
                 index: entry.index,
                 reason: "no leader writes this".to_owned(),
             });

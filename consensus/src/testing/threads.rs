@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_storage::fs::{CrashMode, Fault, Operation as FsOperation, SimFs};
+use highwater_storage::fs::{CrashMode, Fault, FsOperation, SimFs};
 use highwater_storage::{LogId, LogSpec, Opened, RaftIndex, Store};
 use tokio::sync::oneshot;
 
@@ -12,8 +12,8 @@ use super::machine::{Add, Seen, WordError, Words};
 use crate::machine::Refusal;
 use crate::{
     Acks, Config, FailureKind, FoundLog, GroupId, Instruments, LogSource, MemberChange, Members,
-    NoPeers, Operation, Outcome, ReplicaId, ReplicaStatus, Reply, Request, ShardThreads, Shards,
-    ShardsSpec, Started,
+    NoPeers, Outcome, ReplicaId, ReplicaStatus, Reply, Request, ShardOperation, ShardThreads,
+    Shards, ShardsSpec, Started,
 };
 
 const GROUPS: u64 = 5;
@@ -65,7 +65,7 @@ fn start(store: Arc<Store>) -> (Shards<Words>, ShardThreads<Words>) {
             members: Members::of_voters([replica]),
             snapshot: bytes::Bytes::new(),
         };
-        let operation = Operation::Start {
+        let operation = ShardOperation::Start {
             group: GroupId(group),
             replica,
             origin,
@@ -209,7 +209,7 @@ fn try_start(
     fails: bool,
 ) -> Result<Started, crate::Error> {
     let (answer, started) = oneshot::channel();
-    let operation = Operation::Start {
+    let operation = ShardOperation::Start {
         group: GroupId(1),
         replica: ReplicaId(1),
         origin: LogSource::Recovered(found.clone()),
@@ -324,7 +324,7 @@ fn a_deleted_replica_is_gone_when_that_is_durable() {
     shards
         .operate(
             group,
-            Operation::Delete {
+            ShardOperation::Delete {
                 group,
                 replica: ReplicaId(1),
                 found: None,
@@ -345,7 +345,7 @@ fn a_deleted_replica_is_gone_when_that_is_durable() {
 fn start_found(shards: &Shards<Words>, group: GroupId, origin: LogSource, seen: &Seen) {
     let (answer, started) = oneshot::channel();
     let seen = seen.clone();
-    let operation = Operation::Start {
+    let operation = ShardOperation::Start {
         group,
         replica: ReplicaId(1),
         origin,
@@ -363,7 +363,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 fn status(shards: &Shards<Words>, group: GroupId) -> ReplicaStatus {
     let (answer, answered) = oneshot::channel();
-    let operation = Operation::Status { group, answer };
+    let operation = ShardOperation::Status { group, answer };
     shards.operate(group, operation).unwrap();
     answered.blocking_recv().unwrap().unwrap()
 }
@@ -377,7 +377,7 @@ fn bereft() -> (SimFs, Shards<Words>, ShardThreads<Words>) {
     let acknowledged = send(&shards, 1, "acknowledged".to_owned());
     acknowledged.blocking_recv().unwrap().unwrap();
     let (answer, _changed) = oneshot::channel();
-    let change = Operation::ChangeMembers {
+    let change = ShardOperation::ChangeMembers {
         group,
         term: None,
         changes: vec![
@@ -400,7 +400,7 @@ fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds()
     let term = status(&shards, GroupId(1)).term;
     let (answer, released) = oneshot::channel();
     let group = GroupId(1);
-    let release = Operation::Unload {
+    let release = ShardOperation::Unload {
         group,
         replica: ReplicaId(1),
         answer,

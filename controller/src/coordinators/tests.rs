@@ -141,7 +141,7 @@ fn clients_cannot_name_the_coordinators() {
 }
 
 #[test]
-fn as_many_as_asked_for_must_be_lawful() {
+fn as_many_as_asked_for_must_be_valid() {
     let mut cluster = Cluster::new(1);
     cluster.create(7, 0).unwrap_err();
     cluster.create(0, 1).unwrap_err();
@@ -251,7 +251,7 @@ fn a_coordinator_of_which_nothing_is_left_begins_anew_on_a_broker_that_stays() {
         cluster.ask(Command::RegisterBroker(another)).unwrap();
     }
     assert_eq!(beginner(&cluster), Some(replicas[0]));
-    let recover = |survivor: Replica| {
+    let recover = |survivor: ReplicaAssignment| {
         let others = replicas.iter().map(|at| at.broker);
         Command::RecoverPartition(RecoverPartition {
             topic: COORDINATOR_TOPIC.to_owned(),

@@ -8,7 +8,7 @@ use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::{Broker, BrokerState, ClusterImage, Topic, no_topic};
-use crate::partition::{Partition, Reassignment, RemovedReplica, Replica};
+use crate::partition::{Partition, Reassignment, RemovedReplica, ReplicaAssignment};
 
 impl ClusterImage {
     /// The partitions whose replicas are being changed, by topic and number.
@@ -94,7 +94,7 @@ impl ClusterImage {
         &mut self,
         topic_id: TopicId,
         index: PartitionIndex,
-        target: &[Replica],
+        target: &[ReplicaAssignment],
     ) -> Result<(), String> {
         let partition = self
             .partition(topic_id, index)
@@ -151,7 +151,7 @@ impl ClusterImage {
         };
         let group = partition.group;
         let removed = Arc::make_mut(&mut self.removed);
-        for Replica { id, broker } in leaving {
+        for ReplicaAssignment { id, broker } in leaving {
             let entry = RemovedReplica {
                 topic_id,
                 partition: index,

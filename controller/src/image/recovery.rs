@@ -6,7 +6,7 @@ use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{PartitionIndex, TopicId};
 
 use super::{ClusterImage, Topic, after};
-use crate::partition::{Recovery, Replica};
+use crate::partition::{Recovery, ReplicaAssignment};
 
 impl ClusterImage {
     /// Partitions that began again with less than they had, and have not all of their replicas
@@ -28,7 +28,7 @@ impl ClusterImage {
     ) -> Result<(), String> {
         let partition = self.partition(topic_id, index);
         let mut replicas = partition.iter().flat_map(|at| &at.replicas);
-        let survivor: Replica = *replicas
+        let survivor: ReplicaAssignment = *replicas
             .find(|replica| replica.id == survivor)
             .ok_or_else(|| format!("no replica {} is left of {topic_id}", survivor.0))?;
         if group < self.next.group {

@@ -7,7 +7,7 @@ use highwater_proto::BrokerId;
 
 use crate::error::Error;
 use crate::image::{BrokerState, ClusterImage};
-use crate::partition::{Partition, Replica};
+use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
 /// New partitions on the brokers that hold the least.
@@ -85,7 +85,7 @@ fn with_new_ids(
         let give_id = |broker| {
             let id = next.replica;
             next.replica = ReplicaId(id.0 + 1);
-            Replica { id, broker }
+            ReplicaAssignment { id, broker }
         };
         Partition::new(group, brokers.into_iter().map(give_id).collect())
     };

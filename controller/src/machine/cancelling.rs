@@ -13,7 +13,7 @@ use crate::command::{CancelMoves, PlannedMove};
 use crate::error::Error;
 use crate::event::Event;
 use crate::image::{ClusterImage, Topic};
-use crate::partition::{Partition, Replica};
+use crate::partition::{Partition, ReplicaAssignment};
 
 impl ControllerMachine {
     pub(super) fn cancel_moves(&self, command: &CancelMoves) -> Decided {
@@ -97,14 +97,15 @@ fn would_begin_again(
         });
     }
     let moving = partition.reassignment.as_ref()?;
-    let set = |replicas: &[Replica]| brokers_of(replicas).into_iter().collect::<BTreeSet<_>>();
+    let set =
+        |replicas: &[ReplicaAssignment]| brokers_of(replicas).into_iter().collect::<BTreeSet<_>>();
     if set(&moving.target) != set(&partition.replicas) {
         return None;
     }
     // Where its broker is down, a new replica that takes the place of a damaged one may never come
     // to be.
     let is_called_for =
-        |old: &&Replica| partition.lost.contains(&old.id) || !down.contains(&old.broker);
+        |old: &&ReplicaAssignment| partition.lost.contains(&old.id) || !down.contains(&old.broker);
     let rebuilt = partition.removing().find(is_called_for)?;
     Some(Error::Rebuilt {
         topic: topic.name.clone(),

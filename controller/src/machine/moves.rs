@@ -24,7 +24,7 @@ use crate::coordinators;
 use crate::error::Error;
 use crate::event::Event;
 use crate::image::{ClusterImage, Topic, is_to_begin_anew};
-use crate::partition::{Partition, Replica};
+use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
 /// Changes of replicas that are under way at once where nobody named the partitions: those that
@@ -54,8 +54,8 @@ impl NewIds {
         partition: &Partition,
         brokers: &[BrokerId],
         without: Option<ReplicaId>,
-    ) -> Vec<Replica> {
-        let of_use = |replica: &&Replica| {
+    ) -> Vec<ReplicaAssignment> {
+        let of_use = |replica: &&ReplicaAssignment| {
             Some(replica.id) != without && !partition.lost.contains(&replica.id)
         };
         let replica = |broker: &BrokerId| {
@@ -65,7 +65,7 @@ impl NewIds {
             }
             let id = self.0;
             self.0 = ReplicaId(id.0 + 1);
-            Replica {
+            ReplicaAssignment {
                 id,
                 broker: *broker,
             }
@@ -174,7 +174,9 @@ impl ControllerMachine {
         let (topic_id, index) = (report.topic_id, report.partition);
         let partition = self.view().partition(topic_id, index);
         let partition = partition.filter(|partition| partition.epoch == report.epoch);
-        let ids = |replicas: &[Replica]| replicas.iter().map(|at| at.id).collect::<BTreeSet<_>>();
+        let ids = |replicas: &[ReplicaAssignment]| {
+            replicas.iter().map(|at| at.id).collect::<BTreeSet<_>>()
+        };
         let is_done = partition.and_then(|partition| {
             let moving = partition.reassignment.as_ref()?;
             let is = |replicas| report.learners.is_empty() && report.voters == ids(replicas);
@@ -228,7 +230,7 @@ impl ControllerMachine {
         let mut events = Vec::new();
         let mut planned = Vec::new();
         for (topic, index, partition) in view.reassigned() {
-            let is_hopeless = |new: &Replica| avoid.contains(&new.broker);
+            let is_hopeless = |new: &ReplicaAssignment| avoid.contains(&new.broker);
             if partition.leads_to(&draining).any(is_hopeless) || is_to_begin_anew(topic, partition)
             {
                 let (event, undone) = cancellation(topic, index, partition);
@@ -309,8 +311,8 @@ impl ControllerMachine {
                 // Without a majority nothing can be changed: that needs somebody who gives up what
                 // is lost.
                 let lost = partition.lost.len();
-                let is_mendable = lost > 0 && lost * 2 < partition.replicas.len();
-                if brokers != brokers_of(&partition.replicas) || is_mendable {
+                let is_repairable = lost > 0 && lost * 2 < partition.replicas.len();
+                if brokers != brokers_of(&partition.replicas) || is_repairable {
                     due.push(Due {
                         planned: plan(topic, index, partition, &brokers),
                         topic_id: topic.id,
@@ -417,9 +419,9 @@ fn start(
     topic_id: TopicId,
     partition: PartitionIndex,
     before: &Partition,
-    target: Vec<Replica>,
+    target: Vec<ReplicaAssignment>,
 ) {
-    let set = |replicas: &[Replica]| replicas.iter().copied().collect::<BTreeSet<_>>();
+    let set = |replicas: &[ReplicaAssignment]| replicas.iter().copied().collect::<BTreeSet<_>>();
     let is_order_only = set(&target) == set(&before.replicas);
     events.push(Event::ReassignmentStarted {
         topic_id,
@@ -449,7 +451,7 @@ pub(super) fn plan(
     }
 }
 
-pub(super) fn brokers_of(replicas: &[Replica]) -> Vec<BrokerId> {
+pub(super) fn brokers_of(replicas: &[ReplicaAssignment]) -> Vec<BrokerId> {
     replicas.iter().map(|replica| replica.broker).collect()
 }
 

@@ -17,7 +17,7 @@ use crate::command::{RecoverPartition, RecoveryReport, Response, Trace};
 use crate::error::Error;
 use crate::event::Event;
 use crate::image::{Broker, BrokerState, ClusterImage};
-use crate::partition::{Partition, Recovery, Replica};
+use crate::partition::{Partition, Recovery, ReplicaAssignment};
 
 /// A broker that nobody has heard for so long counts as lost: longer than a restart takes, or a
 /// machine that is moved.
@@ -48,7 +48,9 @@ impl ClusterImage {
     ) -> Result<(), String> {
         let given_up = partition.replicas.iter();
         let given_up = given_up.filter(|at| command.lost.contains(&at.broker));
-        for Replica { broker, .. } in given_up.filter(|at| !partition.lost.contains(&at.id)) {
+        for ReplicaAssignment { broker, .. } in
+            given_up.filter(|at| !partition.lost.contains(&at.id))
+        {
             match command.traces.get(broker) {
                 Some(Trace::Useless) => {}
                 Some(Trace::Silent(silence)) if *silence >= self.lost_after(*broker) => {}
@@ -110,8 +112,9 @@ impl ControllerMachine {
         if let Some(stranger) = command.lost.difference(&held_by).next() {
             return cannot(format!("broker {stranger} holds no replica of it"));
         }
-        let is_left =
-            |at: &&Replica| !partition.lost.contains(&at.id) && !command.lost.contains(&at.broker);
+        let is_left = |at: &&ReplicaAssignment| {
+            !partition.lost.contains(&at.id) && !command.lost.contains(&at.broker)
+        };
         let left = partition.replicas.iter().filter(is_left).count();
         if left * 2 > partition.replicas.len() {
             return cannot(format!(

@@ -11,7 +11,9 @@ use highwater_topic::config_keys::{ConfigError, Overrides};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{CancelMoves, Delta, FIRST_PARTITION_GROUP, Listener, Partition, Replica, Start};
+use crate::{
+    CancelMoves, Delta, FIRST_PARTITION_GROUP, Listener, Partition, ReplicaAssignment, Start,
+};
 
 const LIMITS: Limits = Limits {
     max_partitions_per_topic: 8,
@@ -791,7 +793,7 @@ fn a_delta_names_what_came_changed_and_went() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn an_unlawful_entry_is_refused() {
+fn an_invalid_entry_is_refused() {
     let mut controller = Controller::of(1);
     controller.done(create("a", 1));
     let topic = Arc::clone(controller.image().topic_named("a").unwrap());

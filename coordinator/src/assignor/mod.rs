@@ -36,10 +36,10 @@ impl Assignor {
     }
 
     /// What each member is to have.
-    pub(super) fn assign(self, question: &Question<'_>) -> Targets {
+    pub(super) fn assign(self, input: &AssignmentInput<'_>) -> Targets {
         match self {
-            Self::Uniform => uniform::assign(question),
-            Self::Range => range::assign(question),
+            Self::Uniform => uniform::assign(input),
+            Self::Range => range::assign(input),
         }
     }
 }
@@ -66,7 +66,7 @@ pub(super) type Targets = BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>;
 
 /// A member as an assignor sees it.
 #[derive(Clone, Debug)]
-pub(super) struct Wish<'a> {
+pub(super) struct MemberSubscription<'a> {
     /// The topics that it wants.
     pub(super) topics: &'a BTreeSet<TopicId>,
     /// What it was to have so far.
@@ -77,15 +77,15 @@ pub(super) struct Wish<'a> {
 }
 
 /// What an assignor is asked.
-pub(super) struct Question<'a> {
-    pub(super) wishes: BTreeMap<Arc<str>, Wish<'a>>,
+pub(super) struct AssignmentInput<'a> {
+    pub(super) subscriptions: BTreeMap<Arc<str>, MemberSubscription<'a>>,
     /// The topics that there are, with their numbers of partitions.
     pub(super) topics: &'a BTreeMap<TopicId, u32>,
     /// Where replicas are, if that is known.
     pub(super) catalog: Option<&'a Catalog>,
 }
 
-impl Question<'_> {
+impl AssignmentInput<'_> {
     /// The partitions of a topic.
     fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = TopicIdPartition> + use<> {
         let count = self.topics.get(&topic).copied().unwrap_or(0);
@@ -96,8 +96,8 @@ impl Question<'_> {
     }
 
     /// Whether a replica of the partition is where the member is.
-    fn is_near(&self, wish: &Wish<'_>, partition: TopicIdPartition) -> bool {
-        let (Some(catalog), Some(rack)) = (self.catalog, wish.rack) else {
+    fn is_near(&self, subscription: &MemberSubscription<'_>, partition: TopicIdPartition) -> bool {
+        let (Some(catalog), Some(rack)) = (self.catalog, subscription.rack) else {
             return false;
         };
         catalog.is_in_rack(partition.topic, partition.index, rack)

@@ -7,24 +7,30 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Question, Targets};
+use super::{AssignmentInput, Targets};
 
-pub(super) fn assign(question: &Question<'_>) -> Targets {
-    let mut order: Vec<_> = question.wishes.iter().collect();
-    order.sort_by_key(|(id, wish)| (wish.instance.is_none(), wish.instance, Arc::clone(id)));
-    let mut targets: Targets = question
-        .wishes
+pub(super) fn assign(input: &AssignmentInput<'_>) -> Targets {
+    let mut order: Vec<_> = input.subscriptions.iter().collect();
+    order.sort_by_key(|(id, subscription)| {
+        (
+            subscription.instance.is_none(),
+            subscription.instance,
+            Arc::clone(id),
+        )
+    });
+    let mut targets: Targets = input
+        .subscriptions
         .keys()
         .map(|id| (Arc::clone(id), Default::default()))
         .collect();
     let mut takers: BTreeMap<_, Vec<&Arc<str>>> = BTreeMap::new();
-    for (id, wish) in order {
-        for topic in wish.topics {
+    for (id, subscription) in order {
+        for topic in subscription.topics {
             takers.entry(*topic).or_default().push(id);
         }
     }
     for (topic, takers) in takers {
-        let partitions: Vec<_> = question.partitions_of(topic).collect();
+        let partitions: Vec<_> = input.partitions_of(topic).collect();
         let (each, more) = (
             partitions.len() / takers.len(),
             partitions.len() % takers.len(),

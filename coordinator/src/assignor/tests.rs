@@ -61,26 +61,26 @@ impl Scene {
     fn assign(&mut self, assignor: Assignor) -> usize {
         let before = std::mem::take(&mut self.targets);
         let none = BTreeSet::new();
-        let wish = |(id, reader): (&Arc<str>, &'_ Reader)| (Arc::clone(id), reader.clone());
-        let readers: BTreeMap<_, _> = self.readers.iter().map(wish).collect();
-        let wishes = readers.iter().map(|(id, reader)| {
-            let wish = Wish {
+        let subscription = |(id, reader): (&Arc<str>, &'_ Reader)| (Arc::clone(id), reader.clone());
+        let readers: BTreeMap<_, _> = self.readers.iter().map(subscription).collect();
+        let subscriptions = readers.iter().map(|(id, reader)| {
+            let subscription = MemberSubscription {
                 topics: &reader.topics,
                 target: before.get(id).unwrap_or(&none),
                 instance: reader.instance.as_deref(),
                 rack: reader.rack.as_deref(),
             };
-            (Arc::clone(id), wish)
+            (Arc::clone(id), subscription)
         });
-        let question = Question {
-            wishes: wishes.collect(),
+        let input = AssignmentInput {
+            subscriptions: subscriptions.collect(),
             topics: &self.topics,
             catalog: Some(&self.catalog),
         };
-        self.targets = assignor.assign(&question);
+        self.targets = assignor.assign(&input);
         assert_eq!(
             self.targets,
-            assignor.assign(&question),
+            assignor.assign(&input),
             "one question has one answer"
         );
         let lost = |(id, had): (&Arc<str>, &BTreeSet<TopicIdPartition>)| {

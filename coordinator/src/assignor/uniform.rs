@@ -13,17 +13,20 @@ use std::sync::Arc;
 
 use highwater_proto::{TopicId, TopicIdPartition};
 
-use super::{Question, Targets, Wish};
+use super::{AssignmentInput, MemberSubscription, Targets};
 
-pub(super) fn assign(question: &Question<'_>) -> Targets {
-    let mut wanted = question.wishes.values().map(|wish| wish.topics);
+pub(super) fn assign(input: &AssignmentInput<'_>) -> Targets {
+    let mut wanted = input
+        .subscriptions
+        .values()
+        .map(|subscription| subscription.topics);
     let first = wanted.next();
     let is_alike = first.is_none_or(|first| wanted.all(|topics| topics == first));
-    let kept = Kept::of(question);
+    let kept = Kept::of(input);
     if is_alike {
-        assign_alike(question, kept)
+        assign_alike(input, kept)
     } else {
-        assign_different(question, kept)
+        assign_different(input, kept)
     }
 }
 
@@ -34,21 +37,21 @@ struct Kept {
 }
 
 impl Kept {
-    fn of(question: &Question<'_>) -> Self {
-        let wanted: BTreeSet<TopicId> = question
-            .wishes
+    fn of(input: &AssignmentInput<'_>) -> Self {
+        let wanted: BTreeSet<TopicId> = input
+            .subscriptions
             .values()
-            .flat_map(|wish| wish.topics)
+            .flat_map(|subscription| subscription.topics)
             .copied()
             .collect();
         let mut free: BTreeSet<_> = wanted
             .into_iter()
-            .flat_map(|topic| question.partitions_of(topic))
+            .flat_map(|topic| input.partitions_of(topic))
             .collect();
         let mut targets = Targets::new();
-        for (id, wish) in &question.wishes {
-            let kept = wish.target.iter().filter(|partition| {
-                wish.topics.contains(&partition.topic) && free.remove(partition)
+        for (id, subscription) in &input.subscriptions {
+            let kept = subscription.target.iter().filter(|partition| {
+                subscription.topics.contains(&partition.topic) && free.remove(partition)
             });
             targets.insert(Arc::clone(id), kept.copied().collect());
         }
@@ -57,7 +60,7 @@ impl Kept {
 }
 
 /// All members want the same.
-fn assign_alike(question: &Question<'_>, kept: Kept) -> Targets {
+fn assign_alike(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     let Kept {
         mut targets,
         mut free,
@@ -76,15 +79,17 @@ fn assign_alike(question: &Question<'_>, kept: Kept) -> Targets {
     let mut shares = BTreeMap::new();
     for (rank, (_, id)) in by_size.into_iter().enumerate() {
         let share = each + usize::from(rank < more);
-        if let (Some(has), Some(wish)) = (targets.get_mut(&id), question.wishes.get(&id)) {
-            for partition in surplus(question, wish, has, share) {
+        if let (Some(has), Some(subscription)) =
+            (targets.get_mut(&id), input.subscriptions.get(&id))
+        {
+            for partition in surplus(input, subscription, has, share) {
                 has.remove(&partition);
                 free.insert(partition);
             }
         }
         shares.insert(id, share);
     }
-    give_near(question, &mut targets, &mut free, &shares);
+    give_near(input, &mut targets, &mut free, &shares);
     let mut rest = free.into_iter();
     for (id, has) in &mut targets {
         let share = shares.get(id).copied().unwrap_or(0);
@@ -97,8 +102,8 @@ fn assign_alike(question: &Question<'_>, kept: Kept) -> Targets {
 /// What a member gives away of what it has to have no more than its share: first what is far from
 /// it.
 fn surplus(
-    question: &Question<'_>,
-    wish: &Wish<'_>,
+    input: &AssignmentInput<'_>,
+    subscription: &MemberSubscription<'_>,
     has: &BTreeSet<TopicIdPartition>,
     share: usize,
 ) -> Vec<TopicIdPartition> {
@@ -108,7 +113,7 @@ fn surplus(
     }
     let mut ranked: Vec<_> = has
         .iter()
-        .map(|partition| (question.is_near(wish, *partition), *partition))
+        .map(|partition| (input.is_near(subscription, *partition), *partition))
         .collect();
     // Of equals the last go, so that who was there first keeps the first.
     ranked.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| b.1.cmp(&a.1)));
@@ -121,13 +126,13 @@ fn surplus(
 
 /// Gives free partitions to members near them that have room.
 fn give_near(
-    question: &Question<'_>,
+    input: &AssignmentInput<'_>,
     targets: &mut Targets,
     free: &mut BTreeSet<TopicIdPartition>,
     shares: &BTreeMap<Arc<str>, usize>,
 ) {
-    for (id, wish) in &question.wishes {
-        if wish.rack.is_none() {
+    for (id, subscription) in &input.subscriptions {
+        if subscription.rack.is_none() {
             continue;
         }
         let (Some(has), Some(share)) = (targets.get_mut(id), shares.get(id)) else {
@@ -136,7 +141,7 @@ fn give_near(
         let room = share.saturating_sub(has.len());
         let near = free
             .iter()
-            .filter(|partition| question.is_near(wish, **partition));
+            .filter(|partition| input.is_near(subscription, **partition));
         let given: Vec<_> = near.take(room).copied().collect();
         for partition in given {
             free.remove(&partition);
@@ -146,11 +151,11 @@ fn give_near(
 }
 
 /// Members want different topics.
-fn assign_different(question: &Question<'_>, kept: Kept) -> Targets {
+fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     let Kept { mut targets, free } = kept;
     let mut takers: BTreeMap<TopicId, Vec<&Arc<str>>> = BTreeMap::new();
-    for (id, wish) in &question.wishes {
-        for topic in wish.topics {
+    for (id, subscription) in &input.subscriptions {
+        for topic in subscription.topics {
             takers.entry(*topic).or_default().push(id);
         }
     }
@@ -160,10 +165,10 @@ fn assign_different(question: &Question<'_>, kept: Kept) -> Targets {
     for partition in free {
         let candidates = takers.get(&partition.topic).into_iter().flatten();
         let best = candidates.min_by_key(|id| {
-            let is_far = question
-                .wishes
+            let is_far = input
+                .subscriptions
                 .get(**id)
-                .is_none_or(|wish| !question.is_near(wish, partition));
+                .is_none_or(|subscription| !input.is_near(subscription, partition));
             (
                 targets.get(**id).map_or(0, BTreeSet::len),
                 is_far,
@@ -174,14 +179,14 @@ fn assign_different(question: &Question<'_>, kept: Kept) -> Targets {
             has.insert(partition);
         }
     }
-    even_out(question, &mut targets, &takers);
+    even_out(input, &mut targets, &takers);
     targets
 }
 
 /// Moves single partitions from who has more to who has less by two or more, until none can. Ends,
 /// because each move lowers the sum of the squares of the numbers.
 fn even_out(
-    question: &Question<'_>,
+    input: &AssignmentInput<'_>,
     targets: &mut Targets,
     takers: &BTreeMap<TopicId, Vec<&Arc<str>>>,
 ) {
@@ -190,10 +195,11 @@ fn even_out(
         has_moved = false;
         for (topic, takers) in takers {
             while let Some((from, to)) = uneven(targets, *topic, takers) {
-                let moving = question.wishes.get(&from).and_then(|wish| {
+                let moving = input.subscriptions.get(&from).and_then(|subscription| {
                     let of_topic = targets.get(&from)?.iter().filter(|has| has.topic == *topic);
-                    of_topic
-                        .max_by_key(|partition| (!question.is_near(wish, **partition), **partition))
+                    of_topic.max_by_key(|partition| {
+                        (!input.is_near(subscription, **partition), **partition)
+                    })
                 });
                 let Some(moving) = moving.copied() else {
                     break;

@@ -4,30 +4,30 @@ use std::cmp::Reverse;
 use std::sync::{Arc, LazyLock};
 
 use super::group::{Change, ClassicGroup, Generation, Phase};
-use crate::draft::Draft;
 use crate::event;
+use crate::group_update::GroupUpdate;
 
 /// What a group looks like before its first classic event.
 static UNUSED: LazyLock<ClassicGroup> = LazyLock::new(ClassicGroup::default);
 
 /// A classic group while a command is decided.
 pub(crate) struct Rebalance<'a> {
-    draft: &'a mut Draft,
+    update: &'a mut GroupUpdate,
     now_ms: i64,
 }
 
 impl<'a> Rebalance<'a> {
-    pub(crate) fn new(draft: &'a mut Draft, now_ms: i64) -> Self {
-        Self { draft, now_ms }
+    pub(crate) fn new(update: &'a mut GroupUpdate, now_ms: i64) -> Self {
+        Self { update, now_ms }
     }
 
     pub(super) fn group(&self) -> &ClassicGroup {
-        self.draft.group().classic.as_ref().unwrap_or(&UNUSED)
+        self.update.group().classic.as_ref().unwrap_or(&UNUSED)
     }
 
     pub(super) fn record(&mut self, change: Change) {
         let at_ms = self.now_ms;
-        self.draft.record(event::Change::Classic { at_ms, change });
+        self.update.record(event::Change::Classic { at_ms, change });
     }
 
     pub(super) fn update(&mut self, change: impl FnOnce(&mut Generation)) {

@@ -7,22 +7,22 @@ use super::group::{Change, Phase};
 use super::join;
 use super::rebalance::Rebalance;
 use crate::command::Expiry;
-use crate::draft::Draft;
 use crate::error::Error;
+use crate::group_update::GroupUpdate;
 use crate::heartbeat;
 use crate::machine::Limits;
 
-/// Decides a request. `draft` holds the events afterwards; on an error they do not count.
+/// Decides a request. `update` holds the events afterwards; on an error they do not count.
 pub(crate) fn decide(
-    draft: &mut Draft,
+    update: &mut GroupUpdate,
     action: Action,
     limits: &Limits,
     now_ms: i64,
 ) -> Result<Answer, Error> {
-    if !draft.group().seats.is_empty() {
-        return decide_for_other_protocol(draft, &action, now_ms);
+    if !update.group().records.is_empty() {
+        return decide_for_other_protocol(update, &action, now_ms);
     }
-    let rebalance = &mut Rebalance::new(draft, now_ms);
+    let rebalance = &mut Rebalance::new(update, now_ms);
     match action {
         Action::Join(request) => join::decide(rebalance, &request, limits),
         Action::ResumeJoin(identity) => join::resume(rebalance, &identity),
@@ -108,7 +108,7 @@ fn leave(rebalance: &mut Rebalance<'_>, identity: &Identity) -> Result<(), Error
 
 /// A group with KIP-848 members serves only LeaveGroup, by which administrators remove members.
 fn decide_for_other_protocol(
-    draft: &mut Draft,
+    update: &mut GroupUpdate,
     action: &Action,
     now_ms: i64,
 ) -> Result<Answer, Error> {
@@ -120,11 +120,13 @@ fn decide_for_other_protocol(
         }
         _ => return Err(Error::UnknownMember),
     };
-    let group = draft.group();
+    let group = update.group();
     let find = |identity: &Identity| {
         let id = match &identity.instance {
             Some(instance) => group.instances.get(instance),
-            None => group.seat(&identity.member).map(|seat| &seat.member.id),
+            None => group
+                .record(&identity.member)
+                .map(|record| &record.member.id),
         };
         let id = id.ok_or(Error::UnknownMember)?;
         if !identity.member.is_empty() && identity.member != *id {
@@ -134,6 +136,6 @@ fn decide_for_other_protocol(
     };
     let found: Vec<_> = members.iter().map(find).collect();
     let leaving: Vec<_> = found.iter().flatten().cloned().collect();
-    heartbeat::expire(draft, &leaving, now_ms);
+    heartbeat::expire(update, &leaving, now_ms);
     Ok(Answer::Left(found.into_iter().map(Result::err).collect()))
 }

@@ -8,8 +8,8 @@ use super::{CoordinatorMachine, Decided};
 use crate::classic::group::ClassicGroup;
 use crate::classic::{Request, requests};
 use crate::command::{KafkaCommit, Response};
-use crate::draft::Draft;
 use crate::event::Event;
+use crate::group_update::GroupUpdate;
 use crate::{commit, size};
 
 impl CoordinatorMachine {
@@ -26,12 +26,12 @@ impl CoordinatorMachine {
 
     pub(super) fn classic_request(&self, request: Request, now: Timestamp) -> Decided {
         let before = self.shared(&request.group);
-        let mut draft = Draft::new(&request.group, before);
-        let answer = requests::decide(&mut draft, request.action, &self.limits, now.0)?;
+        let mut update = GroupUpdate::new(&request.group, before);
+        let answer = requests::decide(&mut update, request.action, &self.limits, now.0)?;
         let bytes = |group: Option<&ClassicGroup>| group.map_or(0, size::of_classic_members);
-        let grows = draft.has_events()
-            && bytes(draft.group().classic.as_ref()) > bytes(self.classic_group(&request.group));
-        let decision = self.propose(draft.into_events(), Response::Classic(answer));
+        let grows = update.has_events()
+            && bytes(update.group().classic.as_ref()) > bytes(self.classic_group(&request.group));
+        let decision = self.propose(update.into_events(), Response::Classic(answer));
         if grows {
             self.check_growth(&request.group, &decision)?;
         }

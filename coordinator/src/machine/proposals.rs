@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_consensus::machine::{CommittedEntry, EntryKind, NewEntry, Unlawful};
+use highwater_consensus::machine::{CommittedEntry, EntryKind, InvalidEntry, NewEntry};
 use highwater_storage::RaftIndex;
 
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
@@ -66,7 +66,7 @@ impl CoordinatorMachine {
                         .get_or_insert_with(|| Arc::new(Group::new(at_ms)));
                     Arc::make_mut(group)
                         .apply(change)
-                        .expect("decide proposes lawful events");
+                        .expect("decide proposes valid events");
                 }
             }
         }
@@ -95,19 +95,19 @@ impl CoordinatorMachine {
     /// Returns the events.
     ///
     /// # Errors
-    /// [`Unlawful`] when no correct coordinator of a known version wrote the entry; the state is
-    /// then good for nothing.
-    pub(crate) fn apply(&mut self, entry: &CommittedEntry) -> Result<Vec<Event>, Unlawful> {
-        let unlawful = |reason| Unlawful {
+    /// [`InvalidEntry`] when no correct coordinator of a known version wrote the entry; the state
+    /// is then good for nothing.
+    pub(crate) fn apply(&mut self, entry: &CommittedEntry) -> Result<Vec<Event>, InvalidEntry> {
+        let invalid = |reason| InvalidEntry {
             index: entry.index,
             reason,
         };
         if entry.kind != EntryKind::Events {
-            return Err(unlawful("a coordinator's log holds no records".to_owned()));
+            return Err(invalid("a coordinator's log holds no records".to_owned()));
         }
-        let events = wire::decode(&entry.data).map_err(unlawful)?;
+        let events = wire::decode(&entry.data).map_err(invalid)?;
         for event in &events {
-            self.applied.apply(event).map_err(unlawful)?;
+            self.applied.apply(event).map_err(invalid)?;
             let dated_ms = event.change.dated_ms().unwrap_or(self.latest_ms);
             self.latest_ms = self.latest_ms.max(dated_ms);
         }

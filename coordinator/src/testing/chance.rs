@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::stage::Coordinator;
 use crate::{
-    Command, Commit, CommitItem, Epoch, FetchOffsets, GroupState, Heartbeat, Limits, Presence,
+    Command, Commit, CommitItem, Epoch, FetchOffsets, GroupState, Heartbeat, HeartbeatKind, Limits,
     Response, Subscription,
 };
 
@@ -126,9 +126,11 @@ impl World {
             } => self.beat(*slot, *is_slow, *is_lost),
             Happening::Commit { slot } => self.commit(*slot),
             Happening::Leave { slot } => {
-                let heartbeat =
-                    self.coordinator
-                        .heartbeat(GROUP, &self.readers[*slot].id, Presence::Leave);
+                let heartbeat = self.coordinator.heartbeat(
+                    GROUP,
+                    &self.readers[*slot].id,
+                    HeartbeatKind::Leave,
+                );
                 drop(
                     self.coordinator
                         .decide(Command::Heartbeat(Box::new(heartbeat))),
@@ -148,7 +150,7 @@ impl World {
                 let Some(old) = self.sent.get(*at).cloned() else {
                     return;
                 };
-                if old.presence != Presence::Join {
+                if old.presence != HeartbeatKind::Join {
                     drop(self.coordinator.decide(Command::Heartbeat(Box::new(old))));
                 }
             }
@@ -170,10 +172,12 @@ impl World {
                 .positions
                 .retain(|partition, _| !leaving.contains(partition));
         }
-        let presence = reader.epoch.map_or(Presence::Join, Presence::Stay);
+        let presence = reader
+            .epoch
+            .map_or(HeartbeatKind::Join, HeartbeatKind::Stay);
         let mut heartbeat = self.coordinator.heartbeat(GROUP, &reader.id, presence);
         heartbeat.owned = reader.positions.keys().copied().collect();
-        if presence == Presence::Join {
+        if presence == HeartbeatKind::Join {
             heartbeat.subscription = Some(Subscription {
                 names: BTreeSet::new(),
                 regex: Some("t.*".to_owned()),
@@ -388,7 +392,7 @@ fn ten_thousand_groups_and_two_thousand_members_of_one_work() {
         regex: None,
     };
     for number in 0..2_000 {
-        let mut join = coordinator.heartbeat(GROUP, &format!("m{number:04}"), Presence::Join);
+        let mut join = coordinator.heartbeat(GROUP, &format!("m{number:04}"), HeartbeatKind::Join);
         join.subscription = Some(subscription.clone());
         coordinator
             .decide(Command::Heartbeat(Box::new(join)))

@@ -6,7 +6,7 @@ use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use super::stage::Coordinator;
-use crate::{Command, Commit, CommitItem, Error, Limits, Presence, Response, Subscription};
+use crate::{Command, Commit, CommitItem, Error, HeartbeatKind, Limits, Response, Subscription};
 
 fn commit(group: &str, index: u32, offset: u64, metadata_bytes: usize) -> Command {
     let partition = TopicIdPartition {
@@ -65,7 +65,7 @@ fn new_offsets_are_refused_before_the_snapshot_is_too_large_and_old_ones_move_on
 #[test]
 fn who_joins_is_refused_where_there_is_no_room() {
     let (mut coordinator, _) = full();
-    let mut join = coordinator.heartbeat("g", "m", Presence::Join);
+    let mut join = coordinator.heartbeat("g", "m", HeartbeatKind::Join);
     join.subscription = Some(Subscription {
         names: BTreeSet::from(["t".to_owned()]),
         regex: None,

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::{
     Catalog, CatalogTopic, Command, Commit, CommitItem, CoordinatorReplica, CoordinatorView,
-    DeleteOffsets, Dialect, Epoch, Error, FetchOffsets, Heard, Heartbeat, Limits, Presence,
+    DeleteOffsets, Dialect, Epoch, Error, FetchOffsets, Heard, Heartbeat, HeartbeatKind, Limits,
     Response, Subscription,
 };
 
@@ -300,7 +300,12 @@ impl Coordinator {
         self.clock
     }
 
-    pub(crate) fn heartbeat(&self, group: &str, member: &str, presence: Presence) -> Heartbeat {
+    pub(crate) fn heartbeat(
+        &self,
+        group: &str,
+        member: &str,
+        presence: HeartbeatKind,
+    ) -> Heartbeat {
         Heartbeat {
             group: group.into(),
             member: member.into(),
@@ -337,7 +342,7 @@ impl Coordinator {
 
     fn join(&mut self, command: &script::Command<'_>) -> Result<Vec<String>, String> {
         let (group, member) = (command.argument(0)?, command.argument(1)?);
-        let mut heartbeat = self.heartbeat(group, member, Presence::Join);
+        let mut heartbeat = self.heartbeat(group, member, HeartbeatKind::Join);
         heartbeat.subscription = Self::subscription(command);
         heartbeat.instance = command.value("instance").map(Arc::from);
         heartbeat.rack = command.value("rack").map(str::to_owned);
@@ -367,7 +372,7 @@ impl Coordinator {
             .value("epoch")
             .map_or(Ok(epoch), |text| text.parse().map(Epoch));
         let epoch = epoch.map_err(|_| "an epoch is a number")?;
-        let mut heartbeat = self.heartbeat(group, member, Presence::Stay(epoch));
+        let mut heartbeat = self.heartbeat(group, member, HeartbeatKind::Stay(epoch));
         heartbeat.instance = join.and_then(|join| join.instance);
         heartbeat.owned = match command.value("owned") {
             Some(text) => self.partitions(text)?,
@@ -380,9 +385,9 @@ impl Coordinator {
     fn leave(&mut self, command: &script::Command<'_>) -> Result<Vec<String>, String> {
         let (group, member) = (command.argument(0)?, command.argument(1)?);
         let presence = if command.arguments.contains(&"away") {
-            Presence::LeaveForAWhile
+            HeartbeatKind::LeaveForAWhile
         } else {
-            Presence::Leave
+            HeartbeatKind::Leave
         };
         let instance = self
             .client(group, member)?
@@ -629,7 +634,5 @@ fn apply(replica: &mut CoordinatorReplica, at: usize, data: &Bytes) -> Result<()
         base_offset: Offset(0),
         data: data.clone(),
     };
-    replica
-        .apply(&entry)
-        .map_err(|unlawful| unlawful.to_string())
+    replica.apply(&entry).map_err(|invalid| invalid.to_string())
 }

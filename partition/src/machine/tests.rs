@@ -490,17 +490,17 @@ fn a_batch_of_which_records_were_taken_out_takes_the_offsets_and_the_sequence_it
 }
 
 #[test]
-fn an_unlawful_entry_changes_nothing() {
+fn an_invalid_entry_changes_nothing() {
     let mut leader = Leader::new();
     leader.offset_of(produce(stamp(1, 1, 0), 2));
     leader.commit_all();
-    let lawful = leader.log[0].clone();
+    let valid = leader.log[0].clone();
     let at = |base_offset, kind, data| CommittedEntry {
         index: RaftIndex(2),
         base_offset: Offset(base_offset),
         kind,
         data,
-        ..lawful.clone()
+        ..valid.clone()
     };
     let events = |version: u8, inner: Vec<u8>| {
         let mut data = vec![0x08, version];

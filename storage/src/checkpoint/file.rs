@@ -211,7 +211,7 @@ pub(crate) fn read_whole(fs: &dyn Fs, path: &Path) -> fs::Result<Bytes> {
     let file = fs.open(path)?;
     if file.len() > MAX_FILE_BYTES {
         return Err(fs::Error::new(
-            fs::Operation::Read,
+            fs::FsOperation::Read,
             path,
             std::io::ErrorKind::FileTooLarge,
         ));

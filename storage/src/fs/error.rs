@@ -10,7 +10,7 @@ use rustix::io::Errno;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {}: {source}", path.display())]
 pub struct Error {
-    operation: Operation,
+    operation: FsOperation,
     path: PathBuf,
     source: io::Error,
 }
@@ -29,7 +29,7 @@ pub enum Shortage {
 /// What was tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is a method of Fs, File or Map")]
-pub enum Operation {
+pub enum FsOperation {
     Create,
     Allocate,
     Open,
@@ -49,7 +49,7 @@ pub enum Operation {
     Populate,
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for FsOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Create => "create",
@@ -86,7 +86,7 @@ impl fmt::Display for Shortage {
 impl Error {
     /// An error of `operation` on `path`.
     pub fn new(
-        operation: Operation,
+        operation: FsOperation,
         path: impl Into<PathBuf>,
         source: impl Into<io::Error>,
     ) -> Self {
@@ -98,7 +98,7 @@ impl Error {
     }
 
     /// What was tried.
-    pub fn operation(&self) -> Operation {
+    pub fn operation(&self) -> FsOperation {
         self.operation
     }
 
@@ -123,7 +123,7 @@ impl Error {
     /// What there was none of, where that is all that went wrong: the same may succeed later. Never
     /// for a sync, of which nothing is known after any error.
     pub fn shortage(&self) -> Option<Shortage> {
-        if matches!(self.operation, Operation::SyncData | Operation::SyncDir) {
+        if matches!(self.operation, FsOperation::SyncData | FsOperation::SyncDir) {
             return None;
         }
         if self.is_no_space() {
@@ -139,7 +139,7 @@ impl Error {
     /// Whether the disk cannot give back bytes of a file: trying again does not help, other bytes
     /// may be fine. What comes from a lack of memory or handles is not that.
     pub fn is_unreadable(&self) -> bool {
-        let is_read = matches!(self.operation, Operation::Read | Operation::Populate);
+        let is_read = matches!(self.operation, FsOperation::Read | FsOperation::Populate);
         // Without a number it is a simulated one, or a file that is shorter than it was.
         let passes = matches!(
             self.kind(),
@@ -160,7 +160,7 @@ impl Error {
 
     /// Whether another process holds the lock.
     pub fn is_locked(&self) -> bool {
-        self.operation == Operation::Lock && self.kind() == io::ErrorKind::WouldBlock
+        self.operation == FsOperation::Lock && self.kind() == io::ErrorKind::WouldBlock
     }
 }
 
@@ -181,10 +181,10 @@ mod tests {
             (Errno::ROFS, None),
         ];
         for (errno, short_of) in expected {
-            assert_eq!(shortage(Operation::Create, errno), short_of, "{errno}");
-            assert_eq!(shortage(Operation::Write, errno), short_of, "{errno}");
-            assert_eq!(shortage(Operation::SyncData, errno), None, "{errno}");
-            assert_eq!(shortage(Operation::SyncDir, errno), None, "{errno}");
+            assert_eq!(shortage(FsOperation::Create, errno), short_of, "{errno}");
+            assert_eq!(shortage(FsOperation::Write, errno), short_of, "{errno}");
+            assert_eq!(shortage(FsOperation::SyncData, errno), None, "{errno}");
+            assert_eq!(shortage(FsOperation::SyncDir, errno), None, "{errno}");
         }
     }
 }

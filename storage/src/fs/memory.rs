@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 
-use super::{DirEntry, Error, File, Fs, LockGuard, Map, Operation, Result};
+use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
 
 /// A file system in memory. Clones are the same one; it ends with the last of them.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl MemoryFs {
 
     fn run<T>(
         &self,
-        operation: Operation,
+        operation: FsOperation,
         path: &Path,
         body: impl FnOnce(&mut Names) -> io::Result<T>,
     ) -> Result<T> {
@@ -108,7 +108,7 @@ impl Names {
 
 impl Fs for MemoryFs {
     fn create(&self, path: &Path, len: u64) -> Result<Arc<dyn File>> {
-        let contents = self.run(Operation::Create, path, |names| {
+        let contents = self.run(FsOperation::Create, path, |names| {
             names.expect_place(path)?;
             if names.nodes.contains_key(path) {
                 return Err(io::ErrorKind::AlreadyExists.into());
@@ -122,12 +122,12 @@ impl Fs for MemoryFs {
     }
 
     fn open(&self, path: &Path) -> Result<Arc<dyn File>> {
-        let contents = self.run(Operation::Open, path, |names| names.file(path).cloned());
+        let contents = self.run(FsOperation::Open, path, |names| names.file(path).cloned());
         Ok(Arc::new(MemoryFile::new(path, contents?)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.run(Operation::Rename, from, |names| {
+        self.run(FsOperation::Rename, from, |names| {
             let contents = Arc::clone(names.file(from)?);
             names.expect_place(to)?;
             if let Some(Node::Directory) = names.nodes.get(to) {
@@ -140,7 +140,7 @@ impl Fs for MemoryFs {
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
-        self.run(Operation::RemoveFile, path, |names| {
+        self.run(FsOperation::RemoveFile, path, |names| {
             names.file(path)?;
             names.nodes.remove(path);
             Ok(())
@@ -148,7 +148,7 @@ impl Fs for MemoryFs {
     }
 
     fn remove_dir(&self, path: &Path) -> Result<()> {
-        self.run(Operation::RemoveDir, path, |names| {
+        self.run(FsOperation::RemoveDir, path, |names| {
             names.expect_directory(path)?;
             if path.as_os_str().is_empty() || names.inside(path).next().is_some() {
                 return Err(io::ErrorKind::DirectoryNotEmpty.into());
@@ -159,7 +159,7 @@ impl Fs for MemoryFs {
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<()> {
-        self.run(Operation::CreateDir, path, |names| {
+        self.run(FsOperation::CreateDir, path, |names| {
             let above: Vec<_> = path
                 .ancestors()
                 .filter(|path| !path.as_os_str().is_empty())
@@ -178,13 +178,13 @@ impl Fs for MemoryFs {
     }
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
-        self.run(Operation::SyncDir, path, |names| {
+        self.run(FsOperation::SyncDir, path, |names| {
             names.expect_directory(path)
         })
     }
 
     fn list(&self, path: &Path) -> Result<Vec<DirEntry>> {
-        self.run(Operation::List, path, |names| {
+        self.run(FsOperation::List, path, |names| {
             names.expect_directory(path)?;
             let entries = names.inside(path).filter_map(|(path, node)| {
                 Some(DirEntry {
@@ -197,7 +197,7 @@ impl Fs for MemoryFs {
     }
 
     fn len(&self, path: &Path) -> Result<Option<u64>> {
-        self.run(Operation::Stat, path, |names| {
+        self.run(FsOperation::Stat, path, |names| {
             Ok(names.nodes.get(path).map(|node| match node {
                 Node::Directory => 0,
                 Node::File(contents) => contents.len,
@@ -211,7 +211,7 @@ impl Fs for MemoryFs {
     }
 
     fn lock(&self, path: &Path) -> Result<LockGuard> {
-        self.run(Operation::Lock, path, |names| {
+        self.run(FsOperation::Lock, path, |names| {
             names.expect_place(path)?;
             if !names.locks.insert(path.to_owned()) {
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -331,7 +331,7 @@ impl MemoryFile {
         }
     }
 
-    fn error(&self, operation: Operation, source: io::Error) -> Error {
+    fn error(&self, operation: FsOperation, source: io::Error) -> Error {
         Error::new(operation, &self.path, source)
     }
 }
@@ -344,7 +344,7 @@ impl File for MemoryFile {
     fn write_vectored_all_at(&self, buffers: &mut [IoSlice<'_>], position: u64) -> Result<()> {
         let total = buffers.iter().map(|buffer| buffer.len()).sum();
         let range = self.contents.range(position, total);
-        let range = range.map_err(|source| self.error(Operation::Write, source))?;
+        let range = range.map_err(|source| self.error(FsOperation::Write, source))?;
         let bytes = self.contents.bytes.write();
         let mut bytes = bytes.unwrap_or_else(PoisonError::into_inner);
         let mut place = &mut bytes[range];
@@ -358,7 +358,7 @@ impl File for MemoryFile {
 
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> Result<()> {
         let range = self.contents.range(position, buffer.len());
-        let range = range.map_err(|source| self.error(Operation::Read, source))?;
+        let range = range.map_err(|source| self.error(FsOperation::Read, source))?;
         buffer.copy_from_slice(&self.contents.read()[range]);
         Ok(())
     }

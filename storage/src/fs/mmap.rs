@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Error, Map, Operation, Result};
+use super::{Error, FsOperation, Map, Result};
 
 /// Bytes read at a time where the kernel cannot populate a mapping by itself.
 const FALLBACK_READ_BYTES: usize = 64 * 1024;
@@ -33,7 +33,7 @@ impl FileMap {
         // of written frames only, and a file is recycled when its last slice has dropped. Other
         // processes are kept out by the directory lock.
         let map = unsafe { memmap2::Mmap::map(&*file) }
-            .map_err(|source| Error::new(Operation::Map, path, source))?;
+            .map_err(|source| Error::new(FsOperation::Map, path, source))?;
         Ok(Self {
             map,
             file,
@@ -92,11 +92,11 @@ impl Map for FileMap {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
             result => {
                 return result
-                    .map_err(|source| Error::new(Operation::Populate, &self.path, source));
+                    .map_err(|source| Error::new(FsOperation::Populate, &self.path, source));
             }
         }
         self.populate_by_reading(range)
-            .map_err(|source| Error::new(Operation::Populate, &self.path, source))
+            .map_err(|source| Error::new(FsOperation::Populate, &self.path, source))
     }
 }
 

@@ -35,7 +35,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use error::{Error, Operation, Shortage};
+#[doc(hidden)] // Its name in the first release.
+pub use error::FsOperation as Operation;
+pub use error::{Error, FsOperation, Shortage};
 pub use memory::MemoryFs;
 pub use real::RealFs;
 pub use sim::{CrashMode, Fault, Image, SimFs};
@@ -75,7 +77,7 @@ pub trait Fs: Debug + Send + Sync {
     /// The root is the empty path.
     ///
     /// # Errors
-    /// Of [`Operation::Open`] when nothing was synced because the directory could not be opened.
+    /// Of [`FsOperation::Open`] when nothing was synced because the directory could not be opened.
     fn sync_dir(&self, path: &Path) -> Result<()>;
 
     /// The entries of a directory, sorted by name.

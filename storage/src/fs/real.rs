@@ -12,7 +12,7 @@ use rustix::io::{Errno, retry_on_intr};
 
 use super::mmap::FileMap;
 use super::spares::Spares;
-use super::{DirEntry, Error, File, Fs, LockGuard, Map, Operation, Result};
+use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
 
 /// Slices per `pwritev`; the kernel's own limit.
 const MAX_SLICES_PER_WRITE: usize = 1024;
@@ -37,16 +37,16 @@ impl RealFs {
         let named = root.ancestors().filter(|path| !path.as_os_str().is_empty());
         let missing: Vec<_> = named.take_while(|path| !path.exists()).collect();
         fs::create_dir_all(&root)
-            .map_err(|source| Error::new(Operation::CreateDir, &root, source))?;
+            .map_err(|source| Error::new(FsOperation::CreateDir, &root, source))?;
         // A synced file in a directory that is lost is lost as well.
         for path in missing {
             let above = path.parent().filter(|above| !above.as_os_str().is_empty());
             let above = above.unwrap_or(Path::new("."));
             let synced = fs::File::open(above).and_then(|directory| directory.sync_all());
-            synced.map_err(|source| Error::new(Operation::SyncDir, above, source))?;
+            synced.map_err(|source| Error::new(FsOperation::SyncDir, above, source))?;
         }
         let spares =
-            Spares::new(&root).map_err(|source| Error::new(Operation::Open, &root, source))?;
+            Spares::new(&root).map_err(|source| Error::new(FsOperation::Open, &root, source))?;
         Ok(Self { root, spares })
     }
 
@@ -60,7 +60,7 @@ impl RealFs {
 
     fn run<T>(
         &self,
-        operation: Operation,
+        operation: FsOperation,
         path: &Path,
         body: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T> {
@@ -71,7 +71,7 @@ impl RealFs {
 
 impl Fs for RealFs {
     fn create(&self, path: &Path, len: u64) -> Result<Arc<dyn File>> {
-        let file = self.run(Operation::Create, path, |full| {
+        let file = self.run(FsOperation::Create, path, |full| {
             self.spares.lend(|| {
                 fs::OpenOptions::new()
                     .read(true)
@@ -86,7 +86,7 @@ impl Fs for RealFs {
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot remove a file for which there is no space");
             }
-            return Err(Error::new(Operation::Allocate, path, source));
+            return Err(Error::new(FsOperation::Allocate, path, source));
         }
         Ok(Arc::new(RealFile {
             file: Arc::new(file),
@@ -96,7 +96,7 @@ impl Fs for RealFs {
     }
 
     fn open(&self, path: &Path) -> Result<Arc<dyn File>> {
-        let (file, len) = self.run(Operation::Open, path, |full| {
+        let (file, len) = self.run(FsOperation::Open, path, |full| {
             let open = || fs::OpenOptions::new().read(true).write(true).open(full);
             let file = self.spares.lend(open)?;
             let len = file.metadata()?.len();
@@ -110,32 +110,34 @@ impl Fs for RealFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.run(Operation::Rename, from, |full| {
+        self.run(FsOperation::Rename, from, |full| {
             fs::rename(full, self.full(to))
         })
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
-        self.run(Operation::RemoveFile, path, |full| fs::remove_file(full))
+        self.run(FsOperation::RemoveFile, path, |full| fs::remove_file(full))
     }
 
     fn remove_dir(&self, path: &Path) -> Result<()> {
-        self.run(Operation::RemoveDir, path, |full| fs::remove_dir(full))
+        self.run(FsOperation::RemoveDir, path, |full| fs::remove_dir(full))
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<()> {
-        self.run(Operation::CreateDir, path, |full| fs::create_dir_all(full))
+        self.run(FsOperation::CreateDir, path, |full| {
+            fs::create_dir_all(full)
+        })
     }
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
-        let directory = self.run(Operation::Open, path, |full| {
+        let directory = self.run(FsOperation::Open, path, |full| {
             self.spares.lend(|| fs::File::open(full))
         })?;
-        self.run(Operation::SyncDir, path, |_| directory.sync_all())
+        self.run(FsOperation::SyncDir, path, |_| directory.sync_all())
     }
 
     fn list(&self, path: &Path) -> Result<Vec<DirEntry>> {
-        self.run(Operation::List, path, |full| {
+        self.run(FsOperation::List, path, |full| {
             let mut entries = Vec::new();
             for entry in self.spares.lend(|| fs::read_dir(full))? {
                 let entry = entry?;
@@ -150,7 +152,7 @@ impl Fs for RealFs {
     }
 
     fn len(&self, path: &Path) -> Result<Option<u64>> {
-        self.run(Operation::Stat, path, |full| match fs::metadata(full) {
+        self.run(FsOperation::Stat, path, |full| match fs::metadata(full) {
             Ok(metadata) => Ok(Some(metadata.len())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -158,14 +160,14 @@ impl Fs for RealFs {
     }
 
     fn free_bytes(&self) -> Result<u64> {
-        self.run(Operation::Stat, Path::new(""), |full| {
+        self.run(FsOperation::Stat, Path::new(""), |full| {
             let stat = rustix::fs::statvfs(full)?;
             Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
         })
     }
 
     fn lock(&self, path: &Path) -> Result<LockGuard> {
-        self.run(Operation::Lock, path, |full| {
+        self.run(FsOperation::Lock, path, |full| {
             let file = fs::OpenOptions::new()
                 .read(true)
                 .write(true)
@@ -184,7 +186,7 @@ impl Fs for RealFs {
     }
 
     fn filesystem_id(&self) -> Result<u64> {
-        self.run(Operation::Stat, Path::new(""), |full| {
+        self.run(FsOperation::Stat, Path::new(""), |full| {
             Ok(rustix::fs::statvfs(full)?.f_fsid)
         })
     }
@@ -229,11 +231,11 @@ struct RealFile {
 }
 
 impl RealFile {
-    fn error(&self, operation: Operation, source: impl Into<io::Error>) -> Error {
+    fn error(&self, operation: FsOperation, source: impl Into<io::Error>) -> Error {
         Error::new(operation, &self.path, source)
     }
 
-    fn check_range(&self, operation: Operation, position: u64, len: usize) -> Result<()> {
+    fn check_range(&self, operation: FsOperation, position: u64, len: usize) -> Result<()> {
         match position.checked_add(len as u64) {
             Some(end) if end <= self.len => Ok(()),
             _ => Err(self.error(operation, io::Error::from(io::ErrorKind::UnexpectedEof))),
@@ -248,30 +250,30 @@ impl File for RealFile {
 
     fn write_vectored_all_at(&self, buffers: &mut [IoSlice<'_>], position: u64) -> Result<()> {
         let total = buffers.iter().map(|buffer| buffer.len()).sum();
-        self.check_range(Operation::Write, position, total)?;
+        self.check_range(FsOperation::Write, position, total)?;
         let mut buffers = buffers;
         let mut position = position;
         IoSlice::advance_slices(&mut buffers, 0); // Leading empty slices would read as "nothing written".
         while !buffers.is_empty() {
             let count = buffers.len().min(MAX_SLICES_PER_WRITE);
             match rustix::io::pwritev(&self.file, &buffers[..count], position) {
-                Ok(0) => return Err(self.error(Operation::Write, io::ErrorKind::WriteZero)),
+                Ok(0) => return Err(self.error(FsOperation::Write, io::ErrorKind::WriteZero)),
                 Ok(written) => {
                     position += written as u64;
                     IoSlice::advance_slices(&mut buffers, written);
                 }
                 Err(Errno::INTR) => {}
-                Err(error) => return Err(self.error(Operation::Write, error)),
+                Err(error) => return Err(self.error(FsOperation::Write, error)),
             }
         }
         Ok(())
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> Result<()> {
-        self.check_range(Operation::Read, position, buffer.len())?;
+        self.check_range(FsOperation::Read, position, buffer.len())?;
         self.file
             .read_exact_at(buffer, position)
-            .map_err(|source| self.error(Operation::Read, source))
+            .map_err(|source| self.error(FsOperation::Read, source))
     }
 
     fn sync_data(&self) -> Result<()> {
@@ -279,7 +281,7 @@ impl File for RealFile {
         // first one lost.
         self.file
             .sync_data()
-            .map_err(|source| self.error(Operation::SyncData, source))
+            .map_err(|source| self.error(FsOperation::SyncData, source))
     }
 
     fn release(&self, range: Range<u64>) -> Result<()> {
@@ -289,7 +291,7 @@ impl File for RealFile {
             let len = range.end.saturating_sub(range.start);
             match retry_on_intr(|| rustix::fs::fallocate(&self.file, flags, range.start, len)) {
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => {}
-                result => result.map_err(|source| self.error(Operation::Release, source))?,
+                result => result.map_err(|source| self.error(FsOperation::Release, source))?,
             }
         }
         Ok(())
@@ -329,7 +331,7 @@ mod tests {
     fn system_without_space_is_an_error_that_leaves_no_file() {
         let (_directory, fs) = temporary();
         let error = fs.create(Path::new("file"), 1 << 60).unwrap_err();
-        assert_eq!(error.operation(), Operation::Allocate);
+        assert_eq!(error.operation(), FsOperation::Allocate);
         assert_eq!(fs.len(Path::new("file")).unwrap(), None);
     }
 

@@ -436,5 +436,5 @@ impl Rebuilder<'_> {
 fn changed_under_us(active: &ActiveSegment) -> segment::Error {
     let path: &Path = &active.segment().path();
     let reason = std::io::Error::other("frames in the journal changed while they were read");
-    crate::fs::Error::new(crate::fs::Operation::Read, path, reason).into()
+    crate::fs::Error::new(crate::fs::FsOperation::Read, path, reason).into()
 }

@@ -10,7 +10,7 @@ use super::index::SparseIndex;
 use super::verified::Verified;
 use super::{SegmentEnd, SegmentSpec, header};
 use crate::LogId;
-use crate::fs::{self, File, Map, Operation};
+use crate::fs::{self, File, FsOperation, Map};
 
 /// Bytes after the end of a closed segment that are worth giving back to the disk.
 const UNUSED_TAIL_BYTES: u64 = 64 * 1024;
@@ -167,7 +167,7 @@ impl Segment {
     fn check_failed(&self) -> Result<()> {
         if self.has_failed.load(Ordering::Acquire) {
             let reason = std::io::Error::other("an earlier write or sync of this segment failed");
-            return Err(fs::Error::new(Operation::SyncData, self.path(), reason).into());
+            return Err(fs::Error::new(FsOperation::SyncData, self.path(), reason).into());
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl Segment {
         self.check_failed()?;
         if self.is_sealed() {
             let reason = std::io::Error::other("the segment takes no more frames");
-            return Err(fs::Error::new(Operation::Write, self.path(), reason).into());
+            return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
         }
         let opened = self.open()?;
         let start = self.end().position;

@@ -9,7 +9,7 @@ use super::error::{Error, Hole, Result};
 use super::file::Segment;
 use super::walk::{Step, Touch, Walk};
 use crate::frame::{self, EncodedFrame, FrameKind, HEADER_BYTES, MAX_PAYLOAD_BYTES, NewFrame};
-use crate::fs::{self, Operation};
+use crate::fs::{self, FsOperation};
 use crate::{Offset, RaftIndex, Term};
 
 /// Frames that cannot be read, and the bytes where they were.
@@ -67,7 +67,7 @@ impl Segment {
         let filling = filling.filter(|filling| *filling <= u64::from(MAX_PAYLOAD_BYTES));
         let Some(filling) = filling.and_then(|filling| usize::try_from(filling).ok()) else {
             let reason = std::io::Error::other(format!("{count} frames do not fit {length} bytes"));
-            return Err(fs::Error::new(Operation::Write, self.path(), reason).into());
+            return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
         };
         let frames = lost_frames(&lost.hole, self.spec().salt, filling, term);
         let bytes: Vec<u8> = frames.iter().flat_map(EncodedFrame::to_vec).collect();

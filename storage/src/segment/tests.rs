@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::frame::{self, EncodedFrame, Frame, FrameKind, NewFrame};
-use crate::fs::{CrashMode, Fault, Fs, Operation, RealFs, SimFs};
+use crate::fs::{CrashMode, Fault, Fs, FsOperation, RealFs, SimFs};
 use crate::{LogId, Offset, RaftIndex, Term};
 
 const LOG: LogId = LogId(7);
@@ -660,7 +660,7 @@ fn missing_or_short_file_is_damage_of_all_of_it() {
 fn failed_sync_is_final() {
     let fs = SimFs::new(1);
     let mut active = written(&files(&fs), 65536, 3, 100);
-    fs.inject(Fault::new(Operation::SyncData, "segment"));
+    fs.inject(Fault::new(FsOperation::SyncData, "segment"));
     assert!(active.segment().sync().is_err());
     assert!(
         active.segment().sync().is_err(),
@@ -683,7 +683,7 @@ fn failed_sync_is_final() {
 fn failed_write_is_final_and_shows_nothing() {
     let fs = SimFs::new(1);
     let mut active = written(&files(&fs), 65536, 3, 100);
-    fs.inject(Fault::new(Operation::Write, "segment"));
+    fs.inject(Fault::new(FsOperation::Write, "segment"));
     let more = encode(&active, &[batch(4, 2, 100)]);
     assert!(active.append(&more).is_err());
     assert!(active.append(&more).is_err());
@@ -696,7 +696,7 @@ fn write_without_room_ends_the_segment_where_it_was() {
     let fs = SimFs::new(1);
     let mut active = written(&files(&fs), 65536, 3, 100);
     let end = active.end();
-    fs.inject(Fault::new(Operation::Write, "segment").no_space());
+    fs.inject(Fault::new(FsOperation::Write, "segment").no_space());
     let more = encode(&active, &[batch(4, 2, 100)]);
     assert!(active.append(&more).is_err());
     assert!(active.append(&more).is_err(), "positions are written once");
@@ -708,9 +708,9 @@ fn write_without_room_ends_the_segment_where_it_was() {
 fn disk_that_cannot_read_damages_what_was_wanted_and_not_what_stands_beside_it() {
     let fs = SimFs::new(1);
     let sealed = written(&files(&fs), 65536, 3, 100).seal();
-    fs.inject(Fault::new(Operation::Populate, "segment"));
+    fs.inject(Fault::new(FsOperation::Populate, "segment"));
     assert_eq!(all(sealed.segment()).unwrap().len(), 3);
-    fs.inject(Fault::new(Operation::Populate, "segment").lasting());
+    fs.inject(Fault::new(FsOperation::Populate, "segment").lasting());
     let Err(Error::Damaged { hole, .. }) = all(sealed.segment()) else {
         panic!("it was not read")
     };

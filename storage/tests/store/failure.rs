@@ -1,6 +1,6 @@
 //! Disks that answer with errors.
 
-use highwater_storage::fs::{CrashMode, Fault, Operation, SimFs};
+use highwater_storage::fs::{CrashMode, Fault, FsOperation, SimFs};
 use highwater_storage::{
     AppliedState, Error, Log, LogId, LogSpec, Offset, Opened, RaftIndex, Scope, Store, Term, Ticket,
 };
@@ -109,19 +109,21 @@ fn journal_fails(fault: Fault) {
 
 #[test]
 fn failed_journal_sync_ends_all_promises_for_good() {
-    journal_fails(Fault::new(Operation::SyncData, "journal"));
+    journal_fails(Fault::new(FsOperation::SyncData, "journal"));
 }
 
 #[test]
 fn failed_journal_write_ends_all_promises_for_good() {
-    journal_fails(Fault::new(Operation::Write, "journal"));
+    journal_fails(Fault::new(FsOperation::Write, "journal"));
 }
 
 #[test]
 fn full_disk_inside_the_allocated_journal_holds_up_what_waits_and_loses_nothing() {
     let mut logs = two_logs();
     let before = frames_of(&logs.one);
-    let fault = Fault::new(Operation::Write, "journal").no_space().lasting();
+    let fault = Fault::new(FsOperation::Write, "journal")
+        .no_space()
+        .lasting();
     logs.fs.inject(fault);
     let ticket = append(&logs.store, &mut logs.one).unwrap();
     for _ in 0..3 {
@@ -140,7 +142,7 @@ fn full_disk_inside_the_allocated_journal_holds_up_what_waits_and_loses_nothing(
 #[test]
 fn failed_segment_write_poisons_that_log_alone() {
     let mut logs = two_logs();
-    logs.fs.inject(Fault::new(Operation::Write, "topics/t/1"));
+    logs.fs.inject(Fault::new(FsOperation::Write, "topics/t/1"));
     append(&logs.store, &mut logs.one).unwrap_err();
     assert_poisoned(
         &append(&logs.store, &mut logs.one).unwrap_err(),
@@ -182,7 +184,7 @@ fn nothing_is_lost_after_a_failed_sync_of(segment: &str) {
     }
     let acknowledged = frames_of(&logs.one);
     assert!(logs.one.segments().len() > 3);
-    logs.fs.inject(Fault::new(Operation::SyncData, segment));
+    logs.fs.inject(Fault::new(FsOperation::SyncData, segment));
     logs.fs.record_images();
     // How many frames of log 2 were acknowledged from each step on.
     let mut others = vec![(0, 1)];
@@ -247,7 +249,8 @@ fn failed_sync_of_the_active_segment_loses_nothing_that_the_journal_has() {
 fn failed_sync_of_a_directory_loses_nothing_that_the_journal_has() {
     let mut logs = two_logs();
     let acknowledged = frames_of(&logs.one);
-    logs.fs.inject(Fault::new(Operation::SyncDir, "topics/t/1"));
+    logs.fs
+        .inject(Fault::new(FsOperation::SyncDir, "topics/t/1"));
     for _ in 0..3 {
         checkpoint(&logs.store, &mut [&mut logs.one, &mut logs.two]).unwrap();
         append(&logs.store, &mut logs.two).unwrap();
@@ -342,15 +345,15 @@ fn promises_survive(faults: &[Fault]) {
 #[test]
 fn promises_made_before_an_error_survive_a_crash_after_it() {
     promises_survive(&[
-        Fault::new(Operation::Write, "journal"),
-        Fault::new(Operation::Write, "topics"),
-        Fault::new(Operation::SyncData, "journal"),
-        Fault::new(Operation::SyncData, "topics"),
-        Fault::new(Operation::SyncData, ""),
-        Fault::new(Operation::SyncDir, ""),
-        Fault::new(Operation::Rename, ""),
-        Fault::new(Operation::RemoveFile, ""),
-        Fault::new(Operation::Create, ""),
-        Fault::new(Operation::Allocate, "").no_space(),
+        Fault::new(FsOperation::Write, "journal"),
+        Fault::new(FsOperation::Write, "topics"),
+        Fault::new(FsOperation::SyncData, "journal"),
+        Fault::new(FsOperation::SyncData, "topics"),
+        Fault::new(FsOperation::SyncData, ""),
+        Fault::new(FsOperation::SyncDir, ""),
+        Fault::new(FsOperation::Rename, ""),
+        Fault::new(FsOperation::RemoveFile, ""),
+        Fault::new(FsOperation::Create, ""),
+        Fault::new(FsOperation::Allocate, "").no_space(),
     ]);
 }

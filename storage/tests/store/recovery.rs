@@ -227,10 +227,10 @@ fn is_what_is_left(
         .frames
         .iter()
         .partition(|frame| frame.index < first);
-    let lawfully_left = left
+    let validly_left = left
         .iter()
         .all(|frame| frame.index < leaving.1 || frame.next_offset() <= leaving.0);
-    let lawfully_kept = kept.iter().zip(frames).all(|(kept, frame)| *kept == frame)
+    let validly_kept = kept.iter().zip(frames).all(|(kept, frame)| *kept == frame)
         && frames.len() <= kept.len()
         && (may_lack_tail || frames.len() == kept.len());
     let next_offset = frames
@@ -241,8 +241,8 @@ fn is_what_is_left(
     let knows_previous_term = log.term_at(first.previous()).ok() == Some(Some(previous_term));
     let begins_there = first > base.index;
     begins_there
-        && lawfully_left
-        && lawfully_kept
+        && validly_left
+        && validly_kept
         && log.next_offset() == next_offset
         && knows_previous_term
 }

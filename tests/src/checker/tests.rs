@@ -1,4 +1,4 @@
-//! Each promise is broken once on purpose, and the checker must name it. A lawful run, however
+//! Each promise is broken once on purpose, and the checker must name it. A valid run, however
 //! tangled, must pass.
 
 use std::collections::BTreeSet;
@@ -141,7 +141,7 @@ fn unknown() -> SendOutcome {
 }
 
 #[test]
-fn a_lawful_run_breaks_nothing_and_is_counted() {
+fn a_valid_run_breaks_nothing_and_is_counted() {
     let mut scene = Scene::new();
     scene.acked(1, 0..3);
     scene.lost(1, 3..4, refused());
@@ -443,7 +443,7 @@ fn out_of_range_for_an_offset_that_is_there_is_found() {
 }
 
 #[test]
-fn out_of_range_is_lawful_above_what_was_known_and_below_the_log_start() {
+fn out_of_range_is_valid_above_what_was_known_and_below_the_log_start() {
     let mut scene = Scene::new();
     scene.read(3, ReadOutcome::OutOfRange);
     scene.acked(1, 0..3);
@@ -649,7 +649,7 @@ fn tangled_run(seed: u64) -> Scene {
 }
 
 #[test]
-fn tangled_lawful_runs_are_never_accused() {
+fn tangled_valid_runs_are_never_accused() {
     for seed in 0..300 {
         let verdict = tangled_run(seed).verdict();
         assert!(verdict.violations.is_empty(), "seed {seed}: {verdict}");

@@ -186,7 +186,7 @@ impl Stage {
         self.until_read()?;
         let well = suffered.back_since.elapsed();
         self.runtime.block_on(self.audit.go_on(&mut self.router))?;
-        self.expect_lawful_members()?;
+        self.expect_valid_members()?;
         self.committed.go_on(&self.operator)?;
         passing.end(&self.operator)?;
         let told = self.told();
@@ -218,7 +218,7 @@ impl Stage {
         self.told.lock().expect("nobody panics with it")
     }
 
-    fn expect_lawful_members(&self) -> Result<()> {
+    fn expect_valid_members(&self) -> Result<()> {
         let processed = self.processed.lock().expect("nobody panics with it");
         let (violations, failures) = (&processed.violations, &processed.failures);
         ensure!(violations.is_empty(), "the group: {violations:#?}");
@@ -320,7 +320,7 @@ impl Stage {
         for member in self.members.drain(..) {
             self.runtime.block_on(member)??;
         }
-        self.expect_lawful_members()?;
+        self.expect_valid_members()?;
         self.runtime.block_on(self.audit.go_on(&mut self.router))?;
         let history = Arc::default();
         let audit = std::mem::replace(&mut self.audit, Audit::new(history, &[]));

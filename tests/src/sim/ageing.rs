@@ -14,9 +14,9 @@ use highwater_broker::Reading;
 use highwater_broker::partition::retention::{
     Appended, SegmentAges, new_log_start, should_roll, wants_note,
 };
-use highwater_broker::partition::{Command as PartitionCommand, Standing, TrimTo};
+use highwater_broker::partition::{Command as PartitionCommand, PartitionRole, TrimTo};
 use highwater_broker::raft::machine::Timestamp;
-use highwater_broker::raft::{GroupId, Operation};
+use highwater_broker::raft::{GroupId, ShardOperation};
 use highwater_broker::replica::Command;
 use highwater_broker::trusted_clock::{Judgement, LastTime};
 use highwater_proto::BrokerId;
@@ -257,7 +257,7 @@ impl Process {
         for (group, due) in all_due {
             match due {
                 Due::Note(trusted) => self.ask(group, PartitionCommand::NoteTime { trusted }),
-                Due::Roll => self.operate(Operation::Roll { group }),
+                Due::Roll => self.operate(ShardOperation::Roll { group }),
                 Due::Trim(to) => {
                     let to = TrimTo::Offset(to);
                     self.ask(group, PartitionCommand::Trim { to });
@@ -268,7 +268,7 @@ impl Process {
 
     fn expire_producers(&mut self, trusted: Timestamp) {
         let serving = self.hosted().iter().filter(|(group, hosted)| {
-            group.0 != COORDINATOR_GROUP && hosted.shared.standing().is_serving()
+            group.0 != COORDINATOR_GROUP && hosted.shared.role().is_serving()
         });
         for group in serving.map(|(group, _)| *group).collect::<Vec<_>>() {
             self.ask(group, PartitionCommand::ExpireProducers { trusted });
@@ -286,10 +286,10 @@ fn due(ages: &mut SegmentAges, hosted: &Hosted, now: Option<Timestamp>) -> Vec<D
     let (config, marks, high_watermark) =
         (shared.config(), shared.marks(), shared.high_watermark());
     let may_lead = matches!(
-        shared.standing(),
-        Standing::Serving { .. }
-            | Standing::Opening { .. }
-            | Standing::Following { leader: None, .. }
+        shared.role(),
+        PartitionRole::Serving { .. }
+            | PartitionRole::Opening { .. }
+            | PartitionRole::Following { leader: None, .. }
     );
     let segments = hosted.reader.segments();
     if let Some(now) = now {

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use highwater_broker::raft::{Operation, ReplicaId};
+use highwater_broker::raft::{ReplicaId, ShardOperation};
 use highwater_storage::{CapturedLog, Checkpoint, Error, LogId, Pressure};
 use tokio::sync::oneshot;
 
@@ -88,7 +88,7 @@ impl Process {
         checkpoint.sync_segments()?;
         let logs: Arc<HashSet<LogId>> = Arc::new(checkpoint.changed().iter().copied().collect());
         let (answer, captured) = oneshot::channel();
-        self.operate(Operation::Capture { logs, answer });
+        self.operate(ShardOperation::Capture { logs, answer });
         self.checkpoint = Checkpointing::Capturing {
             checkpoint,
             captured,
@@ -99,7 +99,7 @@ impl Process {
     /// Tells the shard which logs failed while they were synced.
     fn report_failures(&mut self) {
         for (log, reason) in self.store.health().poisoned_logs {
-            self.operate(Operation::Fail {
+            self.operate(ShardOperation::Fail {
                 replica: ReplicaId(log.0),
                 reason: reason.to_string(),
             });

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use highwater_broker::coordinator::{self, Commit, CommitItem, FetchOffsets, Response};
 use highwater_broker::raft::{GroupId, Outcome};
-use highwater_broker::replica::{self, Command, Replica};
+use highwater_broker::replica::{self, Command, GroupMachine};
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
@@ -107,7 +107,7 @@ impl Committer {
     }
 
     /// A coordinator answered. What it acknowledges counts, whether or not anybody waits for it.
-    pub(super) fn answered(&mut self, asked: &Attempt, outcome: &Outcome<Replica>) -> Checked {
+    pub(super) fn answered(&mut self, asked: &Attempt, outcome: &Outcome<GroupMachine>) -> Checked {
         let Ok(replica::Response::Coordinator(response)) = outcome else {
             return Ok(());
         };

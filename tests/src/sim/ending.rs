@@ -1,6 +1,6 @@
 //! The end of a run: the trouble stops, everything starts anew, and what is left is looked at.
 
-use highwater_broker::partition::Standing;
+use highwater_broker::partition::PartitionRole;
 use highwater_broker::raft::{GroupId, ReplicaStatus};
 use highwater_storage::fs::CrashMode;
 use highwater_storage::{LogReader, Offset};
@@ -78,8 +78,8 @@ impl World {
         }
     }
 
-    /// Producers that send a batch once send another: a cold group of one voter wakes up only for
-    /// somebody.
+    /// Producers that send a batch once send another: an unstarted group of one voter wakes up only
+    /// for somebody.
     fn nudge(&mut self) {
         for number in 0..self.producers.len() {
             let producer = &self.producers[number];
@@ -123,7 +123,7 @@ impl World {
             if status.failure.is_some() {
                 return Some(format!("replica {} is quarantined", placed.replica.0));
             }
-            leads |= matches!(hosted.shared.standing(), Standing::Serving { .. });
+            leads |= matches!(hosted.shared.role(), PartitionRole::Serving { .. });
             statuses.push(status);
         }
         if !leads {

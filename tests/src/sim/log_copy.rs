@@ -2,7 +2,8 @@
 //! virtual time.
 
 use highwater_broker::raft::{
-    Error as RaftError, Operation, Pull, ReceiveError, Receiving, ReplicaId, Source, SourceRefusal,
+    Error as RaftError, Pull, ReceiveError, Receiving, ReplicaId, ShardOperation, Source,
+    SourceRefusal,
 };
 use highwater_storage::{Error, RaftIndex, Staging};
 use tokio::sync::oneshot;
@@ -105,7 +106,7 @@ impl World {
         let (answer, asked) = oneshot::channel();
         self.operate(
             giver.node,
-            Operation::Source {
+            ShardOperation::Source {
                 group,
                 replica,
                 to,
@@ -132,7 +133,7 @@ impl World {
             }
             Ok(Ok(source)) => source,
             Ok(Err(SourceRefusal::Past)) => {
-                self.operate(giver.node, Operation::LogCopyFailed { group, to });
+                self.operate(giver.node, ShardOperation::LogCopyFailed { group, to });
                 return Ok(Next::Over);
             }
             Err(_) | Ok(Err(_)) => return Ok(idle(receiving)),
@@ -147,7 +148,7 @@ impl World {
             return Ok(after(LOOK, receiving, stage));
         }
         let (answer, asked) = oneshot::channel();
-        let stage = Operation::Stage {
+        let stage = ShardOperation::Stage {
             group,
             replica: to,
             from: begins,
@@ -168,7 +169,7 @@ impl World {
         let to = receiving.pull().replica();
         if receiving.is_complete() {
             if let Ok(pulled) = receiving.finish() {
-                self.operate(id, Operation::LogCopied(pulled));
+                self.operate(id, ShardOperation::LogCopied(pulled));
             }
             return Ok(Next::Over);
         }
@@ -208,7 +209,11 @@ impl World {
             && !self.network.is_cut(giver.node, id)
     }
 
-    fn operate(&mut self, id: NodeId, operation: Operation<highwater_broker::replica::Replica>) {
+    fn operate(
+        &mut self,
+        id: NodeId,
+        operation: ShardOperation<highwater_broker::replica::GroupMachine>,
+    ) {
         if let Some(process) = &mut self.nodes[id.0].process {
             process.operate(operation);
             self.plan_turn(id);

@@ -1,8 +1,8 @@
 //! Replicas that move: a new one, under a new id, joins as a learner and copies the log; when it is
 //! there, one joint change makes it a voter and takes an old one out; what is out is deleted.
 
-use highwater_broker::partition::Standing;
-use highwater_broker::raft::{GroupId, MemberChange, Members, Operation, ReplicaId};
+use highwater_broker::partition::PartitionRole;
+use highwater_broker::raft::{GroupId, MemberChange, Members, ReplicaId, ShardOperation};
 use tokio::sync::oneshot;
 
 use super::node::Placed;
@@ -51,7 +51,7 @@ impl World {
     }
 
     /// Lets a new replica take the place of another: on a broker that has none of the group, or on
-    /// the same one, where the old one is laid aside.
+    /// the same one, where the old one is detached.
     pub(super) fn replace(&mut self, old: &Placed, node: NodeId) {
         self.moved += 1;
         let new = Placed {
@@ -71,7 +71,7 @@ impl World {
         }
         if let Some(process) = &mut self.nodes[node.0].process {
             if is_here {
-                process.lay_aside(old);
+                process.detach(old);
             }
             process.start_replica(&new, None);
             self.plan_turn(node);
@@ -91,7 +91,7 @@ impl World {
     pub(super) fn step_moves(&mut self) {
         for moving in self.moves.clone() {
             let Some((leader, members)) = self.leader_of(moving.group) else {
-                self.wake_if_cold(&moving);
+                self.elect_if_needed(&moving);
                 continue;
             };
             match stage(&moving, &members) {
@@ -101,7 +101,7 @@ impl World {
                     let (answer, _) = oneshot::channel();
                     let group = moving.group;
                     if let Some(process) = &mut self.nodes[leader.0].process {
-                        process.operate(Operation::ChangeMembers {
+                        process.operate(ShardOperation::ChangeMembers {
                             group,
                             term: None,
                             changes,
@@ -120,14 +120,14 @@ impl World {
 
     /// Has a group be led whose only voter waits for somebody to ask, as brokers do with what
     /// moves.
-    fn wake_if_cold(&mut self, moving: &Move) {
+    fn elect_if_needed(&mut self, moving: &Move) {
         let group = moving.group;
         for replica in [moving.old, moving.new] {
             let Some(node) = self.node_of(replica) else {
                 continue;
             };
             if let Some(process) = &mut self.nodes[node.0].process {
-                process.operate(Operation::CampaignIfCold { group });
+                process.operate(ShardOperation::ElectIfNeeded { group });
                 self.plan_turn(node);
             }
         }
@@ -156,8 +156,8 @@ impl World {
     pub(super) fn leader_of(&self, group: GroupId) -> Option<(NodeId, Members)> {
         let serving = self.nodes.iter().filter_map(|node| {
             let process = node.process.as_ref()?;
-            match process.hosted().get(&group)?.shared.standing() {
-                Standing::Serving { term } => Some((term, node.id)),
+            match process.hosted().get(&group)?.shared.role() {
+                PartitionRole::Serving { term } => Some((term, node.id)),
                 _ => None,
             }
         });

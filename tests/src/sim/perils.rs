@@ -1,7 +1,7 @@
 //! What befalls the simulated cluster.
 
-use highwater_broker::raft::Operation;
-use highwater_storage::fs::{CrashMode, Fault, Operation as FsOperation};
+use highwater_broker::raft::ShardOperation;
+use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 
 use super::bug::Bug;
 use super::plan::{NodeId, Peril};
@@ -218,7 +218,7 @@ impl World {
         };
         let groups: Vec<_> = process.hosted().keys().copied().collect();
         for group in groups {
-            process.operate(Operation::LeaderLost { group });
+            process.operate(ShardOperation::LeaderLost { group });
         }
         self.plan_turn(node);
     }
@@ -228,7 +228,7 @@ impl World {
         let to = self.fate.pick(&self.placed).clone();
         for at in 0..self.plan.nodes {
             if let Some(process) = &mut self.nodes[at].process {
-                process.operate(Operation::TransferLeader {
+                process.operate(ShardOperation::TransferLeader {
                     group: to.group,
                     to: to.replica,
                 });

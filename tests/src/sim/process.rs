@@ -9,10 +9,10 @@ use highwater_broker::coordinator::{self, CoordinatorReplica};
 use highwater_broker::partition::{Leaderships, Limits, PartitionReplica, PartitionShared};
 use highwater_broker::raft::machine::Timestamp;
 use highwater_broker::raft::{
-    Acks, Error, FoundLog, GroupId, Inbox, LogSource, Members, Operation, Outcome, PeerMessage,
-    ReplicaId, Reply, ReplySink, Request, Shard, Started, TurnReport,
+    Acks, Error, FoundLog, GroupId, Inbox, LogSource, Members, Outcome, PeerMessage, ReplicaId,
+    Reply, ReplySink, Request, Shard, ShardOperation, Started, TurnReport,
 };
-use highwater_broker::replica::{Command, Replica};
+use highwater_broker::replica::{Command, GroupMachine};
 use highwater_broker::topic::{TimestampType, TopicConfig};
 use highwater_proto::internal::v1::PartitionSnapshot;
 use highwater_storage::{AppliedState, LogReader, LogSpec, Pressure, RecoveredLog, Store};
@@ -30,10 +30,10 @@ use super::plan::Plan;
 /// See the module's documentation.
 pub(super) struct Process {
     pub(super) store: Arc<Store>,
-    pub(super) shard: Shard<Replica>,
-    inbox: Inbox<Replica>,
+    pub(super) shard: Shard<GroupMachine>,
+    inbox: Inbox<GroupMachine>,
     /// What waits until the journal has room.
-    withheld: Inbox<Replica>,
+    withheld: Inbox<GroupMachine>,
     answers: Arc<Answers>,
     starting: Vec<Starting>,
     hosted: BTreeMap<GroupId, Hosted>,
@@ -83,24 +83,24 @@ struct Starting {
 pub(super) struct Turned {
     pub(super) report: TurnReport,
     /// Answers to requests, by tag.
-    pub(super) answers: Vec<(u64, Outcome<Replica>)>,
+    pub(super) answers: Vec<(u64, Outcome<GroupMachine>)>,
     /// Replicas that could not be started.
     pub(super) failed_starts: Vec<(ReplicaId, String)>,
 }
 
 /// Gathers the answers of a process.
 #[derive(Default)]
-struct Answers(Mutex<Vec<(u64, Outcome<Replica>)>>);
+struct Answers(Mutex<Vec<(u64, Outcome<GroupMachine>)>>);
 
-impl ReplySink<Replica> for Answers {
-    fn answer(&self, tag: u64, outcome: Outcome<Replica>) {
+impl ReplySink<GroupMachine> for Answers {
+    fn answer(&self, tag: u64, outcome: Outcome<GroupMachine>) {
         let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         answers.push((tag, outcome));
     }
 }
 
 impl Answers {
-    fn take(&self) -> Vec<(u64, Outcome<Replica>)> {
+    fn take(&self) -> Vec<(u64, Outcome<GroupMachine>)> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -155,7 +155,7 @@ impl Process {
         let (answer, answered) = oneshot::channel();
         let (bug, published) = (self.bug, Arc::clone(&shared));
         let is_coordinator = placed.is_coordinator;
-        self.inbox.operations.push(Operation::Start {
+        self.inbox.operations.push(ShardOperation::Start {
             group: placed.group,
             replica: placed.replica,
             origin,
@@ -180,9 +180,9 @@ impl Process {
 
     /// Ends a replica with the next turn and keeps its log, so that another of its group can start
     /// here.
-    pub(super) fn lay_aside(&mut self, placed: &Placed) {
+    pub(super) fn detach(&mut self, placed: &Placed) {
         let (answer, _) = oneshot::channel();
-        self.operate(Operation::LayAside {
+        self.operate(ShardOperation::Detach {
             group: placed.group,
             replica: placed.replica,
             answer,
@@ -194,7 +194,7 @@ impl Process {
     pub(super) fn delete_replica(&mut self, placed: &Placed) {
         let (answer, _) = oneshot::channel();
         let found = self.aside.remove(&placed.replica);
-        self.operate(Operation::Delete {
+        self.operate(ShardOperation::Delete {
             group: placed.group,
             replica: placed.replica,
             found,
@@ -210,7 +210,7 @@ impl Process {
         }
     }
 
-    pub(super) fn operate(&mut self, operation: Operation<Replica>) {
+    pub(super) fn operate(&mut self, operation: ShardOperation<GroupMachine>) {
         self.inbox.operations.push(operation);
     }
 
@@ -308,7 +308,7 @@ fn build(
     applied: &AppliedState,
     shared: Arc<PartitionShared>,
     bug: Option<Bug>,
-) -> Result<Replica, String> {
+) -> Result<GroupMachine, String> {
     let mut snapshot = applied.snapshot.clone();
     if bug == Some(Bug::ProducersNotInSnapshot) && !snapshot.is_empty() {
         let whole = PartitionSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
@@ -319,7 +319,7 @@ fn build(
         snapshot = without.encode_to_vec().into();
     }
     PartitionReplica::new(&snapshot, Limits::default(), shared)
-        .map(|replica| Replica::Partition(Box::new(replica)))
+        .map(|replica| GroupMachine::Partition(Box::new(replica)))
         .map_err(|error| error.to_string())
 }
 
@@ -327,10 +327,10 @@ fn build(
 fn build_coordinator(
     applied: &AppliedState,
     shared: Arc<PartitionShared>,
-) -> Result<Replica, String> {
+) -> Result<GroupMachine, String> {
     let (limits, view) = (coordinator::Limits::default(), Arc::default());
     CoordinatorReplica::new(&applied.snapshot, limits, view)
-        .map(|replica| Replica::Coordinator {
+        .map(|replica| GroupMachine::Coordinator {
             replica: Box::new(replica),
             shared,
         })

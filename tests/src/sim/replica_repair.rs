@@ -5,8 +5,8 @@
 //! its place once a majority without it keeps up with a leader. The change is a move like any
 //! other, except that the new one mostly comes to the same broker.
 
-use highwater_broker::partition::Standing;
-use highwater_broker::raft::{Failure, FailureKind, GroupId, Operation, ReplicaId};
+use highwater_broker::partition::PartitionRole;
+use highwater_broker::raft::{Failure, FailureKind, GroupId, ReplicaId, ShardOperation};
 use highwater_storage::{Frame, LogId, Offset};
 
 use super::durable;
@@ -55,7 +55,7 @@ impl World {
         let met = process.store.health().damaged_logs;
         let mut stopped = Vec::new();
         for (group, hosted) in process.hosted() {
-            let is_running = hosted.shared.standing() != Standing::Quarantined;
+            let is_running = hosted.shared.role() != PartitionRole::Quarantined;
             let is_met = |(log, _): &&(LogId, _)| *log == LogId(hosted.replica.0);
             let reason = met.iter().find(is_met).filter(|_| is_running);
             stopped.extend(reason.map(|(_, reason)| (*group, hosted.replica, reason)));
@@ -64,7 +64,7 @@ impl World {
         for (group, replica, reason) in stopped {
             if self.voters_of(group) > 1 {
                 let reason = format!("a reader met damage: {reason}");
-                operations.push(Operation::Fail { replica, reason });
+                operations.push(ShardOperation::Fail { replica, reason });
             }
         }
         if let Some(process) = &mut self.nodes[id.0].process

@@ -1,10 +1,10 @@
 //! What the simulated clients do: produce, read, trim.
 
 use highwater_broker::coordinator;
-use highwater_broker::partition::{self, Response, Standing};
+use highwater_broker::partition::{self, PartitionRole, Response};
 use highwater_broker::raft::machine::Refusal;
 use highwater_broker::raft::{GroupId, Outcome, ReplicaId};
-use highwater_broker::replica::{self, Replica};
+use highwater_broker::replica::{self, GroupMachine};
 use highwater_proto::ProducerId;
 use highwater_storage::{Error as StorageError, Offset};
 
@@ -158,7 +158,7 @@ impl World {
         &mut self,
         id: NodeId,
         attempt: AttemptId,
-        outcome: Outcome<Replica>,
+        outcome: Outcome<GroupMachine>,
     ) -> Checked {
         let Some(asked) = self.attempts.get(&attempt).cloned() else {
             return Ok(());
@@ -407,7 +407,7 @@ impl World {
             let hosted = process.and_then(|process| process.hosted().get(&group));
             let shared = hosted.map(|hosted| &hosted.shared);
             let leads =
-                shared.is_some_and(|shared| matches!(shared.standing(), Standing::Serving { .. }));
+                shared.is_some_and(|shared| matches!(shared.role(), PartitionRole::Serving { .. }));
             if leads || waits_for_all {
                 lowest = lowest.min(shared.map_or(0, |shared| shared.high_watermark().0));
             }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_broker::partition::Standing;
+use highwater_broker::partition::PartitionRole;
 use highwater_broker::raft::{DiskRead, Members, PeerMessage, ReplicaId};
 
 use super::ageing::Ageing;
@@ -405,20 +405,20 @@ impl World {
         let mut news = Vec::new();
         for (group, hosted) in process.hosted() {
             let shared = &hosted.shared;
-            match shared.standing() {
-                Standing::Serving { term } => {
+            match shared.role() {
+                PartitionRole::Serving { term } => {
                     if self.witness.leads(*group, term, hosted.replica)? {
                         news.push((*group, hosted.replica, term));
                     }
                     let marks = (shared.high_watermark(), shared.log_start());
                     self.witness.showed(*group, term, marks)?;
                 }
-                Standing::Opening { term } => {
+                PartitionRole::Opening { term } => {
                     if self.witness.leads(*group, term, hosted.replica)? {
                         news.push((*group, hosted.replica, term));
                     }
                 }
-                Standing::Quarantined if !node.is_excused => {
+                PartitionRole::Quarantined if !node.is_excused => {
                     let status = process.shard.status(*group);
                     let failure = status.and_then(|status| status.failure);
                     if self.damaged.contains(&hosted.replica)
@@ -432,7 +432,7 @@ impl World {
                         format!("{id} quarantined replica {}: {reason}", hosted.replica.0),
                     );
                 }
-                Standing::Following { .. } | Standing::Quarantined => {}
+                PartitionRole::Following { .. } | PartitionRole::Quarantined => {}
             }
         }
         for (group, replica, term) in news {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use highwater_client::{Client, Compression, ConsumedRecord, Producer, Record, Start};
+use highwater_client::{Client, Compression, ConsumedRecord, Producer, Record, StartOffset};
 use highwater_proto::Offset;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -225,7 +225,7 @@ async fn consume(
 ) -> Result<(), highwater_client::Error> {
     let mut builder = client.consumer();
     for place in places {
-        builder = builder.assign(&topic, place.partition.0, Start::Earliest);
+        builder = builder.assign(&topic, place.partition.0, StartOffset::Earliest);
     }
     let mut consumer = builder.build().await?;
     loop {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use highwater_client::{Admin, Client, Reassignment, Record, Start};
+use highwater_client::{Admin, Client, Reassignment, Record, StartOffset};
 use highwater_tests::cluster::Cluster;
 
 use crate::controller_damage::{offline_recover, reasons};
@@ -78,7 +78,7 @@ fn fill(scene: &Scene) -> Vec<String> {
 fn values(scene: &Scene, client: &Client) -> Vec<String> {
     scene.runtime.block_on(async {
         let consumer = client.consumer();
-        let consumer = consumer.assign("events", 0, Start::Earliest).build();
+        let consumer = consumer.assign("events", 0, StartOffset::Earliest).build();
         let mut consumer = consumer.await.unwrap();
         let mut values = Vec::new();
         while values.len() < RECORDS {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 
 use highwater_client::{
-    Admin, Client, LostPartition, Offset, Producer, Reason, Reassignment, Record, Start,
+    Admin, Client, OfflinePartition, Offset, Producer, Reason, Reassignment, Record, StartOffset,
 };
 use highwater_proto::v1;
 use highwater_tests::cluster::Cluster;
@@ -41,7 +41,7 @@ pub(crate) fn findings(scene: &Scene, reason: &str) -> Vec<v1::HealthFinding> {
     all.filter(|finding| finding.reason == reason).collect()
 }
 
-pub(crate) fn lost(scene: &Scene, admin: &Admin) -> Vec<LostPartition> {
+pub(crate) fn lost(scene: &Scene, admin: &Admin) -> Vec<OfflinePartition> {
     scene.wait_for("an answer of all that are up", || {
         scene.runtime.block_on(admin.lost_partitions(&[])).ok()
     })
@@ -54,14 +54,14 @@ pub(crate) fn lost_with(
     admin: &Admin,
     gone: &[u32],
     count: usize,
-) -> Vec<LostPartition> {
+) -> Vec<OfflinePartition> {
     for broker in gone {
         name_as_lost(scene, admin, *broker);
     }
     let gone: BTreeSet<_> = gone.iter().collect();
     scene.wait_for("partitions that have lost these brokers alone", || {
         let doomed = lost(scene, admin);
-        let is_lost = |at: &LostPartition| {
+        let is_lost = |at: &OfflinePartition| {
             let mut silent = at.silent.iter();
             let lost: BTreeSet<_> = at.lost.iter().collect();
             lost == gone && silent.all(|silent| silent.lost_in.is_zero())
@@ -80,7 +80,7 @@ pub(crate) fn name_as_lost(scene: &Scene, admin: &Admin, broker: u32) {
 
 /// Lets a partition begin again. Who has just been elected controller has missed the lost brokers
 /// for less time than others.
-pub(crate) fn recover(scene: &Scene, admin: &Admin, partition: &LostPartition) {
+pub(crate) fn recover(scene: &Scene, admin: &Admin, partition: &OfflinePartition) {
     scene.wait_for("a partition to begin again", || {
         let recovering = admin.recover_partition(partition);
         let Err(error) = scene.runtime.block_on(recovering) else {
@@ -304,7 +304,7 @@ fn send(scene: &Scene, producer: &Producer, values: &[String]) -> Vec<u64> {
 fn values(scene: &Scene, client: &Client, count: usize) -> Vec<String> {
     scene.runtime.block_on(async {
         let consumer = client.consumer();
-        let consumer = consumer.assign("events", 0, Start::Earliest).build();
+        let consumer = consumer.assign("events", 0, StartOffset::Earliest).build();
         let mut consumer = consumer.await.unwrap();
         let mut values = Vec::new();
         while values.len() < count {

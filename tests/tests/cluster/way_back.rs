@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use highwater_client::{Admin, Client, LostPartition, Offset, Producer, Reassignment, Record};
+use highwater_client::{Admin, Client, OfflinePartition, Offset, Producer, Reassignment, Record};
 use highwater_tests::stamp::Place;
 
 use crate::controller_damage::offline_recover;
@@ -77,7 +77,7 @@ fn lose_two_disks(scene: &mut Scene, places: &[Place], each: u64) {
 }
 
 /// What is to begin again, once nothing of it has to be waited for.
-fn doomed(scene: &Scene, admin: &Admin) -> Vec<LostPartition> {
+fn doomed(scene: &Scene, admin: &Admin) -> Vec<OfflinePartition> {
     scene.wait_for("partitions that can begin again", || {
         let doomed = lost(scene, admin);
         let silent = doomed.iter().flat_map(|at| &at.silent);
@@ -109,7 +109,7 @@ fn records_and_groups_go_on_after_two_of_three_disks_are_gone() {
         name_as_lost(&scene, &admin, broker);
     }
     let doomed = doomed(&scene, &admin);
-    let of_group = |at: &&LostPartition| at.groups.iter().any(|group| group == GROUP);
+    let of_group = |at: &&OfflinePartition| at.groups.iter().any(|group| group == GROUP);
     let told: Vec<_> = doomed.iter().filter(of_group).collect();
     assert_eq!(told.len(), 1, "{doomed:?}");
     assert_eq!(told[0].topic, GROUPS_TOPIC);

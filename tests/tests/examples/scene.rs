@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use highwater_client::{Client, NewTopic, Start};
+use highwater_client::{Client, NewTopic, StartOffset};
 use highwater_tests::cluster::Cluster;
 use highwater_tests::process::Setup;
 use rustix::process::{Pid, Signal, kill_process};
@@ -92,7 +92,7 @@ impl Scene {
             let mut lines = Vec::new();
             let mut consumer = self.client.consumer();
             for partition in 0..PARTITIONS {
-                consumer = consumer.assign(topic, partition, Start::Earliest);
+                consumer = consumer.assign(topic, partition, StartOffset::Earliest);
             }
             let mut consumer = consumer.build().await.unwrap();
             let described = self.client.admin().describe_topic(topic).await.unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt;
-use highwater_client::{GroupPartition, MemberDescription, Offset, Record, Start};
+use highwater_client::{GroupPartition, MemberDescription, Offset, Record, StartOffset};
 
 use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
 
@@ -58,7 +58,9 @@ async fn who_seeks_goes_on_there_and_so_do_others() {
     let mut member = stage.member().await;
     receive(&mut member, 4).await;
     member.commit().await.unwrap();
-    member.seek(TOPIC, 0, Start::Offset(Offset(1))).unwrap();
+    member
+        .seek(TOPIC, 0, StartOffset::Offset(Offset(1)))
+        .unwrap();
     member.commit().await.unwrap();
     assert_eq!(
         stage.committed().await,

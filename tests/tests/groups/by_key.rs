@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use highwater_client::{ConsumedRecord, Offset, Processed, Start};
+use highwater_client::{ConsumedRecord, Offset, Processed, StartOffset};
 use tokio::sync::{AcquireError, Semaphore};
 
 use crate::stage::{Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, until};
@@ -230,7 +230,7 @@ async fn stuck_keys_hold_up_their_partitions_and_no_other() {
     let consumer = stage.client.consumer().buffer_bytes(BUFFER);
     let mut consumer = consumer.partition_fetch_bytes(BUFFER);
     for partition in 0..4 {
-        consumer = consumer.assign(TOPIC, partition, Start::Earliest);
+        consumer = consumer.assign(TOPIC, partition, StartOffset::Earliest);
     }
     let mut consumer = consumer.build().await.unwrap();
     let gate = Arc::new(Semaphore::new(0));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_client::{GroupConsumer, Offset, Start};
+use highwater_client::{GroupConsumer, Offset, StartOffset};
 
 use crate::stage::{Stage, TOPIC, places, receive, turn_until};
 
@@ -82,7 +82,9 @@ async fn what_is_not_done_when_its_partition_is_given_away_comes_to_the_next_own
 async fn what_was_received_before_a_seek_does_not_hold_up_what_is_committed() {
     let (stage, mut member) = scene(true).await;
     receive(&mut member, 1).await;
-    member.seek(TOPIC, 0, Start::Offset(Offset(2))).unwrap();
+    member
+        .seek(TOPIC, 0, StartOffset::Offset(Offset(2)))
+        .unwrap();
     let received = receive(&mut member, 1).await;
     member.done(&received[0]);
     member.commit().await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use highwater_client::{GroupConsumerBuilder, Offset, OffsetReset, Reason, Record, Start};
+use highwater_client::{GroupConsumerBuilder, Offset, OffsetReset, Reason, Record, StartOffset};
 
 use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until};
 
@@ -90,7 +90,9 @@ async fn add_partitions(stage: &Stage, total: u32) {
     let admin = stage.client.admin();
     admin.add_partitions(TOPIC, total).await.unwrap();
     // The client knows of them from here on.
-    let added = admin.find_offset(TOPIC, total - 1, Start::Latest).await;
+    let added = admin
+        .find_offset(TOPIC, total - 1, StartOffset::Latest)
+        .await;
     assert_eq!(added.unwrap().offset, Offset(0));
 }
 

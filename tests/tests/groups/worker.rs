@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_client::{ConsumedRecord, ProcessingError, Start};
+use highwater_client::{ConsumedRecord, ProcessingError, StartOffset};
 use tokio::sync::Notify;
 
 use crate::stage::{Diary, Stage, in_time};
@@ -37,7 +37,10 @@ async fn what_fails_is_tried_again_and_put_aside_and_the_rest_is_done() {
         }
     });
     let worker = worker.retry(1, Duration::from_millis(1)).dead_letter(DEAD);
-    let dead = stage.client.consumer().assign(DEAD, 0, Start::Earliest);
+    let dead = stage
+        .client
+        .consumer()
+        .assign(DEAD, 0, StartOffset::Earliest);
     let mut dead = dead.build().await.unwrap();
     // It stops when the last record has begun and the one that fails was put aside.
     let stopped = async {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_client::{Client, Error, Moves, NewTopic, Record, Start};
+use highwater_client::{Client, Error, Moves, NewTopic, Record, StartOffset};
 use highwater_tests::workload::PATIENCE;
 use tokio::runtime::Runtime;
 
@@ -49,7 +49,10 @@ impl Wanderer {
     }
 
     async fn read(&self) -> Result<(), Error> {
-        let consumer = self.client.consumer().assign(TOPIC, 0, Start::Earliest);
+        let consumer = self
+            .client
+            .consumer()
+            .assign(TOPIC, 0, StartOffset::Earliest);
         let mut consumer = consumer.build().await?;
         for number in 0..RECORDS {
             let record = consumer.recv().await?;

@@ -5,11 +5,11 @@ use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use wire::controller_service_client::ControllerServiceClient;
 
-use super::{ControllerClient, Place, not_controller};
+use super::{ControllerClient, ControllerLocation, not_controller};
 use crate::controller::wire::encode_cluster_id;
-use crate::controller::{CONTROLLER_GROUP, Replica};
+use crate::controller::{CONTROLLER_GROUP, ReplicaAssignment};
 use crate::raft::machine::Role;
-use crate::raft::{GroupId, Operation, ReplicaId};
+use crate::raft::{GroupId, ReplicaId, ShardOperation};
 
 impl ControllerClient {
     /// The state of the controller group, from its leader.
@@ -19,7 +19,7 @@ impl ControllerClient {
     pub(crate) async fn quorum(&self) -> Result<wire::DescribeQuorumResponse, ApiError> {
         // This waits for an election, and for this broker to know all members.
         self.read_barrier().await?;
-        let Place::At(broker) = self.place() else {
+        let ControllerLocation::At(broker) = self.place() else {
             return self.quorum_here().await;
         };
         let mut request = tonic::Request::new(wire::DescribeQuorumRequest {
@@ -39,7 +39,7 @@ impl ControllerClient {
         let status = self.shards.status(CONTROLLER_GROUP).await.ok().flatten();
         let status = status.filter(|status| matches!(status.role, Role::Leader { .. }));
         let status = status.ok_or_else(|| not_controller("another one was elected"))?;
-        let member = |replica: Replica| {
+        let member = |replica: ReplicaAssignment| {
             let (matched, silence_ms) = if replica.id == status.replica {
                 (status.commit.0, 0)
             } else {
@@ -105,7 +105,7 @@ impl ControllerClient {
         to: ReplicaId,
     ) -> Result<(), ApiError> {
         self.shards
-            .operate(group, Operation::TransferLeader { group, to })
+            .operate(group, ShardOperation::TransferLeader { group, to })
             .map_err(|error| ApiError::new(Reason::Throttled, error.to_string()))
     }
 }

@@ -45,7 +45,7 @@ impl ControllerClient {
         &self,
         topic: TopicId,
         index: PartitionIndex,
-        replica: controller::Replica,
+        replica: controller::ReplicaAssignment,
     ) -> Trace {
         let broker = replica.broker;
         let of_use = |is_of_use| match is_of_use {

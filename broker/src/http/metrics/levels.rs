@@ -9,10 +9,10 @@ use crate::cluster::Partitions;
 use crate::health::{Health, HealthState, Readiness};
 use crate::metrics::Catalog;
 use crate::net::{Connections, ListenerName};
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::raft::Shards;
 use crate::raft::machine::Role;
-use crate::replica::{HostedCoordinator, HostedPartitions, Replica};
+use crate::replica::{GroupMachine, HostedCoordinator, HostedPartitions};
 use crate::tls::Tls;
 
 /// Where levels are read. Complete once the broker has started.
@@ -21,7 +21,7 @@ pub(crate) struct Sources {
     pub(crate) budget: Budget,
     pub(crate) partitions: Partitions,
     pub(crate) health: Arc<Health>,
-    pub(crate) shards: Shards<Replica>,
+    pub(crate) shards: Shards<GroupMachine>,
     /// By the listener's name.
     pub(crate) connections: Vec<(ListenerName, Connections)>,
     pub(crate) tls: Option<Tls>,
@@ -329,14 +329,14 @@ impl Levels {
             let segments = partition.reader.segments();
             bytes += segments.iter().map(|segment| segment.bytes).sum::<u64>();
             count += segments.len();
-            let state = match partition.shared.standing() {
-                Standing::Serving { .. } => 0,
-                Standing::Opening { .. } => 1,
-                Standing::Following {
+            let state = match partition.shared.role() {
+                PartitionRole::Serving { .. } => 0,
+                PartitionRole::Opening { .. } => 1,
+                PartitionRole::Following {
                     leader: Some(_), ..
                 } => 2,
-                Standing::Following { leader: None, .. } => 3,
-                Standing::Quarantined => 4,
+                PartitionRole::Following { leader: None, .. } => 3,
+                PartitionRole::Quarantined => 4,
             };
             states[state].1 += 1;
         }
@@ -349,7 +349,7 @@ impl Levels {
 
     fn read_coordinators(&self, partitions: &HostedPartitions) {
         let leads =
-            |coordinator: &&HostedCoordinator| coordinator.partition.shared.standing().is_serving();
+            |coordinator: &&HostedCoordinator| coordinator.partition.shared.role().is_serving();
         let led: Vec<_> = partitions.coordinators().filter(leads).collect();
         let sum = |count: fn(&HostedCoordinator) -> usize| {
             level(led.iter().map(|one| count(one)).sum::<usize>())
@@ -361,7 +361,7 @@ impl Levels {
             .set(sum(|coordinator| coordinator.view.members()));
     }
 
-    fn read_shards(&self, shards: &Shards<Replica>) {
+    fn read_shards(&self, shards: &Shards<GroupMachine>) {
         for (number, mailbox) in shards.mailboxes().enumerate() {
             let shard = number.to_string();
             let labels = &[shard.as_str()];

@@ -16,13 +16,13 @@ use super::*;
 use crate::Broker;
 use crate::controller::Listener;
 use crate::peer::PEER_LISTENER;
-use crate::tls::testing::{Authority, Place};
+use crate::tls::testing::{Authority, CertificateFolder};
 
 /// A broker that shows a certificate of the authority to others.
 struct Running {
     broker: Broker,
     address: SocketAddr,
-    _files: Place,
+    _files: CertificateFolder,
 }
 
 impl Running {
@@ -37,7 +37,7 @@ impl Running {
         authority: &Authority,
         seeds: &str,
     ) -> Self {
-        let files = Place::new(id, &[&format!("broker-{id}")], authority);
+        let files = CertificateFolder::new(id, &[&format!("broker-{id}")], authority);
         let tls = files.config.server.tls.clone();
         let broker = Broker::builder()
             .in_memory()
@@ -64,7 +64,7 @@ fn listener() -> TcpListener {
 
 /// A connection to broker 1 with the certificate of another one.
 async fn connect_as(id: u32, authority: &Authority, address: SocketAddr) -> Channel {
-    let tls = Place::new(id, &[&format!("broker-{id}")], authority).tls();
+    let tls = CertificateFolder::new(id, &[&format!("broker-{id}")], authority).tls();
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let dial = tls.dial(BrokerId(1));
     endpoint.connect_with_connector(dial).await.unwrap()

@@ -19,7 +19,7 @@ use crate::health::{HealthFinding, HealthState, finding};
 use crate::node::joining::Registered;
 use crate::node::stale_directory::{Testimony, Verdict};
 use crate::node::{Error, blocking, joining};
-use crate::raft::{FoundLog, Members, Operation, ReplicaId};
+use crate::raft::{FoundLog, Members, ReplicaId, ShardOperation};
 
 /// Why a replica in an old copy of the data directory is of no use.
 const STALE_DIRECTORY: &str = "the data directory was set back to an old copy";
@@ -79,7 +79,7 @@ impl ControllerStart<'_> {
         self.lose(lost, &reason);
         loop {
             if let Some(replica) = self.ask_for_another(&reason).await? {
-                if self.succession.is_none() {
+                if self.new_cluster_id.is_none() {
                     findings.push(self.told(&reason));
                 }
                 replaced.extend(newest);
@@ -108,7 +108,7 @@ impl ControllerStart<'_> {
         logs: &ControllerLogs,
         testimony: Option<&Testimony>,
     ) -> Result<Option<String>, Error> {
-        if self.succession.is_some() {
+        if self.new_cluster_id.is_some() {
             return Ok(Some("the cluster goes on as another one".to_owned()));
         }
         if let Some(damage) = &logs.damage {
@@ -289,7 +289,7 @@ impl ControllerStart<'_> {
                 },
                 () = self.quarantined() => (own, "it failed; the log of this process says more".to_owned()),
             };
-            self.lay_aside(own).await?;
+            self.detach(own).await?;
             findings.push(self.told(&reason));
             let old = Replaced {
                 replica: own,
@@ -338,14 +338,14 @@ impl ControllerStart<'_> {
     }
 
     /// Stops the replica, so that another one of the group can start.
-    async fn lay_aside(&self, replica: ReplicaId) -> Result<(), Error> {
+    async fn detach(&self, replica: ReplicaId) -> Result<(), Error> {
         let group = CONTROLLER_GROUP;
-        let laid_aside = self.shards.ask(group, |answer| Operation::LayAside {
+        let detached = self.shards.ask(group, |answer| ShardOperation::Detach {
             group,
             replica,
             answer,
         });
-        Ok(laid_aside.await?)
+        Ok(detached.await?)
     }
 
     /// Deletes logs of replicas that others have taken the place of. What is in them is in the
@@ -367,7 +367,7 @@ impl ControllerStart<'_> {
                 continue;
             }
             self.shards
-                .perform(CONTROLLER_GROUP, |answer| Operation::Delete {
+                .perform(CONTROLLER_GROUP, |answer| ShardOperation::Delete {
                     group: CONTROLLER_GROUP,
                     replica,
                     found,

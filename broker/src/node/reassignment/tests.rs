@@ -2,7 +2,7 @@ use highwater_proto::BrokerId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::controller::{Reassignment, Replica};
+use crate::controller::{Reassignment, ReplicaAssignment};
 use crate::node::testing::changed_by;
 
 const COMMIT: RaftIndex = RaftIndex(5_000);
@@ -13,8 +13,8 @@ fn ids(ids: &[u64]) -> Vec<ReplicaId> {
 }
 
 /// Each replica is on a broker of its own number.
-fn replicas(ids: &[u64]) -> Vec<Replica> {
-    let replica = |id: &u64| Replica {
+fn replicas(ids: &[u64]) -> Vec<ReplicaAssignment> {
+    let replica = |id: &u64| ReplicaAssignment {
         id: ReplicaId(*id),
         broker: BrokerId(u32::try_from(*id).unwrap()),
     };

@@ -9,7 +9,7 @@ use tracing::{error, info, warn};
 use super::{Reconciler, Running};
 use crate::controller::reconcile::{Location, StartReplica};
 use crate::controller::{Command, RecoveryReport};
-use crate::raft::{self, GroupId, LogSource, Operation};
+use crate::raft::{self, GroupId, LogSource, ShardOperation};
 
 /// How long a checkpoint is waited for that holds the new members. Later the next attempt waits
 /// again.
@@ -55,7 +55,7 @@ impl Reconciler {
         }
         self.parts
             .shards
-            .operate(group, Operation::CampaignIfCold { group })?;
+            .operate(group, ShardOperation::ElectIfNeeded { group })?;
         warn!(topic = %location.topic_id, partition = %location.partition, "partition recovered \
             from one replica; the other replicas were removed");
         Ok(())
@@ -72,7 +72,7 @@ impl Reconciler {
     /// Takes the log of a replica out of the group that it runs in.
     async fn release(&mut self, location: Location, old: GroupId) -> Result<(), raft::Error> {
         let shards = self.parts.shards.clone();
-        let releasing = shards.perform(old, |answer| Operation::Unload {
+        let releasing = shards.perform(old, |answer| ShardOperation::Unload {
             group: old,
             replica: location.replica,
             answer,

@@ -22,15 +22,15 @@ impl Items {
     /// say.
     pub(crate) fn refuse_repeated(&self) -> Result<(), ApiError> {
         let mut seen = BTreeSet::new();
-        let mut lawful = self.0.iter().flatten();
-        if lawful.all(|item| seen.insert(item.partition)) {
+        let mut valid = self.0.iter().flatten();
+        if valid.all(|item| seen.insert(item.partition)) {
             return Ok(());
         }
         Err(invalid("`offsets` names a partition twice"))
     }
 
     /// Those that are to be kept so far, with their places.
-    pub(crate) fn each_lawful(&self) -> impl Iterator<Item = (usize, &CommitItem)> {
+    pub(crate) fn each_valid(&self) -> impl Iterator<Item = (usize, &CommitItem)> {
         self.0
             .iter()
             .enumerate()
@@ -38,8 +38,8 @@ impl Items {
     }
 
     /// The same, taken.
-    pub(crate) fn lawful(&self) -> (Vec<usize>, Vec<CommitItem>) {
-        self.each_lawful()
+    pub(crate) fn valid(&self) -> (Vec<usize>, Vec<CommitItem>) {
+        self.each_valid()
             .map(|(at, item)| (at, item.clone()))
             .unzip()
     }

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use wire::watermark_service_client::WatermarkServiceClient;
 
 use super::Coordinators;
-use super::Place;
+use super::LocalCoordinator;
 use crate::cluster::{MAX_QUESTIONS, measure_lags};
 use crate::coordinator::{self, Command};
 
@@ -104,10 +104,10 @@ impl Coordinators {
         let (mut all, mut members) = (Vec::new(), BTreeMap::new());
         let hosted = self.partitions.hosted.load();
         for coordinator in hosted.coordinators() {
-            if !coordinator.partition.shared.standing().is_serving() {
+            if !coordinator.partition.shared.role().is_serving() {
                 continue;
             }
-            let place = Place {
+            let place = LocalCoordinator {
                 index: coordinator.partition.index,
                 coordinator: coordinator.clone(),
             };

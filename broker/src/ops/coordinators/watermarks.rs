@@ -15,7 +15,7 @@ use super::Coordinators;
 use super::items::Items;
 use crate::cluster::high_watermark;
 use crate::coordinator::CommitItem;
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 
 /// How long a partition's leader may take to answer.
 const LEADER_LIMIT: Duration = Duration::from_secs(10);
@@ -30,22 +30,22 @@ impl Coordinators {
         let hosted = self.partitions.hosted.load();
         let mut elsewhere = Elsewhere::new();
         let mut verdicts = Vec::new();
-        for (at, item) in items.each_lawful() {
+        for (at, item) in items.each_valid() {
             let here = hosted.get(item.partition.topic, item.partition.index);
             let expected = Offset(item.offset);
             if here.is_some_and(|here| here.shared.high_watermark() >= expected) {
                 continue;
             }
-            let leads = |standing| {
+            let leads = |role| {
                 !matches!(
-                    standing,
-                    Standing::Following {
+                    role,
+                    PartitionRole::Following {
                         leader: Some(_),
                         ..
                     }
                 )
             };
-            if let Some(here) = here.filter(|here| leads(here.shared.standing())) {
+            if let Some(here) = here.filter(|here| leads(here.shared.role())) {
                 verdicts.push((at, judge(high_watermark(here, expected).await, item)));
                 continue;
             }

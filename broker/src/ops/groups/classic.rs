@@ -12,7 +12,7 @@ use crate::coordinator::classic::{
     Action, Answer, Assigned, Identity, Join, Joined, Request, SyncGroup,
 };
 use crate::coordinator::{self, Command};
-use crate::ops::coordinators::{Place, unexpected};
+use crate::ops::coordinators::{LocalCoordinator, unexpected};
 use crate::ops::limits::within;
 
 impl Groups {
@@ -150,7 +150,7 @@ impl Groups {
 
     async fn act(
         &self,
-        place: &Place,
+        place: &LocalCoordinator,
         group: &Arc<str>,
         action: Action,
         bytes: usize,

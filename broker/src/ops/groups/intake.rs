@@ -10,7 +10,7 @@ use super::{Heartbeat, OffsetToCommit};
 use crate::access::Caller;
 use crate::config::GroupsConfig;
 use crate::coordinator::classic::Join;
-use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, Presence, Subscription};
+use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, HeartbeatKind, Subscription};
 use crate::ops::limits::within;
 
 /// Characters of ids of groups, members and instances: Kafka's bound for names of topics, which
@@ -83,10 +83,10 @@ pub(super) fn heartbeat(
     config: &GroupsConfig,
 ) -> Result<coordinator::Heartbeat, ApiError> {
     let presence = match beat.epoch {
-        0 => Presence::Join,
-        -1 => Presence::Leave,
-        -2 => Presence::LeaveForAWhile,
-        epoch => Presence::Stay(Epoch(u64::try_from(epoch).map_err(|_| {
+        0 => HeartbeatKind::Join,
+        -1 => HeartbeatKind::Leave,
+        -2 => HeartbeatKind::LeaveForAWhile,
+        epoch => HeartbeatKind::Stay(Epoch(u64::try_from(epoch).map_err(|_| {
             invalid("`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch that was answered last")
         })?)),
     };

@@ -17,7 +17,7 @@ use crate::controller::{Partition, Topic};
 use crate::health::{Health, HealthFinding};
 use crate::ops::metadata::{Sources, replica_brokers, with_sources};
 use crate::ops::named;
-use crate::partition::{Command, ProducerSummary, Response, Standing};
+use crate::partition::{Command, PartitionRole, ProducerSummary, Response};
 use crate::raft::ReplicaId;
 use crate::replica::{HostedPartition, PartitionName, unknown_topic};
 use crate::topic::config_keys::{self, Setting};
@@ -67,7 +67,7 @@ pub(crate) enum ReplicaStanding {
 /// A replica on this broker.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalReplica {
-    pub(crate) standing: ReplicaStanding,
+    pub(crate) role: ReplicaStanding,
     pub(crate) finding: Option<HealthFinding>,
     pub(crate) high_watermark: Offset,
     pub(crate) newest_timestamp_ms: Option<i64>,
@@ -194,7 +194,7 @@ fn describe(
     let in_sync = leader.map_or_else(Vec::new, |_| sources.leaders.in_sync(partition));
     let segments = here.map(|here| here.reader.segments()).unwrap_or_default();
     let offset = |of: fn(&HostedPartition) -> Offset| here.map(of).unwrap_or_default();
-    let has_failed = here.is_some_and(|here| here.shared.standing() == Standing::Quarantined);
+    let has_failed = here.is_some_and(|here| here.shared.role() == PartitionRole::Quarantined);
     PartitionDescription {
         index,
         leader,
@@ -214,7 +214,7 @@ fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> Lo
     let finding = health.finding_of(LogId(id.0));
     let Some(here) = here else {
         return LocalReplica {
-            standing: match finding {
+            role: match finding {
                 Some(_) => ReplicaStanding::Failed,
                 None => ReplicaStanding::Starting,
             },
@@ -224,19 +224,19 @@ fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> Lo
             leaderless_for: None,
         };
     };
-    let standing = match here.shared.standing() {
-        Standing::Serving { .. } => ReplicaStanding::Leading,
-        Standing::Opening { .. } => ReplicaStanding::Opening,
-        Standing::Following {
+    let role = match here.shared.role() {
+        PartitionRole::Serving { .. } => ReplicaStanding::Leading,
+        PartitionRole::Opening { .. } => ReplicaStanding::Opening,
+        PartitionRole::Following {
             leader: Some(_), ..
         } => ReplicaStanding::Following,
-        Standing::Following { leader: None, .. } => ReplicaStanding::Leaderless,
-        Standing::Quarantined => ReplicaStanding::Failed,
+        PartitionRole::Following { leader: None, .. } => ReplicaStanding::Leaderless,
+        PartitionRole::Quarantined => ReplicaStanding::Failed,
     };
     let segments = here.reader.segments().into_iter();
     let newest = segments.map(|segment| segment.max_timestamp_ms).max();
     LocalReplica {
-        standing,
+        role,
         finding,
         high_watermark: here.shared.high_watermark(),
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),

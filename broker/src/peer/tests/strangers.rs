@@ -207,7 +207,7 @@ async fn a_broker_pulls_frames_for_its_own_replicas_only() {
     ] {
         assert_eq!(ask(Some(hello(2)), change).await, Code::InvalidArgument);
     }
-    // Lawful, but nothing runs behind these brokers.
+    // Valid, but nothing runs behind these brokers.
     assert_eq!(ask(Some(hello(2)), |_| {}).await, Code::Unavailable);
 }
 

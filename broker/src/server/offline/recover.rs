@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_storage::{Opened, Part, Store, Succession};
+use highwater_storage::{NewClusterId, Opened, Part, Store};
 use uuid::Uuid;
 
 use super::{Stopped, is_confirmed, open_directory};
@@ -58,7 +58,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
             anyhow::bail!("nothing was changed");
         }
         let part = Part::Follows;
-        store.prepare_succession(Succession { cluster, part })?;
+        store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
         println!(
             "start the broker: it asks the seeds to take it into cluster {cluster}, with the partitions that it holds"
         );
@@ -78,12 +78,12 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
         anyhow::bail!("nothing was changed");
     }
     // Asked twice, the cluster that was announced first stays.
-    let cluster = match store.succession()? {
+    let cluster = match store.new_cluster_id()? {
         Some(known) if known.part == Part::Begins => known.cluster,
         _ => Uuid::new_v4(),
     };
     let part = Part::Begins;
-    store.prepare_succession(Succession { cluster, part })?;
+    store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
     println!(
         "start the broker: the cluster goes on as {cluster}. For each other broker that is to take part, stop it, and run \
          `highwater-broker recover --data-dir DIR --follow {cluster}` before it starts again"

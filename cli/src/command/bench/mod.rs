@@ -8,7 +8,7 @@ mod serve;
 use clap::Subcommand;
 use highwater_bench::{Answer, DiskOptions, Error, Target, Workload, measure_disk};
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
@@ -26,7 +26,7 @@ pub(crate) enum Command {
 }
 
 /// Runs a benchmark.
-pub(crate) async fn run(command: Command, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::Disk(options) => {
             let mut interrupts = Interrupts::listen()?;
@@ -41,7 +41,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<(), Failu
 
 /// Measures a broker with a topic; afterwards the topic is deleted and the broker stopped, where
 /// they were made for it.
-async fn measure(workload: &Workload, context: &Context) -> Result<(), Failure> {
+async fn measure(workload: &Workload, context: &CommandContext) -> Result<(), Failure> {
     // One listener for all of it, so that no signal comes between two.
     let mut interrupts = Interrupts::listen()?;
     let target = unless_interrupted(&mut interrupts, context, target(workload, context)).await?;
@@ -59,7 +59,7 @@ async fn measure(workload: &Workload, context: &Context) -> Result<(), Failure> 
 }
 
 /// The broker that is measured: one that runs already, or one that is started for it.
-async fn target(workload: &Workload, context: &Context) -> Result<Target, Failure> {
+async fn target(workload: &Workload, context: &CommandContext) -> Result<Target, Failure> {
     if workload.is_embedded() {
         return Ok(Target::embedded(workload).await?);
     }
@@ -70,7 +70,7 @@ async fn target(workload: &Workload, context: &Context) -> Result<Target, Failur
 /// Does it, unless Ctrl-C or SIGTERM comes first.
 async fn unless_interrupted<T>(
     interrupts: &mut Interrupts,
-    context: &Context,
+    context: &CommandContext,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let status = tokio::select! {
@@ -85,7 +85,7 @@ async fn unless_interrupted<T>(
 }
 
 /// Prints an answer; fails where records did.
-fn print(answer: Answer, context: &Context) -> Result<(), Failure> {
+fn print(answer: Answer, context: &CommandContext) -> Result<(), Failure> {
     context.answer(|| answer.text().to_owned(), || &answer)?;
     Ok(answer.check()?)
 }

@@ -6,7 +6,7 @@ use highwater_terminal::{Table, human_bytes};
 use serde::Serialize;
 
 use super::{Cluster, health};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// A broker, as JSON.
@@ -28,7 +28,7 @@ struct Broker {
 }
 
 /// Lists the brokers.
-pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let cluster = Cluster::describe(context, "cannot list the brokers").await?;
     cluster.note_silent(context);
     let controller = cluster.controller();

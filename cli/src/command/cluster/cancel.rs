@@ -4,7 +4,7 @@ use clap::Args;
 use highwater_terminal::parse_partition;
 
 use super::moves::{Planned, planned_table, wait};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::topic_names;
@@ -42,7 +42,7 @@ pub(crate) struct Options {
 }
 
 /// Undoes moves.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot cancel";
     let admin = context.connect(WHAT).await?.admin();
     let undone = match options.broker {

@@ -11,7 +11,7 @@ use highwater_diagnosis::question::{self, Silence};
 use highwater_terminal::{Table, human_bytes};
 use serde::Serialize;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The time between the two looks whose difference gives the rates.
@@ -32,7 +32,7 @@ struct Client {
 }
 
 /// Lists the connections of all brokers.
-pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let what = "cannot list the clients";
     let admin = context.connect_soon(what).await?.admin();
     let brokers = context.overview(&admin, what).await?.brokers;

@@ -8,7 +8,7 @@ use highwater_terminal::{Progress, counted};
 
 use super::moves::{Planned, planned_table, summary};
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -39,7 +39,7 @@ pub(crate) struct Options {
 }
 
 /// Decommissions a broker.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let broker = options.broker;
     let what = format!("cannot decommission broker {broker}");
     let admin = context.connect(&what).await?.admin();

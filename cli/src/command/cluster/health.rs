@@ -5,7 +5,7 @@ use highwater_terminal::{Table, counted};
 use serde::{Serialize, Serializer};
 
 use super::Cluster;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The health, as JSON.
@@ -31,7 +31,7 @@ fn serialize_state<S: Serializer>(state: &HealthState, to: S) -> Result<S::Ok, S
 }
 
 /// Shows what needs attention. That something does not work is a failure of this command.
-pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let cluster = Cluster::describe(context, "cannot ask for the cluster's health").await?;
     let state = state(&cluster);
     let health = Health {

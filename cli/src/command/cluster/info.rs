@@ -8,7 +8,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{Cluster, health};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The cluster, as JSON.
@@ -29,7 +29,7 @@ struct Info {
 }
 
 /// Shows the cluster as its brokers see it.
-pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let cluster = Cluster::describe(context, "cannot describe the cluster").await?;
     let metadata = &cluster.metadata;
     let versions: BTreeSet<&str> = cluster.answers().map(|one| one.version.as_str()).collect();

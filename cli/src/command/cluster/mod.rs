@@ -16,7 +16,7 @@ mod trust_clock;
 
 use clap::Subcommand;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use survey::Cluster;
 
@@ -51,7 +51,7 @@ pub(crate) enum Command {
 }
 
 /// Runs a command about the cluster.
-pub(crate) async fn run(command: Command, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::Info => info::run(context).await,
         Command::Health => health::run(context).await,

@@ -8,7 +8,7 @@ use highwater_client::{Admin, Moves, OngoingMove, PlannedMove};
 use highwater_terminal::{Progress, Table, parse_partition};
 use serde::Serialize;
 
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::topic_names;
@@ -68,7 +68,7 @@ impl From<PlannedMove> for Planned {
 }
 
 /// Moves a partition.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let Options {
         topic,
         partition,
@@ -187,7 +187,7 @@ impl From<Move> for Moving {
 }
 
 /// Shows what is under way.
-pub(crate) async fn list(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn list(context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot list the moves";
     let admin = context.connect(WHAT).await?.admin();
     let moves = View::new(&admin, context).moves(None).await;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::{Admin, LostPartition, SilentBroker};
+use highwater_client::{Admin, OfflinePartition, SilentBroker};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -66,7 +66,7 @@ struct MayBeBack {
 }
 
 impl Row {
-    fn of(lost: &LostPartition) -> Self {
+    fn of(lost: &OfflinePartition) -> Self {
         let survivor = lost.survivor.as_ref();
         Self {
             topic: lost.topic.clone(),
@@ -89,13 +89,13 @@ impl Row {
 }
 
 /// The brokers that do not count as lost yet.
-fn may_be_back(lost: &LostPartition) -> impl Iterator<Item = &SilentBroker> {
+fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
     let silent = lost.silent.iter();
     silent.filter(|silent| !silent.lost_in.is_zero())
 }
 
 /// Shows what would be lost, asks, and lets the partitions begin again, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let lost = if options.dry_run {
         let lost = look(&admin, &options.topics).await?;
@@ -125,11 +125,11 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     answer(&recovered, context)
 }
 
-fn tell(notes: impl IntoIterator<Item = String>, context: &Context) {
+fn tell(notes: impl IntoIterator<Item = String>, context: &CommandContext) {
     notes.into_iter().for_each(|note| context.note(&note));
 }
 
-async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<LostPartition>, Failure> {
+async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<OfflinePartition>, Failure> {
     let lost = admin.lost_partitions(topics).await;
     lost.map_err(|error| explain(WHAT, &error))
 }
@@ -139,8 +139,8 @@ async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<LostPartition>, Fa
 async fn await_loss(
     admin: &Admin,
     topics: &[String],
-    context: &Context,
-) -> Result<Vec<LostPartition>, Failure> {
+    context: &CommandContext,
+) -> Result<Vec<OfflinePartition>, Failure> {
     let began = Instant::now();
     let mut told = Vec::new();
     loop {
@@ -169,7 +169,7 @@ async fn await_loss(
 }
 
 /// For which brokers is waited, and how that ends sooner.
-fn waits(lost: &[LostPartition]) -> Vec<String> {
+fn waits(lost: &[OfflinePartition]) -> Vec<String> {
     let silent = lost.iter().flat_map(may_be_back);
     let silent: BTreeMap<_, _> = silent.map(|silent| (silent.broker, silent)).collect();
     let told = silent.values().map(|silent| {
@@ -185,7 +185,7 @@ fn waits(lost: &[LostPartition]) -> Vec<String> {
 }
 
 /// Which consumer groups may read records again.
-fn older_offsets(lost: &[LostPartition]) -> Option<String> {
+fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     let count: u64 = lost.iter().map(|lost| u64::from(lost.group_count)).sum();
     let mut groups: Vec<_> = lost.iter().flat_map(|lost| &lost.groups).collect();
     groups.sort_unstable();
@@ -207,7 +207,11 @@ fn older_offsets(lost: &[LostPartition]) -> Option<String> {
     })
 }
 
-async fn recover(admin: &Admin, lost: Vec<LostPartition>, context: &Context) -> Vec<LostPartition> {
+async fn recover(
+    admin: &Admin,
+    lost: Vec<OfflinePartition>,
+    context: &CommandContext,
+) -> Vec<OfflinePartition> {
     let mut recovered = Vec::new();
     for partition in lost {
         match admin.recover_partition(&partition).await {
@@ -222,12 +226,12 @@ async fn recover(admin: &Admin, lost: Vec<LostPartition>, context: &Context) -> 
     recovered
 }
 
-fn answer(lost: &[LostPartition], context: &Context) -> Result<(), Failure> {
+fn answer(lost: &[OfflinePartition], context: &CommandContext) -> Result<(), Failure> {
     let rows: Vec<Row> = lost.iter().map(Row::of).collect();
     context.answer(|| table(lost), || &rows)
 }
 
-fn nothing_left(lost: &LostPartition) -> Failure {
+fn nothing_left(lost: &OfflinePartition) -> Failure {
     let what = format!(
         "cannot recover partition {} of topic \"{}\"",
         lost.partition, lost.topic
@@ -246,7 +250,7 @@ fn nothing_left(lost: &LostPartition) -> Failure {
     failure.remedy("start one of these brokers with its data directory; or delete the topic")
 }
 
-fn question(lost: &[LostPartition]) -> String {
+fn question(lost: &[OfflinePartition]) -> String {
     format!(
         "Records acknowledged after the log ends shown above will be lost permanently, and the brokers listed \
          as lost must never return with their data. Recover {}?",
@@ -254,7 +258,7 @@ fn question(lost: &[LostPartition]) -> String {
     )
 }
 
-fn table(lost: &[LostPartition]) -> String {
+fn table(lost: &[OfflinePartition]) -> String {
     if lost.is_empty() {
         return String::new();
     }
@@ -289,7 +293,7 @@ fn table(lost: &[LostPartition]) -> String {
 }
 
 /// Whether the partition holds no records, but what consumer groups committed.
-fn is_coordinator(partition: &LostPartition) -> bool {
+fn is_coordinator(partition: &OfflinePartition) -> bool {
     partition.topic == GROUPS_TOPIC
 }
 

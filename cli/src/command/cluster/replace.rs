@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -34,7 +34,7 @@ struct Replaceable {
 }
 
 /// Lets a broker be replaced.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let broker = options.broker;
     let what = format!("cannot let broker {broker} be replaced");
     let admin = context.connect(&what).await?.admin();

@@ -7,7 +7,7 @@ use highwater_client::Admin;
 use highwater_client::protocol::{Broker, ClusterMetadata, DescribeClusterResponse};
 use highwater_diagnosis::question::{self, Silence, as_others_see_it, join_address};
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The cluster, as all of its brokers together describe it.
@@ -25,7 +25,7 @@ type Leaders = HashMap<(String, u32), Option<u32>>;
 
 impl Cluster {
     /// Asks each broker, in order to do `what`.
-    pub(super) async fn describe(context: &Context, what: &str) -> Result<Self, Failure> {
+    pub(super) async fn describe(context: &CommandContext, what: &str) -> Result<Self, Failure> {
         let admin = context.connect_soon(what).await?.admin();
         let metadata = context.overview(&admin, what).await?;
         let brokers = question::describe_brokers(&admin, &metadata.brokers);
@@ -55,7 +55,7 @@ impl Cluster {
     }
 
     /// Tells the user of them where the answer has no room for it.
-    pub(super) fn note_silent(&self, context: &Context) {
+    pub(super) fn note_silent(&self, context: &CommandContext) {
         for (broker, what) in self.silent() {
             context.note(&format!("broker {broker} at {what}"));
         }

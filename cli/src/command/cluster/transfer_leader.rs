@@ -4,7 +4,7 @@ use clap::Args;
 use highwater_terminal::parse_partition;
 use serde::Serialize;
 
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::failure::Failure;
 use crate::topic_names;
 
@@ -36,7 +36,7 @@ struct Transferred {
 }
 
 /// Has another broker lead.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let Options {
         topic,
         partition,

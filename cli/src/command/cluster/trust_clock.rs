@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -28,7 +28,7 @@ struct Trusted {
 }
 
 /// Has a broker trust its clock.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let broker = options.broker;
     let what = format!("cannot have broker {broker} trust its clock");
     let admin = context.connect(&what).await?.admin();

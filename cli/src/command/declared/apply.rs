@@ -10,7 +10,7 @@ use super::request::{Mode, failed, request};
 use super::sources::Sources;
 use super::survey;
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::retention_change::records_lost;
@@ -39,7 +39,7 @@ pub(crate) struct Options {
 }
 
 /// Makes the topics what the files say.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let declared = options.sources.read(WHAT)?;
     let admin = context.connect(WHAT).await?.admin();
     let plan = survey::find_plan(&options.sources, &admin, &declared, WHAT, context).await?;
@@ -86,7 +86,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 }
 
 /// Takes the steps one by one; one that fails is reported, and the others are taken nevertheless.
-async fn carry_out(admin: &Admin, plan: Plan, context: &Context) -> Vec<Step> {
+async fn carry_out(admin: &Admin, plan: Plan, context: &CommandContext) -> Vec<Step> {
     let progress = Progress::of_items(plan.steps.len() as u64);
     let mut done = Vec::new();
     for mut step in plan.steps {
@@ -104,7 +104,7 @@ async fn carry_out(admin: &Admin, plan: Plan, context: &Context) -> Vec<Step> {
     done
 }
 
-fn tell_what_follows(done: &[Step], context: &Context) {
+fn tell_what_follows(done: &[Step], context: &CommandContext) {
     let is_any = |is: fn(&Action) -> bool| done.iter().any(|step| is(&step.action));
     if is_any(|action| matches!(action, Action::AddPartitions { .. })) {
         context.note(

@@ -5,7 +5,7 @@ use clap::Args;
 use super::report::{by_topic, summary, text};
 use super::sources::Sources;
 use super::survey;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::exit_status::ExitStatus;
 use crate::failure::Failure;
 
@@ -30,7 +30,7 @@ pub(crate) struct Options {
 }
 
 /// Shows what `highwater apply` would change.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let declared = options.sources.read(WHAT)?;
     let admin = context.connect(WHAT).await?.admin();
     let plan = survey::find_plan(&options.sources, &admin, &declared, WHAT, context).await?;

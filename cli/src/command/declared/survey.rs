@@ -10,7 +10,7 @@ use super::file::Declared;
 use super::plan::{Existing, Plan, Setting, plan};
 use super::request::{Mode, failed, request};
 use super::sources::Sources;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -24,7 +24,7 @@ pub(super) async fn find_plan(
     admin: &Admin,
     declared: &[Declared],
     what: &str,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<Option<Plan>, Failure> {
     let existing = look(admin, declared, sources.prune).await;
     let existing = existing.map_err(|error| explain(what, &error))?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::selection::Selection;
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -36,7 +36,7 @@ struct Deleted {
 }
 
 /// Deletes the groups, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let mut doomed = Vec::new();
     for group in options.selection.names(&admin).await? {

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use highwater_client::protocol::{
     CommittedOffset, DescribedGroup, GroupMember, MemberState, TopicPartitions,
 };
-use highwater_client::{Admin, Error, Offset, Start};
+use highwater_client::{Admin, Error, Offset, StartOffset};
 use highwater_diagnosis::age::{since, span};
 use highwater_diagnosis::now_ms;
 use highwater_terminal::{Summary, Table, section};
@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::selection::Selection;
 use super::state_text;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -80,7 +80,7 @@ struct Partition {
 }
 
 /// Describes each group.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot describe groups").await?.admin();
     let mut described = Vec::new();
     for group in options.selection.names(&admin).await? {
@@ -143,7 +143,9 @@ async fn partitions(
         let place = (topic.clone(), partition);
         let (committed, member) = (committed.get(&place).copied(), members.get(&place).cloned());
         async move {
-            let end = admin.find_offset(&topic, partition, Start::Latest).await;
+            let end = admin
+                .find_offset(&topic, partition, StartOffset::Latest)
+                .await;
             let end = end.ok().map(|found| found.offset.0);
             let lag = end
                 .zip(committed)

@@ -7,7 +7,7 @@ use regex::Regex;
 use serde::Serialize;
 
 use super::selection::Selection;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::verdict_table::verdict_table;
@@ -34,7 +34,7 @@ fn whole_name(text: &str) -> Result<Regex, regex::Error> {
 }
 
 /// Explains the groups, each for itself. What is wrong with one is no failure of this command.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect_soon("cannot explain groups").await?.admin();
     let mut of_groups = Vec::new();
     for group in options.selection.names(&admin).await? {

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::selection::OptionalSelection;
 use super::state_text;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::near_names::near_names;
@@ -57,7 +57,7 @@ impl From<ListedGroup> for Listed {
 }
 
 /// Lists all groups, or the selected ones.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot list groups";
     let admin = context.connect(WHAT).await?.admin();
     let mut groups = groups(&admin, WHAT, context).await?;
@@ -76,7 +76,11 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 
 /// All groups, or, while some of them have no coordinator, those of the others: that the rest is
 /// missing is a failure then.
-async fn groups(admin: &Admin, what: &str, context: &Context) -> Result<Vec<ListedGroup>, Failure> {
+async fn groups(
+    admin: &Admin,
+    what: &str,
+    context: &CommandContext,
+) -> Result<Vec<ListedGroup>, Failure> {
     match timeout(COORDINATOR_PATIENCE, admin.list_groups()).await {
         Ok(Ok(groups)) => return Ok(groups),
         Ok(Err(error)) if !error.is_retriable() => {

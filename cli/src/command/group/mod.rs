@@ -12,7 +12,7 @@ mod selection;
 use clap::Subcommand;
 use highwater_client::protocol::GroupState;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The commands about consumer groups.
@@ -34,7 +34,7 @@ pub(crate) enum Command {
 }
 
 /// Runs a command about groups.
-pub(crate) async fn run(command: Command, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::List(options) => list::run(options, context).await,
         Command::Describe(options) => describe::run(options, context).await,

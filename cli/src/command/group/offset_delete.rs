@@ -5,7 +5,7 @@ use highwater_terminal::{Table, counted, parse_partition};
 use serde::Serialize;
 
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::group_names;
@@ -43,7 +43,7 @@ struct Forgotten {
 }
 
 /// Forgets the committed offsets of a topic.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot forget offsets of group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
     let committed = admin.group_offsets(&options.group).await;

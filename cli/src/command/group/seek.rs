@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::offsets_file;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::group_names;
@@ -72,7 +72,7 @@ struct Sought {
 }
 
 /// Sets committed offsets of the group.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot seek group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
     let committed = admin.group_offsets(&options.group).await;
@@ -108,7 +108,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 }
 
 /// Says of which cluster the group is, and which time was understood.
-fn note_target(options: &Options, context: &Context) {
+fn note_target(options: &Options, context: &CommandContext) {
     let remark = options.to.and_then(|to| to.remark(Timestamp::now()));
     let place = remark.unwrap_or("as follows".to_owned());
     let (cluster, group) = (context.cluster(), &options.group);
@@ -156,7 +156,7 @@ async fn plan_by_file(
     what: &str,
     options: &Options,
     file: &Path,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<Vec<Sought>, Failure> {
     let file = text_file::read(file, FILE_BYTES_MAX)?;
     let offsets = offsets_file::parse(&file.name, &file.text)?;

@@ -7,7 +7,7 @@ use clap::Args;
 use highwater_mirror::{KafkaCluster, KafkaConfig, KafkaTls, Mechanism, Sasl};
 
 use super::failure;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::{broker_address, text_file};
 
@@ -75,7 +75,7 @@ impl KafkaOptions {
         &self,
         url: KafkaUrl,
         what: &str,
-        context: &Context,
+        context: &CommandContext,
     ) -> Result<KafkaCluster, Failure> {
         let addresses = url.0.join(",");
         let config = KafkaConfig {

@@ -14,7 +14,7 @@ use highwater_terminal::{Time, parse_at_least_one};
 use self::kafka::{KafkaOptions, KafkaUrl};
 use self::report::Report;
 use super::top::parse_interval;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 use crate::near_names::near_names;
@@ -104,7 +104,10 @@ struct CopyOptions {
 }
 
 /// Copies from Kafka to Highwater.
-pub(crate) async fn import(options: ImportOptions, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn import(
+    options: ImportOptions,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     const WHAT: &str = "cannot import";
     let ImportOptions { from, copy } = options;
     let kafka = copy.kafka.connect(from, WHAT, context).await?;
@@ -113,7 +116,10 @@ pub(crate) async fn import(options: ImportOptions, context: &Context) -> Result<
 }
 
 /// Copies from Highwater to Kafka.
-pub(crate) async fn export(options: ExportOptions, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn export(
+    options: ExportOptions,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     const WHAT: &str = "cannot export";
     let ExportOptions { to, copy } = options;
     let kafka = copy.kafka.connect(to, WHAT, context).await?;
@@ -126,7 +132,7 @@ impl CopyOptions {
         &self,
         source: &dyn Cluster,
         target: &dyn Cluster,
-        context: &Context,
+        context: &CommandContext,
     ) -> Result<(), Failure> {
         let topics = self.select_topics(source, context).await?;
         let mut interrupts = Interrupts::listen()?;
@@ -151,7 +157,7 @@ impl CopyOptions {
     async fn select_topics(
         &self,
         source: &dyn Cluster,
-        context: &Context,
+        context: &CommandContext,
     ) -> Result<Vec<String>, Failure> {
         let names = source.topic_names().await;
         let names = names.map_err(|error| failure("cannot list the source's topics", error))?;

@@ -9,13 +9,13 @@ use serde::Serialize;
 
 use super::failure;
 use crate::arguments::Format;
-use crate::context::{Context, print};
+use crate::context::{CommandContext, print};
 use crate::failure::Failure;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct Report<'a> {
-    context: &'a Context,
+    context: &'a CommandContext,
     progress: Progress,
     /// With `--follow`, the time between two lines about the lag.
     follow: Option<Duration>,
@@ -33,7 +33,7 @@ struct TopicJson<'a> {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(context: &'a Context, follow: Option<Duration>) -> Self {
+    pub(super) fn new(context: &'a CommandContext, follow: Option<Duration>) -> Self {
         Self {
             context,
             progress: Progress::open_ended(),

@@ -1,11 +1,11 @@
 //! `highwater profile clear`
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::file;
 
 /// Lets no profile be in use. They are all kept.
-pub(super) fn run(context: &Context) -> Result<(), Failure> {
+pub(super) fn run(context: &CommandContext) -> Result<(), Failure> {
     let mut profiles = file::read()?;
     if profiles.current.take().is_some() {
         file::write(&profiles)?;

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::check::checked;
 use super::{Shown, variables_before};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Given, Profile, Said, file, parse_name};
 
@@ -20,7 +20,11 @@ pub(crate) struct Options {
 }
 
 /// Keeps what is given as a profile, and lets it be the one in use.
-pub(super) fn run(options: Options, given: &Given, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(
+    options: Options,
+    given: &Given,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     let name = options.name;
     let what = format!("cannot create profile \"{name}\"");
     let mut profiles = file::read()?;

@@ -1,7 +1,7 @@
 //! `highwater profile current`
 
 use super::{Shown, variables_before, which};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Given, file};
 
@@ -9,7 +9,7 @@ use crate::profile::{Given, file};
 const WHAT: &str = "cannot tell the profile";
 
 /// Prints the name of the profile that commands use.
-pub(super) fn run(given: &Given, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(given: &Given, context: &CommandContext) -> Result<(), Failure> {
     let profiles = file::read()?;
     let name = which(&profiles, None, given.profile.as_deref(), WHAT)?;
     let profile = profiles.get(&name, WHAT)?;

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::{Shown, completer};
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::file;
 
@@ -23,7 +23,7 @@ pub(crate) struct Options {
 }
 
 /// Deletes the profiles that there are, and reports the others.
-pub(super) fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let mut profiles = file::read()?;
     let current = profiles.current.clone();
     let mut deleted: Vec<Shown> = Vec::new();

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::check::checked;
 use super::{Shown, completer, which};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Profile, file};
 
@@ -28,7 +28,11 @@ pub(crate) struct Options {
 
 /// Lets an editor change a profile. What it leaves is kept where it can be used, as a whole or not
 /// at all.
-pub(super) fn run(options: Options, named: Option<&str>, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(
+    options: Options,
+    named: Option<&str>,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     let profiles = file::read()?;
     let name = which(&profiles, options.name.as_deref(), named, WHAT)?;
     let before = profiles.get(&name, WHAT)?.clone();

@@ -3,12 +3,12 @@
 use highwater_terminal::Table;
 
 use super::Shown;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::file;
 
 /// Lists all profiles.
-pub(super) fn run(context: &Context) -> Result<(), Failure> {
+pub(super) fn run(context: &CommandContext) -> Result<(), Failure> {
     let profiles = file::read()?;
     let current = profiles.current.as_deref();
     let by_name = profiles.by_name.iter();

@@ -19,7 +19,7 @@ use clap::Subcommand;
 use clap_complete::{ArgValueCompleter, CompletionCandidate};
 use serde::Serialize;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Given, Profile, Profiles, file};
 
@@ -49,7 +49,7 @@ pub(crate) enum Command {
 }
 
 /// Runs a command about profiles.
-pub(crate) fn run(command: Command, given: Given, context: &Context) -> Result<(), Failure> {
+pub(crate) fn run(command: Command, given: Given, context: &CommandContext) -> Result<(), Failure> {
     let named = given.profile.as_deref();
     match command {
         Command::Create(options) => create::run(options, &given, context),

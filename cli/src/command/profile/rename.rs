@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{Shown, completer};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{file, parse_name};
 
@@ -23,7 +23,7 @@ pub(crate) struct Options {
 }
 
 /// Gives a profile another name. One that is in use stays so.
-pub(super) fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let Options { name, new } = options;
     let mut profiles = file::read()?;
     let profile = profiles.get(&name, WHAT)?.clone();

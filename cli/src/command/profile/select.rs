@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{Shown, completer, variables_before};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Given, file};
 
@@ -16,7 +16,11 @@ pub(crate) struct Options {
 }
 
 /// Lets a profile be the one in use.
-pub(super) fn run(options: &Options, given: &Given, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(
+    options: &Options,
+    given: &Given,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     let name = &options.name;
     let mut profiles = file::read()?;
     let profile = profiles.get(name, "cannot change the profile")?;

@@ -5,7 +5,7 @@ use clap_complete::{ArgValueCompleter, CompletionCandidate};
 
 use super::check::checked;
 use super::{Shown, which};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Field, Profile, file, parse_setting};
 
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 pub(super) fn run(
     options: &Options,
     named: Option<&str>,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<(), Failure> {
     let mut profiles = file::read()?;
     let name = which(&profiles, None, named, WHAT)?;

@@ -4,7 +4,7 @@ use clap::Args;
 use highwater_terminal::Summary;
 
 use super::{Shown, completer, which};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Field, file};
 
@@ -27,7 +27,7 @@ pub(crate) struct Options {
 pub(super) fn run(
     options: &Options,
     named: Option<&str>,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<(), Failure> {
     let profiles = file::read()?;
     let name = which(&profiles, options.name.as_deref(), named, WHAT)?;

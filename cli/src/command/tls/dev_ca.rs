@@ -18,7 +18,7 @@ use rcgen::{
 };
 use serde::Serialize;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 const CANNOT_MAKE: &str = "cannot make certificates";
@@ -95,7 +95,7 @@ struct Content {
 }
 
 /// Makes everything, then writes it.
-pub(crate) fn run(options: &Options, context: &Context) -> Result<(), Failure> {
+pub(crate) fn run(options: &Options, context: &CommandContext) -> Result<(), Failure> {
     let made = |error| Failure::new(CANNOT_MAKE, error);
     let mut contents = Vec::new();
     let made = make(options, &mut contents).map_err(made)?;
@@ -290,7 +290,7 @@ mod tests {
     fn files_are_made_once_with_keys_for_the_owner_only() {
         let directory = tempfile::tempdir().unwrap();
         let place = directory.path().join("certs");
-        let context = Context::new(Format::Json);
+        let context = CommandContext::new(Format::Json);
         let options = options(&place, &["1@a.test", "2@b.test", "2@10.0.0.2"]);
         run(&options, &context).unwrap();
         let mode = |name: &str| {

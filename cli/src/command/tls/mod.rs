@@ -4,7 +4,7 @@ mod dev_ca;
 
 use clap::Subcommand;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// What can be done about certificates.
@@ -15,7 +15,7 @@ pub(crate) enum Command {
 }
 
 /// Does it.
-pub(crate) fn run(command: Command, context: &Context) -> Result<(), Failure> {
+pub(crate) fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::DevCa(options) => dev_ca::run(&options, context),
     }

@@ -17,7 +17,7 @@ use highwater_client::{Admin, Error};
 use highwater_terminal::{Time, parse_count};
 
 use crate::arguments::Format;
-use crate::context::{self, Context};
+use crate::context::{self, CommandContext};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
@@ -60,7 +60,7 @@ pub(super) fn parse_interval(text: &str) -> Result<Time, String> {
 }
 
 /// Shows throughput, lag and leaders until it is ended.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect_soon(WHAT).await?.admin();
     let mut interrupts = Interrupts::listen()?;
     let count = if options.once { Some(1) } else { options.count };
@@ -129,7 +129,7 @@ async fn print(
     admin: &Admin,
     interval: Time,
     count: Option<u64>,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<(), Failure> {
     let failed = |error: Error| explain(WHAT, &error);
     let mut watch = Watch::default();

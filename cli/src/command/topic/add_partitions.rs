@@ -6,7 +6,7 @@ use highwater_terminal::{PartitionCount, Table};
 use serde::Serialize;
 
 use super::selection::Selection;
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -34,7 +34,7 @@ struct Extended {
 }
 
 /// Adds the partitions to each topic.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot add partitions to topics";
     let admin = context.connect(WHAT).await?.admin();
     let mut extended = Vec::new();

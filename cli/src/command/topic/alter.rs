@@ -10,7 +10,7 @@ use super::selection::{LongSelection, Selection};
 use crate::command::cluster::moves;
 use crate::config_value::with_meaning;
 use crate::confirm::Consent;
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::pair;
@@ -71,7 +71,7 @@ struct Changed {
 const REPLICAS: &str = "replicas";
 
 /// Changes the configs of each topic, all or none of it, and then its number of replicas.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let Options {
         selection,

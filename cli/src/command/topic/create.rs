@@ -5,7 +5,7 @@ use highwater_client::NewTopic;
 use highwater_terminal::{Table, parse_at_least_one};
 use serde::Serialize;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::pair;
@@ -44,7 +44,7 @@ struct Created {
 }
 
 /// Creates the topics, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot create topics").await?.admin();
     let mut created = Vec::new();
     for name in &options.names {

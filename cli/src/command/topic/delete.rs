@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::selection::Selection;
 use super::{held_records, id_text};
 use crate::confirm::Consent;
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::failure::Failure;
 
 /// What fails, when all of it does.
@@ -40,7 +40,7 @@ struct Deleted {
 }
 
 /// Deletes the topics, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let names = options.selection.names(&admin).await?;
     let doomed = look_up(&admin, &names, context).await;
@@ -58,7 +58,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 }
 
 /// What is to be deleted, as it is now. Topics that do not exist are reported.
-async fn look_up(admin: &Admin, names: &[String], context: &Context) -> Vec<Deleted> {
+async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> Vec<Deleted> {
     let mut found = Vec::new();
     for name in names {
         match admin.describe_topic(name).await {
@@ -80,7 +80,7 @@ async fn look_up(admin: &Admin, names: &[String], context: &Context) -> Vec<Dele
 
 /// Deletes the topics that were looked at, not others that somebody may have created meanwhile
 /// under their names.
-async fn delete(admin: &Admin, doomed: Vec<Deleted>, context: &Context) -> Vec<Deleted> {
+async fn delete(admin: &Admin, doomed: Vec<Deleted>, context: &CommandContext) -> Vec<Deleted> {
     let progress = Progress::of_items(doomed.len() as u64);
     let mut deleted = Vec::new();
     for topic in doomed {

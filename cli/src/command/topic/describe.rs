@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::selection::Selection;
 use super::{held_records, id_text};
 use crate::command::cluster::moves::{Moving, moving_table};
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::view::View;
@@ -57,7 +57,7 @@ struct Partition {
 }
 
 /// Describes the topics, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot describe topics").await?.admin();
     let mut described = Vec::new();
     let mut view = View::new(&admin, context);
@@ -78,7 +78,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 
 /// The moves of a topic's replicas. Without them the rest of the description is still worth
 /// showing.
-async fn moves(view: &mut View<'_>, name: &str, context: &Context) -> Vec<Moving> {
+async fn moves(view: &mut View<'_>, name: &str, context: &CommandContext) -> Vec<Moving> {
     match view.moves(Some(name)).await {
         Ok(moves) => moves.into_iter().map(Moving::from).collect(),
         Err(error) => {

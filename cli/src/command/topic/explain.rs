@@ -4,7 +4,7 @@ use clap::Args;
 use highwater_diagnosis::Brokers;
 
 use super::selection::Selection;
-use crate::context::{Context, no_such_topic};
+use crate::context::{CommandContext, no_such_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::verdict_table::verdict_table;
@@ -17,7 +17,7 @@ pub(crate) struct Options {
 }
 
 /// Explains the topics, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot explain topics";
     let admin = context.connect_soon(WHAT).await?.admin();
     let names = options.selection.names_seen(&admin, context).await?;

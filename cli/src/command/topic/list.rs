@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::id_text;
 use super::selection::OptionalSelection;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::unknown_topic;
 use crate::failure::Failure;
 
@@ -27,7 +27,7 @@ struct Listed {
 }
 
 /// Lists all topics, or the selected ones.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot list topics";
     let admin = context.connect(WHAT).await?.admin();
     let topics = context.overview(&admin, WHAT).await?.topics;

@@ -14,7 +14,7 @@ use clap::Subcommand;
 use highwater_client::TopicId;
 use highwater_client::protocol::DescribeTopicResponse;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// The commands about topics.
@@ -39,7 +39,7 @@ pub(crate) enum Command {
 }
 
 /// Runs a command about topics.
-pub(crate) async fn run(command: Command, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::Create(options) => create::run(options, context).await,
         Command::List(options) => list::run(options, context).await,

@@ -6,7 +6,7 @@ use clap::Args;
 use highwater_client::protocol::TopicMetadata;
 use highwater_client::{Admin, Error};
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::selection::{self, Kind};
 use crate::topic_names;
@@ -75,7 +75,7 @@ impl Selection {
     pub(crate) async fn names_seen(
         &self,
         admin: &Admin,
-        context: &Context,
+        context: &CommandContext,
     ) -> Result<Vec<String>, Failure> {
         let topics = async {
             match context.newest(admin.list_topics()).await? {

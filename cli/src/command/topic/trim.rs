@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::selection::Selection;
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::offset_spec::{Doubt, OffsetSpec};
@@ -69,7 +69,7 @@ impl Trimmed {
 }
 
 /// Trims the partitions, each for itself.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     note_doubt(options.offset, context);
     let admin = context.connect(WHAT).await?.admin();
     let mut plan = Vec::new();
@@ -102,7 +102,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 }
 
 /// Says of a time that may delete nothing, or all, by mistake what was understood.
-fn note_doubt(offset: OffsetSpec, context: &Context) {
+fn note_doubt(offset: OffsetSpec, context: &CommandContext) {
     let (Some(doubt), Some(time)) = (offset.doubt(Timestamp::now()), offset.time_text()) else {
         return;
     };
@@ -116,7 +116,12 @@ fn note_doubt(offset: OffsetSpec, context: &Context) {
 
 /// What is to be done in each partition of `topic`. Offsets beyond the end are reported: nothing
 /// can be kept from there.
-fn planned(topic: &str, positions: &[Position], what: &str, context: &Context) -> Vec<Trimmed> {
+fn planned(
+    topic: &str,
+    positions: &[Position],
+    what: &str,
+    context: &CommandContext,
+) -> Vec<Trimmed> {
     let mut planned = Vec::new();
     for Position {
         partition,
@@ -145,7 +150,7 @@ fn planned(topic: &str, positions: &[Position], what: &str, context: &Context) -
     planned
 }
 
-async fn trim(admin: &Admin, plan: Vec<Trimmed>, context: &Context) -> Vec<Trimmed> {
+async fn trim(admin: &Admin, plan: Vec<Trimmed>, context: &CommandContext) -> Vec<Trimmed> {
     let progress = Progress::of_items(plan.len() as u64);
     let mut trimmed = Vec::new();
     for mut partition in plan {

@@ -85,7 +85,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Start;
+    use crate::StartOffset;
     use crate::consumer::core::tests::{batch, core};
 
     proptest! {
@@ -94,7 +94,7 @@ mod tests {
         fn what_the_consumer_takes_out_leads_on_without_going_back(
             answers in prop::collection::vec((0..60_u64, 0..5_u32, 0..70_u64), 1..30),
         ) {
-            let mut core = core(&[Start::Offset(Offset(5))]);
+            let mut core = core(&[StartOffset::Offset(Offset(5))]);
             let mut position = Offset(5);
             for (base_offset, records, next_offset) in answers {
                 let batches = match records {

@@ -109,7 +109,7 @@ mod tests {
     use super::super::tests::{batch, fetched, metadata, topic_id};
     use super::super::{OffsetReset, Rules};
     use super::*;
-    use crate::Start;
+    use crate::StartOffset;
     use crate::consumer::plan::{Ask, Pushed, PushedPartition};
     use crate::consumer::prefetched::Item;
     use crate::retry::Backoff;
@@ -133,7 +133,7 @@ mod tests {
         };
         let mut core = Core::new(rules, Box::new(|| 0));
         let assigned =
-            (0..partitions).map(|p| ("t".into(), topic_id(), p, Start::Offset(Offset(0))));
+            (0..partitions).map(|p| ("t".into(), topic_id(), p, StartOffset::Offset(Offset(0))));
         core.assign(assigned.collect());
         core
     }

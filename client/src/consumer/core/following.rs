@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_proto::TopicId;
 
 use super::Core;
-use crate::Start;
+use crate::StartOffset;
 use crate::metadata::Metadata;
 
 impl Core {
@@ -31,7 +31,12 @@ impl Core {
             let partitions = known.map_or(0, |known| known.partitions());
             for partition in 0..partitions {
                 if !self.places.contains_key(&(topic_id, partition)) {
-                    self.add(Arc::clone(&topic), topic_id, partition, Start::Earliest);
+                    self.add(
+                        Arc::clone(&topic),
+                        topic_id,
+                        partition,
+                        StartOffset::Earliest,
+                    );
                 }
             }
         }

@@ -3,7 +3,7 @@
 use tokio::sync::oneshot;
 
 use super::{Cluster, Command, node_of};
-use crate::{Operation, Pull, Receiving, Source, SourceRefusal};
+use crate::{Pull, Receiving, ShardOperation, Source, SourceRefusal};
 
 /// The largest entry that is taken.
 const ENTRY_BYTES: usize = 1 << 20;
@@ -70,7 +70,7 @@ impl Cluster {
             let (group, replica) = (pull.group(), pull.replica());
             let (answer, mut answered) = oneshot::channel();
             let running = self.running(number)?;
-            running.inbox.operations.push(Operation::Stage {
+            running.inbox.operations.push(ShardOperation::Stage {
                 group,
                 replica,
                 from: begins,
@@ -101,7 +101,7 @@ impl Cluster {
         self.running(number)?
             .inbox
             .operations
-            .push(Operation::LogCopied(pulled));
+            .push(ShardOperation::LogCopied(pulled));
         Ok(said)
     }
 
@@ -124,7 +124,7 @@ impl Cluster {
         let (group, to, upto) = (pull.group(), pull.replica(), pull.upto());
         let (answer, mut answered) = oneshot::channel();
         let running = self.running(from)?;
-        running.inbox.operations.push(Operation::Source {
+        running.inbox.operations.push(ShardOperation::Source {
             group,
             replica: leader,
             to,
@@ -137,7 +137,7 @@ impl Cluster {
             .as_ref()
             .is_err_and(|refusal| *refusal == SourceRefusal::Past)
         {
-            let failed = Operation::LogCopyFailed { group, to };
+            let failed = ShardOperation::LogCopyFailed { group, to };
             self.running(from)?.inbox.operations.push(failed);
         }
         Ok(source.map(|source| (said, source)))

@@ -11,7 +11,8 @@ use super::replica_of;
 use crate::machine::Timestamp;
 use crate::testing::machine::{Seen, Words};
 use crate::{
-    Config, Error, FoundLog, GroupId, Inbox, Leadership, LogSource, Operation, Receiving, Shard,
+    Config, Error, FoundLog, GroupId, Inbox, Leadership, LogSource, Receiving, Shard,
+    ShardOperation,
 };
 
 pub(super) struct Node {
@@ -98,7 +99,7 @@ impl Node {
         let compacts = self.compacts;
         let running = self.running.as_mut().ok_or("the node is down")?;
         let (answer, mut started) = oneshot::channel();
-        running.inbox.operations.push(Operation::Start {
+        running.inbox.operations.push(ShardOperation::Start {
             group: GroupId(group),
             replica: replica_of(number, group),
             origin,

@@ -79,7 +79,7 @@ impl Controller {
     }
 
     /// What the leader of a partition says, whose group has these voters.
-    fn report(&self, index: u32, voters: &[Replica]) -> MembersReport {
+    fn report(&self, index: u32, voters: &[ReplicaAssignment]) -> MembersReport {
         MembersReport {
             topic_id: topic_id(1),
             partition: PartitionIndex(index),
@@ -89,7 +89,7 @@ impl Controller {
         }
     }
 
-    fn target(&self, index: u32) -> Vec<Replica> {
+    fn target(&self, index: u32) -> Vec<ReplicaAssignment> {
         let moving = self.partition(index).reassignment.clone();
         moving.unwrap().target
     }
@@ -140,7 +140,7 @@ pub(super) fn assert_consistent(image: &ClusterImage) {
     assert_eq!(moving.len(), listed.len());
     for topic in image.topics() {
         for partition in &topic.partitions {
-            let unique = |replicas: &[Replica]| {
+            let unique = |replicas: &[ReplicaAssignment]| {
                 let brokers: BTreeSet<_> = replicas.iter().map(|at| at.broker).collect();
                 brokers.len() == replicas.len()
             };

@@ -67,7 +67,7 @@ fn it_is_another_group_and_the_others_belong_to_nothing() {
     assert!(after.group > before.group && after.epoch > before.epoch);
     assert_eq!(after.replicas.len(), 1);
     assert_eq!(after.replicas[0].id, survivor);
-    assert!(after.is_refounding());
+    assert!(after.is_in_unclean_recovery());
     // What the others hold may be all that is left of something: it is not deleted.
     assert_eq!(controller.image().removed_replicas().len(), 0);
     // No topic gets the group again.
@@ -221,7 +221,7 @@ fn a_report_about_another_group_says_nothing() {
     controller.done(Command::RecoverPartition(command));
     let answered = controller.handle(old).unwrap();
     assert!(matches!(answered, Decision::Answer { .. }));
-    assert!(only(&controller).is_refounding());
+    assert!(only(&controller).is_in_unclean_recovery());
 }
 
 #[test]
@@ -240,8 +240,8 @@ fn a_cluster_that_goes_on_as_another_one_gives_no_id_twice_and_nobody_begins_as_
     controller.done(create("a", 2));
     let before = controller.image().clone();
     let cluster_id = Uuid::from_u128(77);
-    let succeed = || Command::Succeed { cluster_id };
-    assert_eq!(controller.done(succeed()), Response::Done);
+    let change_cluster_id = || Command::ChangeClusterId { cluster_id };
+    assert_eq!(controller.done(change_cluster_id()), Response::Done);
     let image = controller.image().clone();
     assert_eq!(image.cluster_id(), Some(cluster_id));
     let lost = 1_000_000;
@@ -255,7 +255,7 @@ fn a_cluster_that_goes_on_as_another_one_gives_no_id_twice_and_nobody_begins_as_
         assert!(now.epoch > was.epoch);
     }
     // Asked again, as after a crash, nothing more happens.
-    let again = controller.handle(succeed());
+    let again = controller.handle(change_cluster_id());
     assert!(matches!(again, Ok(Decision::Answer { .. })));
     controller.done(create("b", 1));
     let fresh = controller.image().topic_named("b").unwrap();

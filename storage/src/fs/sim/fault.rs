@@ -4,12 +4,12 @@ use std::io;
 
 use rustix::io::Errno;
 
-use crate::fs::Operation;
+use crate::fs::FsOperation;
 
 /// An error that one operation, or every one from it on, answers.
 #[derive(Clone, Debug)]
 pub struct Fault {
-    operation: Operation,
+    operation: FsOperation,
     path_part: String,
     skip: u64,
     error: Errno,
@@ -20,7 +20,7 @@ impl Fault {
     /// The next `operation` on a path that contains `path_part` fails with an error of the disk
     /// (EIO), without effect. Only a failed sync has one: it counts the pages as clean, though
     /// chance decides which of them reached the disk.
-    pub fn new(operation: Operation, path_part: impl Into<String>) -> Self {
+    pub fn new(operation: FsOperation, path_part: impl Into<String>) -> Self {
         Self {
             operation,
             path_part: path_part.into(),
@@ -65,7 +65,7 @@ impl Fault {
         self
     }
 
-    fn matches(&self, operation: Operation, name: &str) -> bool {
+    fn matches(&self, operation: FsOperation, name: &str) -> bool {
         self.operation == operation && name.contains(&self.path_part)
     }
 }
@@ -84,7 +84,7 @@ impl Faults {
     }
 
     /// The error that this operation is to answer, if any.
-    pub(super) fn strike(&mut self, operation: Operation, name: &str) -> Option<io::Error> {
+    pub(super) fn strike(&mut self, operation: FsOperation, name: &str) -> Option<io::Error> {
         let mut struck = None;
         self.0.retain_mut(|fault| {
             if struck.is_some() || !fault.matches(operation, name) {

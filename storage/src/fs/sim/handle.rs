@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::inode::{Inode, to_usize};
 use super::names::{FileId, Name};
 use super::{Machine, SimFs};
-use crate::fs::{File, Map, Operation, Result};
+use crate::fs::{File, FsOperation, Map, Result};
 
 /// The ranges of files that living slices show.
 #[derive(Debug, Default)]
@@ -92,7 +92,7 @@ impl File for Handle {
     fn write_vectored_all_at(&self, buffers: &mut [IoSlice<'_>], position: u64) -> Result<()> {
         let buffers: Vec<&[u8]> = buffers.iter().map(|buffer| &**buffer).collect();
         let bytes = buffers.concat();
-        self.fs.step(Operation::Write, &self.name, |machine| {
+        self.fs.step(FsOperation::Write, &self.name, |machine| {
             self.check_range(position, bytes.len())?;
             self.check_slices(machine.disk.inode(self.id), &bytes, position);
             let needs_room = machine.disk.is_copy_on_write
@@ -113,7 +113,7 @@ impl File for Handle {
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> Result<()> {
-        self.fs.look(Operation::Read, &self.name, |machine| {
+        self.fs.look(FsOperation::Read, &self.name, |machine| {
             self.check_range(position, buffer.len())?;
             machine.disk.inode(self.id).read(buffer, position);
             Ok(())
@@ -121,7 +121,7 @@ impl File for Handle {
     }
 
     fn sync_data(&self) -> Result<()> {
-        let result = self.fs.step(Operation::SyncData, &self.name, |machine| {
+        let result = self.fs.step(FsOperation::SyncData, &self.name, |machine| {
             machine.disk.inode_mut(self.id).sync();
             Ok(())
         });
@@ -138,7 +138,7 @@ impl File for Handle {
     }
 
     fn map(&self) -> Result<Arc<dyn Map>> {
-        self.fs.look(Operation::Map, &self.name, |machine| {
+        self.fs.look(FsOperation::Map, &self.name, |machine| {
             Ok(Arc::new(Handle::new(&self.fs, machine, self.id, &self.name)) as Arc<dyn Map>)
         })
     }
@@ -178,7 +178,7 @@ impl Map for Handle {
     }
 
     fn populate(&self, range: Range<u64>) -> Result<()> {
-        self.fs.look(Operation::Populate, &self.name, |_| {
+        self.fs.look(FsOperation::Populate, &self.name, |_| {
             self.check_range(range.start, to_usize(range.end.saturating_sub(range.start)))
         })
     }

@@ -38,7 +38,7 @@ use self::disk::Disk;
 use self::handle::{Handle, Slices};
 use self::inode::{Inode, to_usize};
 use self::names::{Change, FileId, Name, Node, parent};
-use super::{DirEntry, Error, File, Fs, LockGuard, Operation, Result};
+use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Result};
 
 pub use self::fault::Fault;
 
@@ -69,7 +69,7 @@ pub struct Image {
     /// How many steps were done.
     pub step: u64,
     /// The last of them.
-    pub operation: Operation,
+    pub operation: FsOperation,
     /// The path it was done on.
     pub path: String,
     disk: Disk,
@@ -224,7 +224,7 @@ impl SimFs {
     /// Runs an operation that changes nothing.
     fn look<T>(
         &self,
-        operation: Operation,
+        operation: FsOperation,
         path: &str,
         body: impl FnOnce(&mut Machine) -> io::Result<T>,
     ) -> Result<T> {
@@ -238,7 +238,7 @@ impl SimFs {
     /// Runs an operation that is a step when it succeeds.
     fn step<T>(
         &self,
-        operation: Operation,
+        operation: FsOperation,
         path: &str,
         body: impl FnOnce(&mut Machine) -> io::Result<T>,
     ) -> Result<T> {
@@ -255,14 +255,14 @@ impl SimFs {
 
 impl Machine {
     /// What every operation meets first: death, and the faults that were asked for.
-    fn begin(&mut self, operation: Operation, name: &str) -> io::Result<()> {
+    fn begin(&mut self, operation: FsOperation, name: &str) -> io::Result<()> {
         if self.dies_at.is_some_and(|step| self.steps >= step) {
             return Err(io::Error::other("the simulated process is dead"));
         }
         self.disk.faults.strike(operation, name).map_or(Ok(()), Err)
     }
 
-    fn end_step(&mut self, operation: Operation, name: &str) {
+    fn end_step(&mut self, operation: FsOperation, name: &str) {
         self.steps += 1;
         if let Some(images) = &mut self.images {
             images.push(Image {
@@ -306,7 +306,7 @@ impl Machine {
         if self.disk.names.get(name).is_some() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        if let Some(error) = self.disk.faults.strike(Operation::Allocate, name) {
+        if let Some(error) = self.disk.faults.strike(FsOperation::Allocate, name) {
             return Err(error);
         }
         if len > self.free_bytes() {
@@ -325,7 +325,7 @@ impl Machine {
 impl Fs for SimFs {
     fn create(&self, path: &Path, len: u64) -> Result<Arc<dyn File>> {
         let name = name_of(path);
-        self.step(Operation::Create, &name, |machine| {
+        self.step(FsOperation::Create, &name, |machine| {
             let id = machine.create(&name, len)?;
             Ok(Arc::new(Handle::new(self, machine, id, &name)) as Arc<dyn File>)
         })
@@ -333,7 +333,7 @@ impl Fs for SimFs {
 
     fn open(&self, path: &Path) -> Result<Arc<dyn File>> {
         let name = name_of(path);
-        self.look(Operation::Open, &name, |machine| {
+        self.look(FsOperation::Open, &name, |machine| {
             let id = machine.file_id(&name)?;
             Ok(Arc::new(Handle::new(self, machine, id, &name)) as Arc<dyn File>)
         })
@@ -341,7 +341,7 @@ impl Fs for SimFs {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         let (from, to) = (name_of(from), name_of(to));
-        self.step(Operation::Rename, &from, |machine| {
+        self.step(FsOperation::Rename, &from, |machine| {
             machine.file_id(&from)?;
             machine.expect_directory(parent(&to))?;
             if machine.disk.names.get(&to) == Some(Node::Dir) {
@@ -357,7 +357,7 @@ impl Fs for SimFs {
 
     fn remove_file(&self, path: &Path) -> Result<()> {
         let name = name_of(path);
-        self.step(Operation::RemoveFile, &name, |machine| {
+        self.step(FsOperation::RemoveFile, &name, |machine| {
             machine.file_id(&name)?;
             machine.disk.names.change(Change::Remove(name.clone()));
             Ok(())
@@ -366,7 +366,7 @@ impl Fs for SimFs {
 
     fn remove_dir(&self, path: &Path) -> Result<()> {
         let name = name_of(path);
-        self.step(Operation::RemoveDir, &name, |machine| {
+        self.step(FsOperation::RemoveDir, &name, |machine| {
             machine.expect_directory(&name)?;
             if machine.disk.names.children(&name).next().is_some() {
                 return Err(io::ErrorKind::DirectoryNotEmpty.into());
@@ -385,7 +385,7 @@ impl Fs for SimFs {
         if self.machine().disk.names.get(&name) == Some(Node::Dir) {
             return Ok(());
         }
-        self.step(Operation::CreateDir, &name, |machine| {
+        self.step(FsOperation::CreateDir, &name, |machine| {
             if machine.disk.names.get(&name).is_some() {
                 return Err(io::ErrorKind::AlreadyExists.into());
             }
@@ -399,8 +399,8 @@ impl Fs for SimFs {
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
         let name = name_of(path);
-        self.look(Operation::Open, &name, |_| Ok(()))?;
-        self.step(Operation::SyncDir, &name, |machine| {
+        self.look(FsOperation::Open, &name, |_| Ok(()))?;
+        self.step(FsOperation::SyncDir, &name, |machine| {
             machine.expect_directory(&name)?;
             machine.disk.names.sync(&name);
             Ok(())
@@ -409,7 +409,7 @@ impl Fs for SimFs {
 
     fn list(&self, path: &Path) -> Result<Vec<DirEntry>> {
         let name = name_of(path);
-        self.look(Operation::List, &name, |machine| {
+        self.look(FsOperation::List, &name, |machine| {
             machine.expect_directory(&name)?;
             let children = machine.disk.names.children(&name);
             Ok(children
@@ -423,7 +423,7 @@ impl Fs for SimFs {
 
     fn len(&self, path: &Path) -> Result<Option<u64>> {
         let name = name_of(path);
-        self.look(Operation::Stat, &name, |machine| {
+        self.look(FsOperation::Stat, &name, |machine| {
             Ok(machine
                 .file_id(&name)
                 .ok()
@@ -432,7 +432,7 @@ impl Fs for SimFs {
     }
 
     fn free_bytes(&self) -> Result<u64> {
-        self.look(Operation::Stat, "", |machine| Ok(machine.free_bytes()))
+        self.look(FsOperation::Stat, "", |machine| Ok(machine.free_bytes()))
     }
 
     fn lock(&self, path: &Path) -> Result<LockGuard> {
@@ -440,7 +440,7 @@ impl Fs for SimFs {
         if self.machine().disk.names.get(&name).is_none() {
             self.create(path, 0)?;
         }
-        self.look(Operation::Lock, &name, |machine| {
+        self.look(FsOperation::Lock, &name, |machine| {
             if !machine.locks.insert(name.clone()) {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
@@ -456,7 +456,7 @@ impl Fs for SimFs {
     }
 
     fn filesystem_id(&self) -> Result<u64> {
-        self.look(Operation::Stat, "", |machine| {
+        self.look(FsOperation::Stat, "", |machine| {
             Ok(machine.disk.filesystem_id)
         })
     }

@@ -126,8 +126,8 @@ fn torn_renames_are_whole_and_in_the_order_of_their_directory() {
             .collect::<Vec<_>>();
         seen.insert(names.join(" "));
     }
-    let lawful = ["dir/file", "dir/file dir/later", "file"].map(str::to_owned);
-    assert_eq!(seen, BTreeSet::from(lawful));
+    let valid = ["dir/file", "dir/file dir/later", "file"].map(str::to_owned);
+    assert_eq!(seen, BTreeSet::from(valid));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn sync_after_a_failed_one_does_not_make_the_lost_bytes_durable() {
         file.sync_data().unwrap();
         fs.sync_dir(path("")).unwrap();
         file.write_all_at(b"new", 0).unwrap();
-        fs.inject(Fault::new(Operation::SyncData, "file"));
+        fs.inject(Fault::new(FsOperation::SyncData, "file"));
         file.sync_data().unwrap_err();
         file.sync_data().unwrap();
         assert_eq!(
@@ -170,12 +170,12 @@ fn sync_after_a_failed_one_does_not_make_the_lost_bytes_durable() {
 #[test]
 fn faults_strike_when_and_where_they_were_asked_for() {
     let (fs, file) = with_file();
-    fs.inject(Fault::new(Operation::Write, "other"));
-    fs.inject(Fault::new(Operation::Write, "fil").after(1).no_space());
+    fs.inject(Fault::new(FsOperation::Write, "other"));
+    fs.inject(Fault::new(FsOperation::Write, "fil").after(1).no_space());
     file.write_all_at(b"1", 0).unwrap();
     assert!(file.write_all_at(b"2", 0).unwrap_err().is_no_space());
     file.write_all_at(b"3", 0).unwrap();
-    fs.inject(Fault::new(Operation::Read, "file").lasting());
+    fs.inject(Fault::new(FsOperation::Read, "file").lasting());
     file.read_exact_at(&mut [0], 0).unwrap_err();
     file.read_exact_at(&mut [0], 0).unwrap_err();
     fs.clear_faults();
@@ -218,7 +218,7 @@ fn images_are_the_disk_after_each_step() {
             .iter()
             .map(|image| image.operation)
             .collect::<Vec<_>>(),
-        [Operation::Write, Operation::SyncData]
+        [FsOperation::Write, FsOperation::SyncData]
     );
     assert_eq!(
         bytes_of(&images[0].crash(CrashMode::PowerDropped, 0), "file")[..3],

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::MissingFrames;
-use crate::fs::{Fault, Operation};
+use crate::fs::{Fault, FsOperation};
 
 /// Flips a bit in the journal where `wanted` stands.
 pub(super) fn flip_in_journal(fs: &SimFs, wanted: &[u8]) {
@@ -413,13 +413,13 @@ fn bytes_that_the_disk_cannot_read_are_damage_there_and_nowhere_else() {
     let (path, _) = segment_with(&fs, &batch(5, 1, 6000).payload[61..]);
     let reader = opened.logs[0].log.reader();
     // The first read of a segment asks for what follows, too: that alone is no damage.
-    fs.inject(Fault::new(Operation::Populate, path.as_str()));
+    fs.inject(Fault::new(FsOperation::Populate, path.as_str()));
     assert_eq!(
         reader.read(Offset(8), Offset(18), 1).unwrap().frames.len(),
         1
     );
     assert_eq!(refusal(&mut opened), None);
-    fs.inject(Fault::new(Operation::Populate, path.as_str()).lasting());
+    fs.inject(Fault::new(FsOperation::Populate, path.as_str()).lasting());
     assert!(matches!(
         reader.read(Offset(8), Offset(18), 1),
         Err(Error::Damaged { .. })
@@ -443,7 +443,7 @@ fn what_a_start_believed_of_the_journal_is_there_for_a_start_from_an_older_check
     append_synced(&opened.store, &mut log, &[batch(2, 1, 300)]);
     let images = fs.take_images().into_iter();
     let mut written = images.filter(|image| image.path.starts_with("journal"));
-    let unsynced = written.find(|image| image.operation == Operation::Write);
+    let unsynced = written.find(|image| image.operation == FsOperation::Write);
     let fs = unsynced.unwrap().crash(CrashMode::Process, 1);
     let mut opened = open(&fs);
     let mut recovered = opened.logs.remove(0);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Scope;
-use crate::fs::{Fault, Operation};
+use crate::fs::{Fault, FsOperation};
 
 #[test]
 fn full_disk_refuses_appends_without_a_trace_and_clears() {
@@ -11,7 +11,11 @@ fn full_disk_refuses_appends_without_a_trace_and_clears() {
     let store = &opened.store;
     let mut log = create(store, 7);
     append_synced(store, &mut log, &[batch(1, 1, 1000)]);
-    fs.inject(Fault::new(Operation::Create, "topics").no_space().lasting());
+    fs.inject(
+        Fault::new(FsOperation::Create, "topics")
+            .no_space()
+            .lasting(),
+    );
     let files = fs.files().len();
     // Two segments' worth in one append: the first would still fit.
     let many: Vec<_> = (2..40).map(|index| batch(index, 1, 1000)).collect();
@@ -66,7 +70,7 @@ fn journal_without_space_keeps_what_waits() {
     let mut log = create(store, 7);
     append_synced(store, &mut log, &[batch(1, 1, 60_000)]);
     fs.inject(
-        Fault::new(Operation::Create, "journal")
+        Fault::new(FsOperation::Create, "journal")
             .no_space()
             .lasting(),
     );
@@ -106,7 +110,7 @@ fn a_heartbeat_without_space_leaves_nothing_to_sync() {
             vote(store, &mut log, term, 7, 0);
         }
         fs.inject(
-            Fault::new(Operation::Create, "journal")
+            Fault::new(FsOperation::Create, "journal")
                 .no_space()
                 .lasting(),
         );
@@ -179,7 +183,7 @@ fn failed_sync_of_the_journal_is_final_for_the_directory() {
     let store = &opened.store;
     let mut log = create(store, 7);
     append_synced(store, &mut log, &[batch(1, 1, 100)]);
-    fs.inject(Fault::new(Operation::SyncData, "journal"));
+    fs.inject(Fault::new(FsOperation::SyncData, "journal"));
     let ticket = append(store, &mut log, &[batch(2, 1, 100)]);
     assert!(matches!(
         store.sync(),
@@ -220,7 +224,7 @@ fn failed_write_of_a_segment_is_final_for_its_log_only() {
     let (mut log, mut other) = (create(store, 7), create(store, 8));
     append_synced(store, &mut log, &[batch(1, 1, 100)]);
     append_synced(store, &mut other, &[batch(1, 1, 100)]);
-    fs.inject(Fault::new(Operation::Write, "topics/t/7"));
+    fs.inject(Fault::new(FsOperation::Write, "topics/t/7"));
     let mut turn = store.turn();
     other.append(&mut turn, &[batch(2, 1, 100)]).unwrap();
     let failed = log.append(&mut turn, &[batch(2, 1, 100)]);
@@ -258,7 +262,7 @@ fn segment_that_cannot_be_synced_loses_nothing_and_holds_up_no_checkpoint() {
     checkpoint(store, &mut [&mut log, &mut other], 1);
     append_synced(store, &mut log, &[batch(2, 1, 100)]);
     append_synced(store, &mut other, &[batch(2, 1, 100)]);
-    fs.inject(Fault::new(Operation::SyncData, "topics/t/7"));
+    fs.inject(Fault::new(FsOperation::SyncData, "topics/t/7"));
     checkpoint(store, &mut [&mut log, &mut other], 1);
     fs.clear_faults();
     assert_eq!(store.health().poisoned_logs.len(), 1);
@@ -283,8 +287,8 @@ fn journal_stays_where_what_only_it_has_cannot_be_read() {
     let (mut log, mut other) = (create(store, 7), create(store, 8));
     append_synced(store, &mut log, &[batch(1, 1, 100)]);
     append_synced(store, &mut other, &[batch(1, 1, 100)]);
-    fs.inject(Fault::new(Operation::SyncData, "topics/t/7"));
-    fs.inject(Fault::new(Operation::Open, "journal"));
+    fs.inject(Fault::new(FsOperation::SyncData, "topics/t/7"));
+    fs.inject(Fault::new(FsOperation::Open, "journal"));
     let mut begun = store.begin_checkpoint().unwrap();
     begun.sync_segments().unwrap_err();
     drop(begun);
@@ -306,10 +310,10 @@ fn checkpoints_that_fail_take_no_more_of_the_journal() {
     let (mut log, mut failing) = (create(store, 7), create(store, 8));
     append_synced(store, &mut log, &[batch(1, 1, 100)]);
     append_synced(store, &mut failing, &[batch(1, 1, 9000)]);
-    fs.inject(Fault::new(Operation::SyncData, "topics/t/8"));
+    fs.inject(Fault::new(FsOperation::SyncData, "topics/t/8"));
     let before = files_in(&fs, "journal");
     fs.inject(
-        Fault::new(Operation::Create, "checkpoint")
+        Fault::new(FsOperation::Create, "checkpoint")
             .no_space()
             .lasting(),
     );

@@ -1,7 +1,7 @@
 //! The format version of a directory rises only on demand, and survives crashes.
 
 use super::*;
-use crate::fs::{Fault, Operation};
+use crate::fs::{Fault, FsOperation};
 
 const CRASHES: [CrashMode; 4] = [
     CrashMode::Process,
@@ -65,7 +65,7 @@ fn a_crash_while_the_version_rises_leaves_a_whole_directory_of_either_version() 
 fn a_raise_that_failed_is_tried_again() {
     let fs = SimFs::new(1);
     let store = used_store(&fs);
-    fs.inject(Fault::new(Operation::Write, "identity"));
+    fs.inject(Fault::new(FsOperation::Write, "identity"));
     let failed = store.require_format(Format::V2);
     assert!(matches!(failed, Err(Error::Io(_))), "{failed:?}");
     assert_eq!(store.identity().format_version, 1);

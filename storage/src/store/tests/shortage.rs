@@ -1,7 +1,7 @@
 //! Shortages that pass: no room, no file handle, no memory.
 
 use super::*;
-use crate::fs::{Fault, Operation, Shortage};
+use crate::fs::{Fault, FsOperation, Shortage};
 
 /// What the disk holds now.
 fn used_bytes(fs: &SimFs) -> u64 {
@@ -19,9 +19,9 @@ fn assert_healthy(store: &Store) {
 #[test]
 fn segment_that_cannot_be_opened_now_refuses_its_batch_and_no_other() {
     let faults = [
-        Fault::new(Operation::Create, "topics").no_handles(),
-        Fault::new(Operation::Create, "topics").no_memory(),
-        Fault::new(Operation::Write, "topics").no_memory(),
+        Fault::new(FsOperation::Create, "topics").no_handles(),
+        Fault::new(FsOperation::Create, "topics").no_memory(),
+        Fault::new(FsOperation::Write, "topics").no_memory(),
     ];
     for fault in faults {
         let fs = SimFs::new(1);
@@ -58,7 +58,7 @@ fn active_segment_that_was_closed_waits_for_a_handle() {
     store.close_unused_segments();
     store.close_unused_segments();
     assert_eq!(store.open_segments(), 0);
-    fs.inject(Fault::new(Operation::Open, "topics/t/7").no_handles());
+    fs.inject(Fault::new(FsOperation::Open, "topics/t/7").no_handles());
     let mut turn = store.turn();
     let refused = log.append(&mut turn, &[batch(2, 1, 1000)]).unwrap_err();
     assert!(is_exhausted(&refused) && turn.is_empty(), "{refused}");
@@ -74,7 +74,7 @@ fn active_segment_that_was_closed_waits_for_a_handle() {
 
 #[test]
 fn journal_waits_for_a_file_handle() {
-    for operation in [Operation::Create, Operation::Open] {
+    for operation in [FsOperation::Create, FsOperation::Open] {
         let fs = SimFs::new(1);
         let opened = open(&fs);
         let store = &opened.store;
@@ -113,9 +113,9 @@ fn journal_waits_for_a_file_handle() {
 #[test]
 fn checkpoint_without_a_file_handle_is_made_later() {
     let faults = [
-        Fault::new(Operation::Create, "checkpoint"),
-        Fault::new(Operation::Open, "checkpoint"),
-        Fault::new(Operation::Open, "topics"),
+        Fault::new(FsOperation::Create, "checkpoint"),
+        Fault::new(FsOperation::Open, "checkpoint"),
+        Fault::new(FsOperation::Open, "topics"),
     ];
     for fault in faults {
         let fs = SimFs::new(1);
@@ -305,7 +305,7 @@ fn pools_give_the_disk_back_what_it_lacks() {
 fn quota_that_the_disk_does_not_tell_of_is_tried_again() {
     let (fs, opened, mut log, _other) = with_floor(1 << 30);
     let store = &opened.store;
-    let quota = |place: &str| Fault::new(Operation::Create, place).no_space().lasting();
+    let quota = |place: &str| Fault::new(FsOperation::Create, place).no_space().lasting();
     fs.inject(quota("topics"));
     fs.inject(quota("pool"));
     fill(store, &mut log);
@@ -430,7 +430,7 @@ fn start_on_a_disk_without_a_free_byte_takes_what_it_needs_from_the_reserve() {
 
 #[test]
 fn shortages_are_told_apart() {
-    let error = |errno| crate::fs::Error::new(Operation::Create, "f", errno);
+    let error = |errno| crate::fs::Error::new(FsOperation::Create, "f", errno);
     let of = |errno: rustix::io::Errno| Error::from(error(errno));
     assert!(matches!(
         of(rustix::io::Errno::DQUOT),

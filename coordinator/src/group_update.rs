@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use highwater_proto::TopicId;
 
-use super::assignor::{Assignor, Question, Wish};
+use super::assignor::{AssignmentInput, Assignor, MemberSubscription};
 use super::catalog::Catalog;
 use super::event::{Change, Event};
 use super::group::Group;
-use super::member::{Member, Seat};
+use super::member::{Member, MemberRecord};
 use super::subscription::Resolver;
 
 /// A group and the events that a decision has come to. The group is copied with the first of them.
-pub(super) struct Draft {
+pub(super) struct GroupUpdate {
     id: Arc<str>,
     group: Arc<Group>,
     events: Vec<Event>,
 }
 
-impl Draft {
+impl GroupUpdate {
     /// Begins with a group as the next decision must see it; `None`: there is none yet.
     pub(super) fn new(id: &Arc<str>, group: Option<&Arc<Group>>) -> Self {
         Self {
@@ -44,7 +44,7 @@ impl Draft {
     pub(super) fn record(&mut self, change: Change) {
         Arc::make_mut(&mut self.group)
             .apply(&change)
-            .expect("a decision records lawful changes");
+            .expect("a decision records valid changes");
         self.events.push(Event {
             group: Arc::clone(&self.id),
             change,
@@ -53,7 +53,7 @@ impl Draft {
 
     /// Sets what a member says of itself, if that is anything new.
     pub(super) fn set_member(&mut self, member: Member) {
-        let known = self.group.seat(&member.id).map(|seat| &seat.member);
+        let known = self.group.record(&member.id).map(|record| &record.member);
         if known.is_none_or(|known| **known != member) {
             self.record(Change::MemberSet(Arc::new(member)));
         }
@@ -68,13 +68,13 @@ impl Draft {
         let mut resolver = Resolver::new(catalog);
         let mut has_changed = false;
         let group = Arc::clone(&self.group);
-        for seat in group.seats.values() {
-            let topics = resolver.topics(&seat.member.subscription);
-            if topics != seat.member.topics {
+        for record in group.records.values() {
+            let topics = resolver.topics(&record.member.subscription);
+            if topics != record.member.topics {
                 has_changed = true;
                 let member = Member {
                     topics,
-                    ..seat.member.as_ref().clone()
+                    ..record.member.as_ref().clone()
                 };
                 self.record(Change::MemberSet(Arc::new(member)));
             }
@@ -96,9 +96,9 @@ impl Draft {
         let newest = catalog.filter(|catalog| catalog.version() >= self.group.catalog_version);
         let wanted: BTreeSet<TopicId> = self
             .group
-            .seats
+            .records
             .values()
-            .flat_map(|seat| &seat.member.topics)
+            .flat_map(|record| &record.member.topics)
             .copied()
             .collect();
         let count = |id: &TopicId| match newest {
@@ -115,19 +115,19 @@ impl Draft {
             topics,
         });
         let group = Arc::clone(&self.group);
-        let question = Question {
-            wishes: group
-                .seats
+        let input = AssignmentInput {
+            subscriptions: group
+                .records
                 .iter()
-                .map(|(id, seat)| (Arc::clone(id), wish(seat)))
+                .map(|(id, record)| (Arc::clone(id), subscription(record)))
                 .collect(),
             topics: &group.topics,
             catalog,
         };
-        for (member, target) in assignor_of(&group).assign(&question) {
+        for (member, target) in assignor_of(&group).assign(&input) {
             if group
-                .seat(&member)
-                .is_none_or(|seat| *seat.target != target)
+                .record(&member)
+                .is_none_or(|record| *record.target != target)
             {
                 let target = Arc::new(target);
                 self.record(Change::TargetSet { member, target });
@@ -136,19 +136,23 @@ impl Draft {
     }
 }
 
-fn wish(seat: &Seat) -> Wish<'_> {
-    Wish {
-        topics: &seat.member.topics,
-        target: &seat.target,
-        instance: seat.member.instance.as_deref(),
-        rack: seat.member.rack.as_deref(),
+fn subscription(record: &MemberRecord) -> MemberSubscription<'_> {
+    MemberSubscription {
+        topics: &record.member.topics,
+        target: &record.target,
+        instance: record.member.instance.as_deref(),
+        rack: record.member.rack.as_deref(),
     }
 }
 
 /// The assignor that most members want; of two that as many want, the first.
 pub(super) fn assignor_of(group: &Group) -> Assignor {
     let mut votes = BTreeMap::<_, usize>::new();
-    for assignor in group.seats.values().filter_map(|seat| seat.member.assignor) {
+    for assignor in group
+        .records
+        .values()
+        .filter_map(|record| record.member.assignor)
+    {
         *votes.entry(assignor).or_default() += 1;
     }
     let most = votes

@@ -6,12 +6,12 @@ use tracing::info;
 
 use super::Reconciler;
 use crate::controller::reconcile::{Location, StartReplica};
-use crate::raft::{self, GroupId, Operation};
+use crate::raft::{self, GroupId, ShardOperation};
 
 impl Reconciler {
     /// Stops a replica whose place another one takes, or that was given up, and keeps its data. Of
     /// a group that is no more it is the one that it runs in.
-    pub(super) async fn lay_aside(
+    pub(super) async fn detach(
         &mut self,
         location: Location,
         group: GroupId,
@@ -19,23 +19,23 @@ impl Reconciler {
         let running = self.running.get(&location);
         let group = running.map_or(group, |running| running.group);
         let shards = &self.parts.shards;
-        let laid_aside = shards.ask(group, |answer| Operation::LayAside {
+        let detached = shards.ask(group, |answer| ShardOperation::Detach {
             group,
             replica: location.replica,
             answer,
         });
-        laid_aside.await?;
+        detached.await?;
         if let Some(running) = self.running.remove(&location) {
-            self.laid_aside.insert(location, running);
+            self.detached.insert(location, running);
         }
-        info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica laid aside for a new one");
+        info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica detached for a new one");
         Ok(())
     }
 
-    /// Puts a replica back that was laid aside: the one that was to take its place did not come to
+    /// Puts a replica back that was detached: the one that was to take its place did not come to
     /// be. One that had failed is back as it was, and seen to like any other that failed; one that
     /// was well is to be started.
-    pub(super) async fn take_up(
+    pub(super) async fn reattach(
         &mut self,
         start: StartReplica,
     ) -> Result<Option<StartReplica>, raft::Error> {
@@ -43,13 +43,13 @@ impl Reconciler {
         let taken_up = self
             .parts
             .shards
-            .perform(group, |answer| Operation::TakeUp {
+            .perform(group, |answer| ShardOperation::Reattach {
                 group,
                 replica: location.replica,
                 answer,
             });
         let well = taken_up.await?;
-        let running = self.laid_aside.remove(&location);
+        let running = self.detached.remove(&location);
         info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica is back in its place");
         match well {
             Some(found) => {

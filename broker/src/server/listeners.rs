@@ -23,7 +23,7 @@ const HTTP_LISTENER: &str = "http";
 const PORT_OF_NO_PORT: u16 = 7410;
 
 /// The listeners of a broker.
-pub(super) struct Doors {
+pub(super) struct Listeners {
     pub(super) clients: ClientListeners,
     pub(super) peer: Option<Listener>,
     pub(super) http: Option<Listener>,
@@ -48,7 +48,7 @@ pub(super) struct ClientListeners {
     pub(super) connected: Clients,
 }
 
-impl Doors {
+impl Listeners {
     /// Binds what `ports` allows of the listeners of the configuration. Connections from inside
     /// this process come `incoming`.
     pub(super) async fn open(
@@ -88,7 +88,7 @@ impl Doors {
             peer: peer.address().map_err(Error::Listen)?,
             http: http.address().map_err(Error::Listen)?,
         };
-        let mut doors = Self {
+        let mut listeners = Self {
             tls: tls.clone(),
             connections: Vec::new(),
             clients: ClientListeners {
@@ -104,17 +104,25 @@ impl Doors {
             advertised: advertised(config, addresses),
         };
         for named in server.client.named().into_iter().filter(|_| ports.client) {
-            let (listener, bound) = doors.open_named(grpc(&named.name), &named, None).await?;
-            doors.clients.grpc.push(listener);
-            doors.named.push((named.name, bound));
+            let (listener, bound) = listeners
+                .open_named(grpc(&named.name), &named, None)
+                .await?;
+            listeners.clients.grpc.push(listener);
+            listeners.named.push((named.name, bound));
         }
-        doors.open_kafka(config, ports.bound_kafka, abort).await?;
-        let clients = doors.clients.grpc.iter().chain(&doors.clients.kafka);
-        let listeners = clients.chain(&doors.peer).chain(&doors.http);
-        doors.connections = listeners
+        listeners
+            .open_kafka(config, ports.bound_kafka, abort)
+            .await?;
+        let clients = listeners
+            .clients
+            .grpc
+            .iter()
+            .chain(&listeners.clients.kafka);
+        let all = clients.chain(&listeners.peer).chain(&listeners.http);
+        listeners.connections = all
             .map(|listener| (listener.name().clone(), listener.connections()))
             .collect();
-        Ok(doors)
+        Ok(listeners)
     }
 
     async fn open_kafka(

@@ -17,7 +17,7 @@ impl ClusterImage {
     /// - Replicas may have been moved away and their logs deleted. One that is placed here again
     ///   must not begin as a founder of its group, as if nothing had been in it: it begins without
     ///   members, and waits for a leader that takes it in.
-    pub(super) fn succeed(&mut self, cluster_id: Uuid) -> Result<(), String> {
+    pub(super) fn change_cluster_id(&mut self, cluster_id: Uuid) -> Result<(), String> {
         if self.cluster_id.is_none() || self.cluster_id == Some(cluster_id) {
             return Err(format!("there is no cluster that {cluster_id} succeeds"));
         }

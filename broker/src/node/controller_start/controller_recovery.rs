@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_storage::{Part, Succession};
+use highwater_storage::{NewClusterId, Part};
 use tracing::warn;
 
 use super::ControllerStart;
@@ -29,8 +29,8 @@ impl ControllerStart<'_> {
         &mut self,
         logs: &mut ControllerLogs,
     ) -> Result<Option<ReplicaId>, Error> {
-        let begins = |succession: &Succession| succession.part == Part::Begins;
-        let Some(succession) = self.succession.filter(begins) else {
+        let begins = |new_cluster_id: &NewClusterId| new_cluster_id.part == Part::Begins;
+        let Some(new_cluster_id) = self.new_cluster_id.filter(begins) else {
             return Ok(None);
         };
         self.check_id()?;
@@ -42,7 +42,7 @@ impl ControllerStart<'_> {
         let newest = newest.ok_or_else(|| self.unusable("it is not there to begin again with"))?;
         let replica = ReplicaId(newest.log.id().0);
         warn!(
-            cluster_id = %succession.cluster,
+            cluster_id = %new_cluster_id.cluster,
             last_index = %newest.log.last_index(),
             "the controller restarts with this broker as its only member, under a new cluster id; changes that \
              others acknowledged after its last entry are lost"
@@ -54,10 +54,10 @@ impl ControllerStart<'_> {
             return Err(self.unusable(&failure.reason));
         }
         self.await_leadership().await?;
-        let cluster_id = succession.cluster;
+        let cluster_id = new_cluster_id.cluster;
         let succeeded = self
             .controller
-            .execute_here(Command::Succeed { cluster_id });
+            .execute_here(Command::ChangeClusterId { cluster_id });
         succeeded.await.map_err(Error::Join)?;
         let checkpointed = self.shards.checkpointed();
         let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;
@@ -66,15 +66,21 @@ impl ControllerStart<'_> {
                 self.unusable("no checkpoint holds yet that it begins again: start once more")
             );
         }
-        self.succeed(succession).await?;
+        self.change_cluster_id(new_cluster_id).await?;
         Ok(Some(replica))
     }
 
     /// The data directory belongs to the new cluster from here on.
-    pub(super) async fn succeed(&self, succession: Succession) -> Result<(), Error> {
+    pub(super) async fn change_cluster_id(
+        &self,
+        new_cluster_id: NewClusterId,
+    ) -> Result<(), Error> {
         let store = Arc::clone(self.store);
-        blocking("writing the identity", move || store.succeed(succession)).await?;
-        warn!(cluster_id = %succession.cluster, "the data directory belongs to another cluster now");
+        blocking("writing the identity", move || {
+            store.change_cluster_id(new_cluster_id)
+        })
+        .await?;
+        warn!(cluster_id = %new_cluster_id.cluster, "the data directory belongs to another cluster now");
         Ok(())
     }
 }

@@ -25,7 +25,7 @@ const VERSION: u32 = 1;
 
 /// The cluster that a data directory goes over to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Succession {
+pub struct NewClusterId {
     /// The new cluster.
     pub cluster: Uuid,
     /// What the directory's broker does in it.
@@ -41,7 +41,7 @@ pub enum Part {
     Follows,
 }
 
-impl Succession {
+impl NewClusterId {
     /// What is to happen; `None`: nothing.
     ///
     /// # Errors
@@ -77,16 +77,16 @@ impl Succession {
     }
 }
 
-fn encode(succession: Succession) -> Vec<u8> {
-    let mut body = vec![match succession.part {
+fn encode(new_cluster_id: NewClusterId) -> Vec<u8> {
+    let mut body = vec![match new_cluster_id.part {
         Part::Begins => 1,
         Part::Follows => 2,
     }];
-    body.extend_from_slice(succession.cluster.as_bytes());
+    body.extend_from_slice(new_cluster_id.cluster.as_bytes());
     checked::encode(MAGIC, VERSION, &body)
 }
 
-fn decode(bytes: Vec<u8>) -> Option<Succession> {
+fn decode(bytes: Vec<u8>) -> Option<NewClusterId> {
     let mut body = checked::decode(MAGIC, VERSION, bytes)?;
     let part = match body.u8()? {
         1 => Part::Begins,
@@ -94,7 +94,7 @@ fn decode(bytes: Vec<u8>) -> Option<Succession> {
         _ => return None,
     };
     let cluster = Uuid::from_slice(&body.bytes(16)?).ok()?;
-    Some(Succession { cluster, part })
+    Some(NewClusterId { cluster, part })
 }
 
 #[cfg(test)]
@@ -103,15 +103,15 @@ mod tests {
 
     #[test]
     fn bytes_of_a_succession_are_these() {
-        let succession = Succession {
+        let new_cluster_id = NewClusterId {
             cluster: Uuid::from_u128(0x0102),
             part: Part::Follows,
         };
-        let bytes = encode(succession);
+        let bytes = encode(new_cluster_id);
         assert_eq!(bytes[8..13], [1, 0, 0, 0, 2]);
         assert_eq!(bytes[13..27], [0; 14]);
         assert_eq!(bytes[27..], [1, 2]);
-        assert_eq!(decode(bytes.clone()), Some(succession));
+        assert_eq!(decode(bytes.clone()), Some(new_cluster_id));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);

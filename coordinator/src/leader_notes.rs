@@ -35,14 +35,14 @@ pub struct RemovedMember {
 
 /// What was seen of members.
 #[derive(Debug, Default)]
-pub(super) struct Observed {
+pub(super) struct LeaderNotes {
     /// Members that have paused something, and what, with when they first said so.
     paused: HashMap<Who, BTreeMap<TopicIdPartition, Duration>>,
     /// With their groups, the last one last.
     removed: VecDeque<(Arc<str>, RemovedMember)>,
 }
 
-impl Observed {
+impl LeaderNotes {
     /// A member says at some time what it has paused, nothing included.
     pub(super) fn heard(
         &mut self,
@@ -135,20 +135,20 @@ mod tests {
         }
     }
 
-    fn ids<'a>(observed: &'a Observed, group: &str) -> Vec<(&'a str, i64)> {
-        let removed = observed.removed(group);
+    fn ids<'a>(notes: &'a LeaderNotes, group: &str) -> Vec<(&'a str, i64)> {
+        let removed = notes.removed(group);
         removed.map(|one| (&*one.id, one.at_ms)).collect()
     }
 
     #[test]
     fn paused_is_what_was_said_last_of_what_the_member_has() {
-        let mut observed = Observed::default();
+        let mut notes = LeaderNotes::default();
         let (group, member) = ("g".into(), "m".into());
         let mut says = |at_s, indexes: &[u32]| {
             let said = indexes.iter().map(|index| partition(*index)).collect();
-            observed.heard(&group, &member, Duration::from_secs(at_s), &said);
+            notes.heard(&group, &member, Duration::from_secs(at_s), &said);
             let has = [partition(1), partition(2), partition(3)];
-            let paused = observed.paused(&group, &member, Duration::from_secs(10), &has);
+            let paused = notes.paused(&group, &member, Duration::from_secs(10), &has);
             let paused = paused.into_iter();
             let told = paused.map(|one| (one.partition.index.0, one.told_ago.as_secs()));
             told.collect::<Vec<_>>()
@@ -162,23 +162,23 @@ mod tests {
 
     #[test]
     fn who_is_removed_is_remembered_once_and_for_its_group() {
-        let mut observed = Observed::default();
+        let mut notes = LeaderNotes::default();
         let group: Arc<str> = "g".into();
-        observed.remove(&group, removed("a", 1));
-        observed.remove(&group, removed("b", 2));
-        observed.remove(&"other".into(), removed("c", 3));
-        observed.remove(&group, removed("a", 4));
-        assert_eq!(ids(&observed, "g"), [("a", 4), ("b", 2)]);
+        notes.remove(&group, removed("a", 1));
+        notes.remove(&group, removed("b", 2));
+        notes.remove(&"other".into(), removed("c", 3));
+        notes.remove(&group, removed("a", 4));
+        assert_eq!(ids(&notes, "g"), [("a", 4), ("b", 2)]);
     }
 
     #[test]
     fn only_so_many_are_remembered() {
-        let mut observed = Observed::default();
+        let mut notes = LeaderNotes::default();
         let group: Arc<str> = "g".into();
         for at_ms in 0..=MAX_REMOVED as i64 {
-            observed.remove(&group, removed(&at_ms.to_string(), at_ms));
+            notes.remove(&group, removed(&at_ms.to_string(), at_ms));
         }
-        let remembered = ids(&observed, "g");
+        let remembered = ids(&notes, "g");
         assert_eq!(remembered.len(), MAX_REMOVED);
         assert_eq!(remembered.last(), Some(&("1", 1)));
     }
