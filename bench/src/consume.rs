@@ -51,7 +51,13 @@ pub struct Options {
     fill_size: Size,
 
     /// Number of consumers; partitions are dealt out to them
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Load")]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..),
+        help_heading = "Load"
+    )]
     consumers: u32,
 
     #[command(flatten)]

@@ -39,7 +39,13 @@ pub struct Options {
     records: records::Options,
 
     /// Records per second in the end-to-end part
-    #[arg(long, value_name = "RECORDS", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000), help_heading = "Load")]
+    #[arg(
+        long,
+        value_name = "RECORDS",
+        default_value_t = 10_000,
+        value_parser = clap::value_parser!(u64).range(1..=1_000_000_000),
+        help_heading = "Load"
+    )]
     rate: u64,
 
     #[command(flatten)]

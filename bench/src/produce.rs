@@ -47,12 +47,24 @@ pub struct Options {
     records: records::Options,
 
     /// Number of producers, each with a connection of its own
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Load")]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..),
+        help_heading = "Load"
+    )]
     producers: u32,
 
     /// Batches that each producer keeps unacknowledged; at most 16 of one partition are on their
     /// way at a time
-    #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Load")]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = 64,
+        value_parser = clap::value_parser!(u32).range(1..),
+        help_heading = "Load"
+    )]
     in_flight: u32,
 
     /// Let 64 batches of a partition be on their way, by producers whose repetitions brokers do not
@@ -62,7 +74,12 @@ pub struct Options {
 
     /// Send so many records per second altogether, by the clock [default: as fast as --in-flight
     /// allows]
-    #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=1_000_000_000), help_heading = "Load")]
+    #[arg(
+        long,
+        value_name = "RECORDS",
+        value_parser = clap::value_parser!(u64).range(1..=1_000_000_000),
+        help_heading = "Load"
+    )]
     rate: Option<u64>,
 
     /// With --rate: how long a batch waits for more records
@@ -110,7 +127,8 @@ fn title(options: &Options, topic: &Topic) -> String {
         None => format!("{} batches in flight each", options.in_flight),
     };
     format!(
-        "Produce: records of {} bytes, batches of {} bytes, partitions: {}, producers: {}{}, {pace}, acknowledged from {promise}",
+        "Produce: records of {} bytes, batches of {} bytes, partitions: {}, producers: {}{}, \
+         {pace}, acknowledged from {promise}",
         options.records.record_size.0,
         options.records.batch_size.0,
         topic.partitions,

@@ -244,7 +244,8 @@ impl Bound {
                     limit: "sync_4k_us_p50 + loopback_rtt_us_p50",
                     ratio: rounded(p50 / (sync + trip)),
                     words: format!(
-                        "p50 is {:.0} us more than a sync ({sync:.0} us) and a round trip ({trip:.0} us)",
+                        "p50 is {:.0} us more than a sync ({sync:.0} us) and a round trip \
+                         ({trip:.0} us)",
                         p50 - sync - trip
                     ),
                 })

@@ -49,7 +49,12 @@ pub(crate) struct Options {
     pub(crate) broker_pid: Option<u32>,
 
     /// Take processor time from the metrics of the brokers at --brokers, such as 127.0.0.1:7412
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', conflicts_with_all = ["embedded", "broker_pid"])]
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        conflicts_with_all = ["embedded", "broker_pid"]
+    )]
     #[serde(skip)]
     pub(crate) broker_metrics: Vec<String>,
 }

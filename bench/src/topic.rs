@@ -26,12 +26,24 @@ pub(crate) struct Options {
     keep_topic: bool,
 
     /// Number of partitions
-    #[arg(short, long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        short,
+        long,
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     #[serde(skip)]
     partitions: u32,
 
     /// Replicas of each partition
-    #[arg(short, long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        short,
+        long,
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     replicas: u32,
 
     /// Acknowledge from memory (write.caching=true) instead of from disk

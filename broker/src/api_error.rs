@@ -28,7 +28,8 @@ pub(crate) fn of_raft(refusal: &Refusal) -> ApiError {
     match refusal {
         Refusal::NotLeader { .. } => ApiError::new(
             Reason::NotLeaderOrFollower,
-            "this broker does not lead the partition at the moment: refresh the metadata and ask its leader",
+            "this broker does not lead the partition at the moment: refresh the metadata and ask \
+             its leader",
         )
         .retry_after(RETRY_SOON),
         Refusal::UnknownGroup => ApiError::new(
@@ -37,7 +38,8 @@ pub(crate) fn of_raft(refusal: &Refusal) -> ApiError {
         ),
         Refusal::Indefinite => ApiError::new(
             Reason::RequestTimedOut,
-            "the outcome is not known: the leader changed, or did not answer in time. The request may have been carried out, or may yet be",
+            "the outcome is not known: the leader changed, or did not answer in time. The request \
+             may have been carried out, or may yet be",
         ),
         Refusal::Busy { limit } => ApiError::new(
             Reason::Throttled,
@@ -52,13 +54,15 @@ pub(crate) fn of_raft(refusal: &Refusal) -> ApiError {
         } => not_enough_replicas(*needed, *in_sync, *appended),
         Refusal::DiskFull => ApiError::new(
             Reason::DiskFull,
-            "the broker's disk is full down to its reserve: nothing was written; free space, or delete or trim topics",
+            "the broker's disk is full down to its reserve: nothing was written; free space, or \
+             delete or trim topics",
         )
         .retry_after(RETRY_LATER),
         Refusal::Failed { reason } => ApiError::new(
             Reason::StorageError,
             format!(
-                "the partition's log failed and takes no more records ({reason}): see the broker's health"
+                "the partition's log failed and takes no more records ({reason}): see the broker's \
+                 health"
             ),
         ),
     }
@@ -74,7 +78,8 @@ fn not_enough_replicas(needed: usize, in_sync: usize, appended: bool) -> ApiErro
     ApiError::new(
         reason,
         format!(
-            "{in_sync} replicas are in sync where the topic's min.insync.replicas wants {needed}: {outcome}"
+            "{in_sync} replicas are in sync where the topic's min.insync.replicas wants {needed}: \
+             {outcome}"
         ),
     )
     .with("in_sync", in_sync)
@@ -95,7 +100,8 @@ pub(crate) fn shutting_down() -> ApiError {
 pub(crate) fn wrong_clock() -> ApiError {
     ApiError::new(
         Reason::BrokerNotAvailable,
-        "the clock of this broker is wrong, so that it cannot judge the records' timestamps: another one takes over, try again shortly",
+        "the clock of this broker is wrong, so that it cannot judge the records' timestamps: \
+         another one takes over, try again shortly",
     )
     .retry_after(RETRY_LATER)
 }
@@ -128,8 +134,8 @@ pub(crate) fn of_bad_batch(bad: &BadBatch) -> ApiError {
     ApiError::new(
         Reason::DataLoss,
         format!(
-            "the batch at offset {} cannot be decoded ({}): its producer wrote it incorrectly. Fetch batches \
-             instead of records, or continue after it",
+            "the batch at offset {} cannot be decoded ({}): its producer wrote it incorrectly. \
+             Fetch batches instead of records, or continue after it",
             bad.offset, bad.source
         ),
     )
@@ -163,12 +169,16 @@ pub(crate) fn of_raft_to_controller(refusal: &Refusal) -> ApiError {
     match refusal {
         Refusal::NotLeader { .. } | Refusal::UnknownGroup => ApiError::new(
             Reason::NotController,
-            "this broker does not lead the controller at the moment: refresh the metadata and ask its leader",
+            "this broker does not lead the controller at the moment: refresh the metadata and ask \
+             its leader",
         )
         .retry_after(RETRY_SOON),
         Refusal::Failed { reason } => ApiError::new(
             Reason::StorageError,
-            format!("the controller's log failed and takes no more changes ({reason}): see the broker's health"),
+            format!(
+                "the controller's log failed and takes no more changes ({reason}): see the \
+                broker's health"
+            ),
         ),
         Refusal::Indefinite
         | Refusal::Busy { .. }
@@ -207,7 +217,8 @@ pub(crate) fn of_raft_to_coordinator(refusal: &Refusal) -> ApiError {
         Refusal::Failed { reason } => ApiError::new(
             Reason::StorageError,
             format!(
-                "the coordinator's log failed and takes no more changes ({reason}): see the broker's health"
+                "the coordinator's log failed and takes no more changes ({reason}): see the \
+                 broker's health"
             ),
         ),
         Refusal::Indefinite

@@ -221,8 +221,8 @@ impl Health {
         let mut found: Vec<_> = of_logs.map(|(log, finding)| (Some(log), finding)).collect();
         if let Some(reason) = self.store.health().poisoned {
             let message = format!(
-                "the data directory failed: {reason}. The broker acknowledges nothing any more; reads \
-                 continue. Check the disk, then restart the broker"
+                "the data directory failed: {reason}. The broker acknowledges nothing any more; \
+                 reads continue. Check the disk, then restart the broker"
             );
             let failed = finding(HealthState::Critical, "DIRECTORY_FAILED", message);
             found.insert(0, (None, failed));
@@ -230,9 +230,9 @@ impl Health {
         let space = self.store.space();
         if space.refusing {
             let message = format!(
-                "{} bytes are free, and with {} kept in reserve (storage.min_free_bytes) there is no room for \
-                 more records: produce is refused. Free space, or delete or trim topics; writes resume \
-                 automatically",
+                "{} bytes are free, and with {} kept in reserve (storage.min_free_bytes) there is \
+                 no room for more records: produce is refused. Free space, or delete or trim \
+                 topics; writes resume automatically",
                 space.free_bytes, space.floor_bytes
             );
             let full = finding(HealthState::Critical, "DISK_FULL", message);
@@ -258,7 +258,10 @@ impl Health {
             finding(
                 HealthState::Warning,
                 "UNKNOWN_REPLICA",
-                format!("{replica} is here and no topic of the cluster has it. It is kept; remove it by hand when it is not needed"),
+                format!(
+                    "{replica} is here and no topic of the cluster has it. It is kept; remove \
+                    it by hand when it is not needed"
+                ),
             )
         }));
         let failed = lock(&self.failed_starts);
@@ -267,7 +270,8 @@ impl Health {
                 HealthState::Critical,
                 "REPLICA_NOT_STARTED",
                 format!(
-                    "{replica}. It is tried again from time to time; the other partitions are served"
+                    "{replica}. It is tried again from time to time; the other partitions are \
+                     served"
                 ),
             )
         }));

@@ -48,7 +48,13 @@ pub(crate) struct Global {
 
     /// Profile that says how brokers are reached, where nothing else does; '' for none [default:
     /// the one in use]
-    #[arg(long, global = true, value_name = "NAME", env = "HIGHWATER_PROFILE", add = profiles::completer())]
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        env = "HIGHWATER_PROFILE",
+        add = profiles::completer()
+    )]
     pub(crate) profile: Option<String>,
 
     /// Form of the output: tables and text for people, JSON for programs

@@ -36,7 +36,8 @@ impl EarlyTimestamps {
             _ => ", which looks like seconds",
         };
         Some(format!(
-            "{records} with a timestamp before 1980, first in line {line}: {timestamp}{looks}; milliseconds are wanted"
+            "{records} with a timestamp before 1980, first in line {line}: {timestamp}{looks}; \
+             milliseconds are wanted"
         ))
     }
 }
@@ -58,7 +59,8 @@ mod tests {
         early.look_at(4, Some(0));
         assert_eq!(
             early.note().unwrap(),
-            "2 records with a timestamp before 1980, first in line 3: 1797552000, which looks like seconds; milliseconds are wanted"
+            "2 records with a timestamp before 1980, first in line 3: 1797552000, which looks like \
+             seconds; milliseconds are wanted"
         );
         let early = EarlyTimestamps::default();
         early.look_at(1, Some(0));

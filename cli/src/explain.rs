@@ -58,10 +58,14 @@ fn explain_tls(what: impl Into<String>, addresses: &str, problem: &TlsProblem) -
     );
     match problem {
         TlsProblem::Needed => failure
-            .remedy("name the file of its authority: --tls-ca FILE, or HIGHWATER_TLS_CA in the environment")
+            .remedy(
+                "name the file of its authority: --tls-ca FILE, or HIGHWATER_TLS_CA in the \
+                environment",
+            )
             .remedy("or, where this machine trusts that anyway: --tls"),
         TlsProblem::NotSpoken => failure.remedy(
-            "leave out --tls and --tls-ca, and HIGHWATER_TLS and HIGHWATER_TLS_CA in the environment",
+            "leave out --tls and --tls-ca, and HIGHWATER_TLS and HIGHWATER_TLS_CA in the \
+             environment",
         ),
         TlsProblem::Untrusted => failure.remedy("name the file of its authority: --tls-ca FILE"),
         TlsProblem::OtherHost(_) => {
@@ -166,7 +170,8 @@ mod tests {
         };
         assert_eq!(
             explain("cannot list topics", &error).to_string(),
-            "error: cannot list topics: no broker answers at 127.0.0.1:7410 (connection refused)\n  \
+            "error: cannot list topics: no broker answers at 127.0.0.1:7410 (connection \
+             refused)\n  \
              start one: highwater dev\n  \
              or name one that runs: --brokers HOST:PORT, or HIGHWATER_BROKERS in the environment"
         );

@@ -67,7 +67,8 @@ mod tests {
             .remedy("or name one: --brokers HOST:PORT");
         assert_eq!(
             failure.to_string(),
-            "error: cannot reach a broker: connection refused\n  start one: highwater dev\n  or name one: --brokers HOST:PORT"
+            "error: cannot reach a broker: connection refused\n  start one: highwater dev\n  \
+             or name one: --brokers HOST:PORT"
         );
     }
 }

@@ -57,7 +57,8 @@ impl std::fmt::Display for Error {
         }
         write!(
             f,
-            "; fields are %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T timestamp, and %% is a %"
+            "; fields are %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T \
+             timestamp, and %% is a %"
         )
     }
 }

@@ -2,7 +2,8 @@
 //! json` reads.
 //!
 //! ```json
-//! {"topic":"flights","partition":3,"offset":42,"key":"UA","value":"EWR,IAH","headers":[{"key":"source","value":"faa"}],"timestamp":1767225600000}
+//! {"topic":"flights","partition":3,"offset":42,"key":"UA","value":"EWR,IAH",
+//!  "headers":[{"key":"source","value":"faa"}],"timestamp":1767225600000}
 //! ```
 //!
 //! Null keys and values are `null`. Bytes that are not UTF-8 are `{"base64": ".."}`.
@@ -212,8 +213,11 @@ mod tests {
     fn a_record_is_one_line_with_its_fields_in_order() {
         assert_eq!(
             written(&RECORD),
-            r#"{"topic":"flights","partition":3,"offset":42,"key":"UA","value":"\"EWR\",IAH","headers":[],"timestamp":1767225600000}"#
-                .to_owned()
+            concat!(
+                r#"{"topic":"flights","partition":3,"offset":42,"key":"UA","value":"\"EWR\","#,
+                r#"IAH","headers":[],"timestamp":1767225600000}"#
+            )
+            .to_owned()
                 + "\n"
         );
     }
@@ -232,8 +236,12 @@ mod tests {
         };
         assert_eq!(
             written(&record),
-            r#"{"topic":"flights","partition":3,"offset":42,"key":null,"value":{"base64":"//4="},"headers":[{"key":"a","value":{"base64":"gA=="}},{"key":"a","value":null},{"key":"b","value":""}],"timestamp":1767225600000}"#
-                .to_owned()
+            concat!(
+                r#"{"topic":"flights","partition":3,"offset":42,"key":null,"#,
+                r#""value":{"base64":"//4="},"headers":[{"key":"a","value":{"base64":"gA=="}},"#,
+                r#"{"key":"a","value":null},{"key":"b","value":""}],"timestamp":1767225600000}"#
+            )
+            .to_owned()
                 + "\n"
         );
     }

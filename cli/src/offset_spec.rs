@@ -31,13 +31,15 @@ impl std::fmt::Display for Error {
         if self.text.starts_with('@') {
             write!(
                 f,
-                "`{}` is no time; use @2026-01-01T00:00:00Z, @2026-01-01 (UTC), @-1h or @SECONDS since 1970",
+                "`{}` is no time; use @2026-01-01T00:00:00Z, @2026-01-01 (UTC), @-1h or @SECONDS \
+                 since 1970",
                 self.text
             )
         } else {
             write!(
                 f,
-                "`{}` is no offset; use start, end, N, +N (after the start), -N (before the end) or @TIME",
+                "`{}` is no offset; use start, end, N, +N (after the start), -N (before the end) \
+                 or @TIME",
                 self.text
             )
         }
@@ -102,7 +104,8 @@ impl OffsetSpec {
         let doubt = match self.doubt(now) {
             None => "",
             Some(Doubt::Early) => {
-                ", before there were records: a number of seconds has 10 digits, one of milliseconds 13"
+                ", before there were records: a number of seconds has 10 digits, one of \
+                 milliseconds 13"
             }
             Some(Doubt::Future) => ", which is still to come: at the end",
         };
@@ -292,7 +295,8 @@ mod tests {
     fn the_error_says_what_can_be_written() {
         assert_eq!(
             parse("first").unwrap_err().to_string(),
-            "`first` is no offset; use start, end, N, +N (after the start), -N (before the end) or @TIME"
+            "`first` is no offset; use start, end, N, +N (after the start), -N (before the end) or \
+             @TIME"
         );
         assert!(
             parse("@noon")

@@ -70,7 +70,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         seen.len() as u64 == KEYS && seen.values().all(|offsets| offsets.is_sorted())
     };
     println!(
-        "one by one: {serial:.0} records/s; {HANDLERS} handlers by key: {parallel:.0} records/s, {:.1} times as many",
+        "one by one: {serial:.0} records/s; {HANDLERS} handlers by key: {parallel:.0} records/s, \
+         {:.1} times as many",
         parallel / serial
     );
     println!("each key in order: {is_ordered}");

@@ -188,7 +188,8 @@ impl Cluster {
         *replaced_since = None;
         drop(replaced_since);
         tracing::warn!(
-            "nobody answers for the cluster of this client any more: it goes over to the one that does"
+            "nobody answers for the cluster of this client any more: it goes over to the one that \
+             does"
         );
         let mut metadata = self
             .metadata

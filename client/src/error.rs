@@ -15,11 +15,10 @@ use crate::TlsProblem;
 /// the program has lasted. Three methods answer what a program asks of any error, whatever its
 /// variant:
 ///
-/// | method | question |
-/// |---|---|
-/// | [`Error::is_retriable`] | Can the same call succeed later? |
-/// | [`Error::is_definite`] | Did the call certainly have no effect, so that a second one does nothing twice? |
-/// | [`Error::reason`] | Which of the documented reasons is it, such as `TOPIC_ALREADY_EXISTS`? |
+/// - [`Error::is_retriable`]: Can the same call succeed later?
+/// - [`Error::is_definite`]: Did the call certainly have no effect, so that a second one does
+///   nothing twice?
+/// - [`Error::reason`]: Which of the documented reasons is it, such as `TOPIC_ALREADY_EXISTS`?
 ///
 /// ```no_run
 /// # async fn example(client: highwater_client::Client) -> Result<(), highwater_client::Error> {
@@ -43,7 +42,8 @@ pub enum Error {
 
     /// No broker could be reached.
     #[error(
-        "cannot reach a broker at {addresses}: {problem}. Is one running there? `highwater dev` starts one"
+        "cannot reach a broker at {addresses}: {problem}. Is one running there? `highwater dev` \
+         starts one"
     )]
     Connect {
         /// The addresses tried, separated by commas.

@@ -25,15 +25,18 @@
 //! # }
 //! ```
 //!
-//! | to | use | its page explains |
-//! |---|---|---|
-//! | send records | [`Producer`] | what is guaranteed when connections break or leaders move |
-//! | read chosen partitions | [`Consumer`] | where reading starts and continues |
-//! | share topics among several processes | [`GroupConsumer`] | which records are committed, and when |
-//! | run a worker with retries and a dead-letter topic | [`GroupConsumerBuilder::run`] | how it stops |
-//! | process records concurrently, in order by key | [`Consumer::process_by_key`], [`GroupConsumer::process_by_key`] | what happens to failed records |
-//! | react when partitions come and go | [`GroupConsumerBuilder::on_rebalance`], [`Rebalance`], [`Commits`] | how to commit before a partition moves |
-//! | manage topics, groups and brokers | [`Admin`] | which method does what |
+//! - To send records, use [`Producer`]. See there what is guaranteed when connections break or
+//!   leaders move.
+//! - To read chosen partitions, use [`Consumer`]. See there where reading starts and continues.
+//! - To share topics among several processes, use [`GroupConsumer`]. See there which records are
+//!   committed, and when.
+//! - To run a worker with retries and a dead-letter topic, use [`GroupConsumerBuilder::run`]. See
+//!   there how it stops.
+//! - To process records concurrently, in order by key, use [`Consumer::process_by_key`],
+//!   [`GroupConsumer::process_by_key`]. See there what happens to failed records.
+//! - To react when partitions come and go, use [`GroupConsumerBuilder::on_rebalance`],
+//!   [`Rebalance`], [`Commits`]. See there how to commit before a partition moves.
+//! - To manage topics, groups and brokers, use [`Admin`]. See there which method does what.
 //!
 //! The client finds the leaders of partitions and follows them when they move. Every [`Error`] says
 //! whether trying again can help, and whether it is safe.

@@ -129,7 +129,8 @@ impl hyper::body::Body for Limited {
 pub(crate) fn over(address: &str, limit: Duration) -> ApiError {
     let seconds = limit.as_secs_f64();
     let problem = format!(
-        "the broker at {address} has not answered within {seconds:.1} s; the request may still be carried out"
+        "the broker at {address} has not answered within {seconds:.1} s; the request may still be \
+         carried out"
     );
     ApiError::new(Reason::RequestTimedOut, problem)
 }

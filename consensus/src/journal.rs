@@ -227,7 +227,10 @@ impl Journal {
                 let mut state = self.state();
                 state.is_retrying = true;
                 if !std::mem::replace(&mut state.is_held_up, true) {
-                    tracing::warn!(%error, "the journal cannot be written now: it is tried until it can");
+                    tracing::warn!(
+                        %error,
+                        "the journal cannot be written now: it is tried until it can"
+                    );
                 }
                 drop(state);
                 self.changed.notify_one();

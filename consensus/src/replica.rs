@@ -428,7 +428,11 @@ impl<M: Machine> GroupReplica<M> {
             Ok(()) => {}
             Err(error) if error.is_retriable() => {
                 if !std::mem::replace(&mut self.is_held_up, true) {
-                    tracing::warn!(group = self.group_id.0, %error, "a write waits until it can be done");
+                    tracing::warn!(
+                        group = self.group_id.0,
+                        %error,
+                        "a write waits until it can be done"
+                    );
                 }
                 self.blocked = Some(Box::new(effects));
                 return Ok(false);

@@ -63,7 +63,8 @@ macro_rules! records {
 macro_rules! variants {
     ($kind:ident as $wire:ident {
         $($variant:ident
-            $({ $($field:ident: $name:ident),* $(; without $($absent:ident),+)? } as $message:ident)?
+            $({ $($field:ident: $name:ident),* $(; without $($absent:ident),+)? }
+                as $message:ident)?
             $(($value:ident))?
         ;)+
         $(!$unsent:ident;)*
@@ -205,7 +206,9 @@ macro_rules! by_functions {
 
 by_functions! {
     Uuid as Bytes: |id: &Uuid| encode_uuid(*id), |bytes: Bytes| decode_uuid(&bytes);
-    TopicId as Bytes: |id: &TopicId| encode_uuid(id.0), |bytes: Bytes| decode_uuid(&bytes).map(TopicId);
+    TopicId as Bytes:
+        |id: &TopicId| encode_uuid(id.0),
+        |bytes: Bytes| decode_uuid(&bytes).map(TopicId);
     Option<TopicId> as Bytes: encode_optional, decode_optional;
     Option<PartitionIndex> as Option<u32>:
         |index: &Option<PartitionIndex>| index.map(|index| index.0),

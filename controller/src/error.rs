@@ -24,9 +24,9 @@ pub enum Error {
     },
     /// The broker id belongs to another data directory.
     #[error(
-        "broker id {id} belongs to the data directory {registered}, and this is another one. Where that directory is lost \
-         for good, `highwater cluster replace {id}` lets this one take its place; otherwise start it with an id that no \
-         broker of the cluster ever had"
+        "broker id {id} belongs to the data directory {registered}, and this is another one. Where \
+         that directory is lost for good, `highwater cluster replace {id}` lets this one take its \
+         place; otherwise start it with an id that no broker of the cluster ever had"
     )]
     BrokerIdTaken {
         /// The id.
@@ -42,8 +42,8 @@ pub enum Error {
     },
     /// The data directory is that of a broker that was removed or replaced.
     #[error(
-        "broker {id}, to which this data directory belonged, was removed from the cluster or replaced. The \
-         directory is no longer valid: start with an empty one"
+        "broker {id}, to which this data directory belonged, was removed from the cluster or \
+         replaced. The directory is no longer valid: start with an empty one"
     )]
     DirectoryRetired {
         /// The id that the broker had.
@@ -121,8 +121,8 @@ pub enum Error {
     },
     /// The replicas are being changed already.
     #[error(
-        "the replicas of partition {partition} of topic `{topic}` are being changed already: wait until that is over, or \
-         cancel it"
+        "the replicas of partition {partition} of topic `{topic}` are being changed already: wait \
+         until that is over, or cancel it"
     )]
     AlreadyMoving {
         /// Name of the topic.
@@ -145,7 +145,8 @@ pub enum Error {
     NothingToCancel,
     /// The change of replicas is part of the decommissioning of a broker.
     #[error(
-        "partition {partition} of topic `{topic}` is moved because broker {broker} is being decommissioned: cancel that"
+        "partition {partition} of topic `{topic}` is moved because broker {broker} is being \
+         decommissioned: cancel that"
     )]
     MovedByDraining {
         /// Name of the topic.
@@ -157,8 +158,9 @@ pub enum Error {
     },
     /// The change of replicas puts one in place of another that is of no use.
     #[error(
-        "partition {partition} of topic `{topic}` gets a new replica on broker {broker} in place of one that is damaged or lost: \
-         undone, that would only begin again. Let it end, or take the broker out: highwater cluster decommission {broker}"
+        "partition {partition} of topic `{topic}` gets a new replica on broker {broker} in place \
+         of one that is damaged or lost: undone, that would only begin again. Let it end, or take \
+         the broker out: highwater cluster decommission {broker}"
     )]
     Rebuilt {
         /// Name of the topic.
@@ -216,7 +218,8 @@ pub enum Error {
     },
     /// The cluster holds as many partitions as it may.
     #[error(
-        "{asked} more partitions would exceed the cluster's limit of {limit} (cluster.max.partitions)"
+        "{asked} more partitions would exceed the cluster's limit of {limit} \
+         (cluster.max.partitions)"
     )]
     TooManyPartitions {
         /// More partitions asked for.
@@ -226,8 +229,8 @@ pub enum Error {
     },
     /// There are not so many brokers.
     #[error(
-        "replication factor {asked} needs as many brokers and the cluster has {brokers}: ask for at most {brokers}, or \
-         add brokers"
+        "replication factor {asked} needs as many brokers and the cluster has {brokers}: ask for \
+         at most {brokers}, or add brokers"
     )]
     InvalidReplicationFactor {
         /// Asked for.
@@ -240,7 +243,8 @@ pub enum Error {
     Config(#[from] ConfigError),
     /// More in-sync replicas are asked for than there are replicas.
     #[error(
-        "min.insync.replicas={min_insync_replicas} can never be met with replication factor {replication_factor}"
+        "min.insync.replicas={min_insync_replicas} can never be met with replication factor \
+         {replication_factor}"
     )]
     MinInsyncReplicas {
         /// Asked for.

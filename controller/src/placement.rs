@@ -194,7 +194,11 @@ mod tests {
         }
 
         #[test]
-        fn preferred_leaders_are_balanced(brokers in 1..10_usize, factor in 1..6_usize, partitions in 1..200_usize) {
+        fn preferred_leaders_are_balanced(
+            brokers in 1..10_usize,
+            factor in 1..6_usize,
+            partitions in 1..200_usize
+        ) {
             let mut placement = placement(&vec![None; brokers], &BTreeSet::new());
             for _ in 0..partitions {
                 placement.place(factor.min(brokers));

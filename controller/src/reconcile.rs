@@ -403,8 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_of_a_partition_begins_a_new_group_however_it_is_found_and_until_that_is_reported()
-     {
+    fn the_remaining_replica_begins_a_new_group_in_any_state_until_that_is_reported() {
         let mut image = image(&[created(1), recovered(1)]);
         let recover_as_sole_voter = Action::RecoverAsSoleVoter(StartReplica {
             location: here(1),

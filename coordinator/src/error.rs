@@ -17,7 +17,8 @@ pub enum Error {
     UnknownMember,
     /// The member knows an epoch that it was not given, or no longer has what it says to own.
     #[error(
-        "the member is at epoch {current} and the request says {asked}: give everything up and join again"
+        "the member is at epoch {current} and the request says {asked}: give everything up and \
+         join again"
     )]
     FencedEpoch {
         /// Said.
@@ -30,12 +31,14 @@ pub enum Error {
     Away,
     /// The member says to own what it was not given.
     #[error(
-        "the member says to own a partition that it does not have: give everything up and join again"
+        "the member says to own a partition that it does not have: give everything up and join \
+         again"
     )]
     NotItsPartition,
     /// The member had lost the partition and was given it again since the epoch that it names.
     #[error(
-        "the member has the partition only since epoch {since}, the commit is of epoch {asked}: send a heartbeat and commit again"
+        "the member has the partition only since epoch {since}, the commit is of epoch {asked}: \
+         send a heartbeat and commit again"
     )]
     StaleEpoch {
         /// Said.
@@ -87,8 +90,9 @@ pub enum Error {
     },
     /// The coordinator holds as much as its snapshot may.
     #[error(
-        "the coordinator's groups and offsets take {bytes} bytes, and with this they would exceed the {limit} \
-         that it can replicate: delete unused groups and offsets (highwater group delete, group offset-delete)"
+        "the coordinator's groups and offsets take {bytes} bytes, and with this they would exceed \
+         the {limit} that it can replicate: delete unused groups and offsets (highwater group \
+         delete, group offset-delete)"
     )]
     NoRoom {
         /// What they take.

@@ -114,8 +114,8 @@ fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
         Reason::GroupIdNotFound => Verdict {
             cause: Cause::GroupUnknown,
             explanation: format!(
-                "group {group} does not exist: it never had members or commits, or it was deleted; start a \
-                 member: highwater consume TOPIC -g {group}"
+                "group {group} does not exist: it never had members or commits, or it was deleted; \
+                 start a member: highwater consume TOPIC -g {group}"
             ),
         },
         Reason::CoordinatorNotAvailable | Reason::NotCoordinator => {
@@ -130,8 +130,8 @@ fn no_coordinator(why: &str) -> Verdict {
     Verdict {
         cause: Cause::CoordinatorUnavailable,
         explanation: format!(
-            "members can neither join nor commit, and what they have committed cannot be seen: {why}; bring the brokers back \
-             that are down, see: highwater cluster health"
+            "members can neither join nor commit, and what they have committed cannot be seen: \
+             {why}; bring the brokers back that are down, see: highwater cluster health"
         ),
     }
 }

@@ -56,8 +56,9 @@ pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict 
 /// What is said of offsets whose topic is gone.
 pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
     let why = format!(
-        "offsets are committed of {partitions} {} of topics that were deleted since: nothing of them can be read any more, and \
-         a new topic of the same name begins without them; nothing is to be done",
+        "offsets are committed of {partitions} {} of topics that were deleted since: nothing of \
+         them can be read any more, and a new topic of the same name begins without them; nothing \
+         is to be done",
         if partitions == 1 {
             "partition"
         } else {
@@ -70,7 +71,8 @@ pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
 /// What is said of a group that has neither members nor offsets.
 pub(crate) fn explain_idle(group: &str) -> Verdict {
     let why = format!(
-        "the group has no members and has committed nothing; start one: highwater consume TOPIC -g {group}"
+        "the group has no members and has committed nothing; start one: highwater consume TOPIC -g \
+         {group}"
     );
     Verdict::new(Cause::NoMember, why)
 }
@@ -91,15 +93,15 @@ pub(crate) fn explain_member(
     if existing.iter().any(reads) {
         let count = group.members.len();
         let why = format!(
-            "{name} has nothing to read, because the group has {count} members and fewer partitions to share out; give the \
-             topics more partitions, or run fewer members"
+            "{name} has nothing to read, because the group has {count} members and fewer \
+             partitions to share out; give the topics more partitions, or run fewer members"
         );
         return Some(Verdict::new(Cause::SpareMember, why));
     }
     let regex = member.regex.as_ref().filter(|_| member.topics.is_empty())?;
     let why = format!(
-        "{name} has nothing to read, because no topic matches its expression \"{regex}\" as a whole; topics that are created \
-         later count when they match"
+        "{name} has nothing to read, because no topic matches its expression \"{regex}\" as a \
+         whole; topics that are created later count when they match"
     );
     Some(Verdict::new(Cause::RegexMatchesNothing, why))
 }
@@ -167,8 +169,8 @@ impl<'a> Case<'a> {
             (None, Some(target)) => Err(self.explain_not_taken(target)),
             (None, None) => {
                 let why = format!(
-                    "the group has {} {} and none reads this topic; subscribe one to it, or forget what was committed: \
-                     highwater group offset-delete {} {}",
+                    "the group has {} {} and none reads this topic; subscribe one to it, or forget \
+                     what was committed: highwater group offset-delete {} {}",
                     members.len(),
                     if members.len() == 1 {
                         "member"
@@ -201,14 +203,16 @@ impl<'a> Case<'a> {
         match last.clone().find(had).or(last.next()) {
             Some(fenced) => {
                 let why = format!(
-                    "the group has no members{since_when}: {}; {lag}; look why that process stopped or stood still, and start it again",
+                    "the group has no members{since_when}: {}; {lag}; look why that process \
+                     stopped or stood still, and start it again",
                     fenced.told(group.now_ms)
                 );
                 Verdict::new(Cause::MemberFenced, why)
             }
             None => {
                 let why = format!(
-                    "the group has no members{since_when}; {lag}; start one: highwater consume {} -g {}",
+                    "the group has no members{since_when}; {lag}; start one: highwater consume {} \
+                     -g {}",
                     self.place.0, group.group
                 );
                 Verdict::new(Cause::NoMember, why)
@@ -227,8 +231,8 @@ impl<'a> Case<'a> {
             None => "is asked to with its next heartbeat".to_owned(),
         };
         let why = format!(
-            "{} is to read it and waits until {} has let it go, which {times}; if it takes long, look at what keeps that \
-             process from receiving",
+            "{} is to read it and waits until {} has let it go, which {times}; if it takes long, \
+             look at what keeps that process from receiving",
             target.name(),
             holder.name(),
         );
@@ -261,8 +265,8 @@ impl<'a> Case<'a> {
             |left| format!("for another {}", span(left)),
         );
         let why = format!(
-            "{} left for a while: the partition is kept for that instance {left}, then others get it; {}; start it again with \
-             the same instance id",
+            "{} left for a while: the partition is kept for that instance {left}, then others get \
+             it; {}; start it again with the same instance id",
             owner.name(),
             self.lag_text()
         );
@@ -278,8 +282,8 @@ impl<'a> Case<'a> {
         if silent_ms > owner.session_timeout_ms / SILENT_PART_OF_SESSION {
             let left = owner.session_ends_in_ms.unwrap_or(0);
             let why = format!(
-                "{} owns it and has sent no heartbeat for {}: without one it is removed in {}, and another \
-                 member gets the partition; {}",
+                "{} owns it and has sent no heartbeat for {}: without one it is removed in {}, and \
+                 another member gets the partition; {}",
                 owner.name(),
                 span(silent_ms),
                 span(left),
@@ -292,7 +296,8 @@ impl<'a> Case<'a> {
                 format!(", as the coordinator has known for {}", span(ago))
             });
             let why = format!(
-                "{} owns it and has paused it{known_for}; {}; reading continues when the program resumes it",
+                "{} owns it and has paused it{known_for}; {}; reading continues when the program \
+                 resumes it",
                 owner.name(),
                 self.lag_text()
             );
@@ -311,9 +316,9 @@ impl<'a> Case<'a> {
             return self.explain_end(owner, of_partition);
         }
         let why = format!(
-            "{} owns it and nothing was ever committed: it reads from where the program says to begin the first time \
-             (`offset_reset`), and {} records are there from offset {start} on; if this stays so, it does not receive or does \
-             not commit",
+            "{} owns it and nothing was ever committed: it reads from where the program says to \
+             begin the first time (`offset_reset`), and {} records are there from offset {start} \
+             on; if this stays so, it does not receive or does not commit",
             owner.name(),
             end - start,
         );
@@ -327,18 +332,21 @@ impl<'a> Case<'a> {
         let (topic, group) = (&self.place.0, &self.group.group);
         if offset < start {
             let why = format!(
-                "retention or a trim deleted {} records that the group had not read: it committed {offset} and the first record \
-                 left is {start}, so its member goes on where the program says (`offset_reset`: there, at the end, or not at \
-                 all); to set it yourself stop the members and run: highwater group seek {group} --to start --topics {topic}",
+                "retention or a trim deleted {} records that the group had not read: it committed \
+                 {offset} and the first record left is {start}, so its member goes on where the \
+                 program says (`offset_reset`: there, at the end, or not at all); to set it \
+                 yourself stop the members and run: highwater group seek {group} --to start \
+                 --topics {topic}",
                 start - offset
             );
             return Some(Verdict::new(Cause::RecordsLost, why));
         }
         (offset > end).then(|| {
             let why = format!(
-                "the group committed {offset} and the partition ends at {end}: records that it had read were lost, in a recovery or \
-                 with the power where `write.caching` is on; \
-                 stop the members and say where to go on: highwater group seek {group} --to end --topics {topic}"
+                "the group committed {offset} and the partition ends at {end}: records that it had \
+                 read were lost, in a recovery or with the power where `write.caching` is on; stop \
+                 the members and say where to go on: highwater group seek {group} --to end \
+                 --topics {topic}"
             );
             Verdict::new(Cause::CommittedBeyondEnd, why)
         })
@@ -361,8 +369,9 @@ impl<'a> Case<'a> {
         let (name, lag) = (owner.name(), self.lag_text());
         if waits.min(committed_ago) > self.group.commits_within_ms {
             let why = format!(
-                "{name} owns it and has committed nothing for {}; {lag}; its heartbeats come, so look at what the program does \
-                 with the records it received, and whether it commits",
+                "{name} owns it and has committed nothing for {}; {lag}; its heartbeats come, so \
+                 look at what the program does with the records it received, and whether it \
+                 commits",
                 span(committed_ago)
             );
             return Verdict::new(Cause::NotCommitting, why);

@@ -46,12 +46,14 @@ impl PartitionFacts {
         let starting = self.brokers_where(|health| matches!(health, ReplicaHealth::Starting));
         let what = if voting.len() < self.majority() {
             format!(
-                "it has no leader before the replicas on {} have started, which takes a second or two",
+                "it has no leader before the replicas on {} have started, which takes a second or \
+                 two",
                 brokers_text(&starting)
             )
         } else {
             format!(
-                "it has no leader at the moment: its replicas on {} elect one, which takes a second or two",
+                "it has no leader at the moment: its replicas on {} elect one, which takes a \
+                 second or two",
                 brokers_text(&voting)
             )
         };
@@ -93,8 +95,8 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
             return Some(Verdict::new(
                 Cause::LeaderUnreachable,
                 format!(
-                    "broker {leader} leads it and does not answer here ({problem}); check the network between here and that \
-                     broker"
+                    "broker {leader} leads it and does not answer here ({problem}); check the \
+                     network between here and that broker"
                 ),
             ));
         }
@@ -103,8 +105,9 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
             return Some(Verdict::new(
                 Cause::Throttled,
                 format!(
-                    "broker {leader}, which leads it, has no memory left for requests and refused to be asked, too ({problem}); send \
-                     less at once, or raise requests.memory_bytes"
+                    "broker {leader}, which leads it, has no memory left for requests and refused \
+                     to be asked, too ({problem}); send less at once, or raise \
+                     requests.memory_bytes"
                 ),
             ));
         }
@@ -126,8 +129,8 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         return Some(Verdict::new(
             Cause::NoQuorum,
             format!(
-                "no leader can be elected, because {} missing: {}; {}bring {} back, or see `highwater cluster \
-                 recover` if their data is permanently lost",
+                "no leader can be elected, because {} missing: {}; {}bring {} back, or see \
+                 `highwater cluster recover` if their data is permanently lost",
                 match (count, missing.len()) {
                     (1, _) => "its only replica is".to_owned(),
                     (_, 1) => format!("1 of its {count} replicas is"),
@@ -194,8 +197,9 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         return Some(Verdict::new(
             Cause::NotEnoughInSync,
             format!(
-                "broker {leader} leads it and refuses records with NOT_ENOUGH_REPLICAS, because {} of the {needed} replicas \
-                 that min.insync.replicas asks for keep up; {} not: bring them back, or lower min.insync.replicas",
+                "broker {leader} leads it and refuses records with NOT_ENOUGH_REPLICAS, because {} \
+                 of the {needed} replicas that min.insync.replicas asks for keep up; {} not: bring \
+                 them back, or lower min.insync.replicas",
                 facts.in_sync.len(),
                 lagging,
             ),
@@ -208,8 +212,9 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         return Some(Verdict::new(
             Cause::Throttled,
             format!(
-                "broker {leader}, which leads it, makes requests wait or refuses them as THROTTLED: {percent} % of its memory \
-                 for requests is in use; send less at once, or raise requests.memory_bytes"
+                "broker {leader}, which leads it, makes requests wait or refuses them as \
+                 THROTTLED: {percent} % of its memory for requests is in use; send less at once, \
+                 or raise requests.memory_bytes"
             ),
         ));
     }
@@ -250,7 +255,8 @@ fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
         return Verdict::new(
             Cause::UnderReplicated,
             format!(
-                "broker {leader} leads it and takes records, but {} not: see `highwater cluster health`; {records}",
+                "broker {leader} leads it and takes records, but {} not: see `highwater cluster \
+                 health`; {records}",
                 facts.lagging()
             ),
         );

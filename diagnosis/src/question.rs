@@ -144,7 +144,9 @@ pub fn as_others_see_it<'a>(
         .reduce(|one, other| one && other)
     {
         None => String::new(),
-        Some(true) => "; the others hear it: look at the network between here and it, and whether it is out of file handles".to_owned(),
+        Some(true) => "; the others hear it: look at the network between here and it, and whether \
+            it is out of file handles"
+            .to_owned(),
         Some(false) => "; the others do not hear it".to_owned(),
     }
 }
@@ -208,7 +210,8 @@ mod tests {
             (vec![other(1, false, None)], "; the others do not hear it"),
             (
                 vec![other(1, true, None)],
-                "; the others hear it: look at the network between here and it, and whether it is out of file handles",
+                "; the others hear it: look at the network between here and it, and whether it is \
+                 out of file handles",
             ),
             // What it says of itself.
             (vec![other(2, true, None)], ""),

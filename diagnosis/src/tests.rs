@@ -195,7 +195,8 @@ fn a_leader_that_refuses_to_be_asked_has_no_memory() {
     let mut facts = replicated();
     facts.replicas[0].health = ReplicaHealth::Refusing("THROTTLED".to_owned());
     let words = [
-        "broker 1, which leads it, has no memory left for requests and refused to be asked, too (THROTTLED)",
+        "broker 1, which leads it, has no memory left for requests and refused to be asked, too \
+         (THROTTLED)",
         "requests.memory_bytes",
     ];
     assert_said(&of_topic(&facts), Cause::Throttled, &words);

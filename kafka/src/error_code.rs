@@ -14,7 +14,9 @@ macro_rules! is_retriable {
 }
 
 macro_rules! error_codes {
-    ($( $(#[$attribute:ident])? $code:ident = $number:literal, $name:literal $(, $retriable:ident)?; )*) => {
+    ($(
+        $(#[$attribute:ident])? $code:ident = $number:literal, $name:literal $(, $retriable:ident)?;
+    )*) => {
         /// What is wrong with a request or with a part of it, or [`None`](Self::None).
         ///
         /// Clients treat a code that they do not expect from an API as fatal: answer only those

@@ -8,7 +8,8 @@
 //! use highwater_kafka::messages::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 //! use highwater_kafka::{ApiKey, ErrorCode, RequestHeader};
 //!
-//! // What follows the frame's size, which `frame_size` reads: ApiVersions, version 0, request 7 of the client "me".
+//! // What follows the frame's size, which `frame_size` reads: ApiVersions, version 0,
+//! // request 7 of the client "me".
 //! let frame = Bytes::from_static(b"\0\x12\0\0\0\0\0\x07\0\x02me");
 //! let (header, body) = RequestHeader::decode(frame)?;
 //! assert_eq!(header.api, ApiKey::ApiVersions);

@@ -4,9 +4,11 @@
 //! ```text
 //! MetadataResponseTopic {
 //!     error_code: ErrorCode,                          in all versions
-//!     name: Option<String> [null 12..],               null is allowed from version 12 on, the name is always there
-//!     topic_id: Uuid [10.., ignorable],               from version 10 on; left out silently for older clients
-//!     topic_authorized_operations: i32 [8..=10] = -1, the default, where it is not 0, empty or null
+//!     name: Option<String> [null 12..],               null is allowed from version 12 on,
+//!                                                     the name is always there
+//!     topic_id: Uuid [10.., ignorable],               from version 10 on; left out silently
+//!                                                     for older clients
+//!     topic_authorized_operations: i32 [8..=10] = -1, the default, if not 0, empty or null
 //!     0 => leader: Leader [12..],                     a tagged field with tag 0; these stand last
 //! }
 //! ```
@@ -79,7 +81,9 @@ impl Field {
 /// A [`Field`] from its name and from what stands in brackets behind it.
 macro_rules! field {
     ($struct:ident.$field:ident [$($rules:tt)*]) => {
-        field!(@ $crate::schema::Field::new(concat!(stringify!($struct), ".", stringify!($field))); $($rules)*)
+        field!(@ $crate::schema::Field::new(
+            concat!(stringify!($struct), ".", stringify!($field))
+        ); $($rules)*)
     };
     (@ $made:expr;) => { $made };
     (@ $made:expr; ignorable $(, $($rest:tt)*)?) => {
@@ -129,7 +133,8 @@ macro_rules! structs {
                     $(#[$field_attribute:meta])*
                     $field:ident: $type:ty $([$($rules:tt)*])? $(= $default:expr)?,
                 )*
-                $( $tag:literal => $tagged:ident: $tagged_type:ty [$($tagged_rules:tt)*] $(= $tagged_default:expr)?, )*
+                $( $tag:literal => $tagged:ident: $tagged_type:ty [$($tagged_rules:tt)*]
+                    $(= $tagged_default:expr)?, )*
             }
         )*
     ) => { $(
@@ -152,15 +157,22 @@ macro_rules! structs {
         #[cfg($decoded)]
         impl $crate::decode::Decode for $name {
             const SMALLEST: usize = $crate::decode::at_least_one(
-                0 $( + field!($name.$field [$($($rules)*)?]).smallest(<$type as $crate::decode::Decode>::SMALLEST) )*
+                0 $( + field!($name.$field [$($($rules)*)?])
+                    .smallest(<$type as $crate::decode::Decode>::SMALLEST) )*
             );
 
             #[allow(unused_mut, unused_variables)]
             fn decode(reader: &mut $crate::decode::Reader) -> Result<Self, $crate::DecodeError> {
                 let mut decoded = Self::default();
-                $( reader.field(const { &field!($name.$field [$($($rules)*)?]) }, &mut decoded.$field)?; )*
+                $( reader.field(
+                    const { &field!($name.$field [$($($rules)*)?]) },
+                    &mut decoded.$field
+                )?; )*
                 reader.tagged_fields(&mut |reader, tag| match tag {
-                    $( $tag => reader.field(const { &field!($name.$tagged [$($tagged_rules)*]) }, &mut decoded.$tagged), )*
+                    $( $tag => reader.field(
+                        const { &field!($name.$tagged [$($tagged_rules)*]) },
+                        &mut decoded.$tagged
+                    ), )*
                     _ => Ok(false),
                 })?;
                 Ok(decoded)
@@ -175,7 +187,11 @@ macro_rules! structs {
             #[allow(unused_mut, unused_variables)]
             fn encode(&self, writer: &mut $crate::encode::Writer) {
                 let default = Self::default();
-                $( writer.field(const { &field!($name.$field [$($($rules)*)?]) }, &self.$field, &default.$field); )*
+                $( writer.field(
+                    const { &field!($name.$field [$($($rules)*)?]) },
+                    &self.$field,
+                    &default.$field
+                ); )*
                 let mut tagged = $crate::encode::TaggedFields::default();
                 $( writer.tagged_field(
                     &mut tagged,
@@ -196,8 +212,14 @@ macro_rules! structs {
             #[allow(unused_variables)]
             fn made_up(chance: &mut $crate::testing::Chance) -> Self {
                 Self {
-                    $( $field: chance.field(&field!($name.$field [$($($rules)*)?]), default!($($default)?)), )*
-                    $( $tagged: chance.field(&field!($name.$tagged [$($tagged_rules)*]), default!($($tagged_default)?)), )*
+                    $( $field: chance.field(
+                        &field!($name.$field [$($($rules)*)?]),
+                        default!($($default)?)
+                    ), )*
+                    $( $tagged: chance.field(
+                        &field!($name.$tagged [$($tagged_rules)*]),
+                        default!($($tagged_default)?)
+                    ), )*
                 }
             }
         }

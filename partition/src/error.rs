@@ -18,8 +18,8 @@ pub enum Error {
     },
     /// A timestamp is too far from the broker's clock.
     #[error(
-        "a record is dated {timestamp_ms} ms, which is more than {limit_name} ({limit_ms} ms) from the broker's \
-         clock ({now_ms} ms)"
+        "a record is dated {timestamp_ms} ms, which is more than {limit_name} ({limit_ms} ms) from \
+         the broker's clock ({now_ms} ms)"
     )]
     InvalidTimestamp {
         /// The timestamp, in milliseconds since the Unix epoch.
@@ -33,8 +33,8 @@ pub enum Error {
     },
     /// The sequence neither follows the producer's last one nor was stored before.
     #[error(
-        "producer {producer_id} sent sequence {found} in epoch {epoch} where {expected} comes next: batches in \
-         between are missing"
+        "producer {producer_id} sent sequence {found} in epoch {epoch} where {expected} comes \
+         next: batches in between are missing"
     )]
     OutOfOrderSequence {
         /// The producer.
@@ -48,7 +48,8 @@ pub enum Error {
     },
     /// The batch is in the log already, but so long ago that its offset is not remembered.
     #[error(
-        "sequence {sequence} of producer {producer_id} is stored already; its offset is no longer remembered"
+        "sequence {sequence} of producer {producer_id} is stored already; its offset is no longer \
+         remembered"
     )]
     DuplicateSequence {
         /// The producer.
@@ -70,8 +71,8 @@ pub enum Error {
     },
     /// Nothing is remembered of the producer, and its batch is not its first.
     #[error(
-        "nothing is known of producer {producer_id}, so sequence {sequence} cannot be placed: it expired, or an \
-         earlier batch did not arrive"
+        "nothing is known of producer {producer_id}, so sequence {sequence} cannot be placed: it \
+         expired, or an earlier batch did not arrive"
     )]
     UnknownProducerId {
         /// The producer.
@@ -111,12 +112,13 @@ pub enum Error {
 fn describe_out_of_range(offset: Offset, log_start: Offset, high_watermark: Offset) -> String {
     if log_start == high_watermark {
         return format!(
-            "the partition is empty and its next offset is {high_watermark}; it cannot be trimmed to {offset}"
+            "the partition is empty and its next offset is {high_watermark}; it cannot be trimmed \
+             to {offset}"
         );
     }
     format!(
-        "the partition goes from offset {log_start} up to {high_watermark}, the next to be written: it cannot be \
-         trimmed to {offset}, choose an offset between the two"
+        "the partition goes from offset {log_start} up to {high_watermark}, the next to be \
+         written: it cannot be trimmed to {offset}, choose an offset between the two"
     )
 }
 

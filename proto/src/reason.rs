@@ -70,11 +70,13 @@ reasons! {
     RequestTimedOut "REQUEST_TIMED_OUT" DeadlineExceeded Yes Unknown
         "No answer in time; the request may still be carried out."
     ShuttingDown "SHUTTING_DOWN" Unavailable Yes None
-        "The broker is stopping and took nothing of the request; try again, another broker will lead."
+        "The broker is stopping and took nothing of the request; try again, another broker will \
+         lead."
     BrokerNotAvailable "BROKER_NOT_AVAILABLE" Unavailable Yes None
         "The broker is not ready to serve; try again shortly."
     InconsistentClusterId "INCONSISTENT_CLUSTER_ID" FailedPrecondition Yes None
-        "The broker at this address belongs to another cluster than the client; ask another address."
+        "The broker at this address belongs to another cluster than the client; ask another \
+         address."
     NotController "NOT_CONTROLLER" Unavailable Yes None
         "This broker is not the active controller; ask the metadata for the one that is."
     InvalidRequest "INVALID_REQUEST" InvalidArgument No None
@@ -84,7 +86,8 @@ reasons! {
     Throttled "THROTTLED" ResourceExhausted Yes None
         "A shared limit of the broker is used up for now; slow down and try again."
     LimitExceeded "LIMIT_EXCEEDED" ResourceExhausted No None
-        "The request is larger than a limit of the broker; make it smaller or raise the limit named."
+        "The request is larger than a limit of the broker; make it smaller or raise the limit \
+         named."
     PolicyViolation "POLICY_VIOLATION" FailedPrecondition No None
         "A rule of the cluster forbids this."
     AuthenticationFailed "AUTHENTICATION_FAILED" Unauthenticated No None
@@ -114,7 +117,8 @@ reasons! {
     UnknownTopicOrPartition "UNKNOWN_TOPIC_OR_PARTITION" NotFound Yes None
         "No such topic or partition, or not known here yet; check the name, or create the topic."
     UnknownTopicId "UNKNOWN_TOPIC_ID" NotFound Yes None
-        "No topic has this id, or it is not known here yet; it may have been deleted and made again."
+        "No topic has this id, or it is not known here yet; it may have been deleted and made \
+         again."
     TopicAlreadyExists "TOPIC_ALREADY_EXISTS" AlreadyExists No None
         "A topic of this name, or of one that differs only in '.' and '_', exists."
     InvalidTopic "INVALID_TOPIC" InvalidArgument No None
@@ -142,7 +146,8 @@ reasons! {
     InvalidTimestamp "INVALID_TIMESTAMP" InvalidArgument No None
         "A timestamp is too far in the future, or not what the batch declares."
     OutOfOrderSequenceNumber "OUT_OF_ORDER_SEQUENCE_NUMBER" FailedPrecondition No None
-        "The producer's batch does not follow the last one the partition has of it; an earlier one is missing."
+        "The producer's batch does not follow the last one the partition has of it; an earlier one \
+         is missing."
     DuplicateSequenceNumber "DUPLICATE_SEQUENCE_NUMBER" AlreadyExists No Unknown
         "The batch was appended before, so long ago that its offset is no longer known."
     InvalidProducerEpoch "INVALID_PRODUCER_EPOCH" FailedPrecondition No None
@@ -337,7 +342,9 @@ mod tests {
     }
 
     fn table() -> String {
-        let mut table = "| reason | gRPC status | try again? | surely no effect? | what it means |\n|---|---|---|---|---|\n".to_owned();
+        let mut table = "| reason | gRPC status | try again? | surely no effect? | what it means \
+            |\n|---|---|---|---|---|\n"
+            .to_owned();
         let or_no = |is_so| if is_so { "yes" } else { "no" };
         for reason in Reason::ALL {
             let row = [

@@ -87,7 +87,8 @@ fn main() -> Result<(), Failure> {
     let elapsed = start.elapsed().as_secs_f64();
     let batches = rounds * logs.len() as u64;
     println!(
-        "{:.0} batches/s, {:.0} MB/s, {:.0} syncs/s; {checkpoints} checkpoints took {:.2} s of {elapsed:.2} s",
+        "{:.0} batches/s, {:.0} MB/s, {:.0} syncs/s; {checkpoints} checkpoints took {:.2} s of \
+         {elapsed:.2} s",
         batches as f64 / elapsed,
         (batches * batch_bytes) as f64 / elapsed / 1e6,
         rounds as f64 / elapsed,

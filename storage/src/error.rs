@@ -89,7 +89,8 @@ pub enum Error {
 
     /// The data directory was written by a version that this one does not know.
     #[error(
-        "the data directory has format version {found}, and this program reads up to {known}: use a newer release"
+        "the data directory has format version {found}, and this program reads up to {known}: use \
+         a newer release"
     )]
     UnsupportedFormat {
         /// The version found.

@@ -1,12 +1,18 @@
 //! One entry of a log as bytes.
 //!
 //! ```text
-//!   0        4        8         12        16       24      32            40                 48             52     53
-//!   +--------+--------+---------+---------+--------+-------+-------------+------------------+--------------+------+--------+
-//!   | magic  | header | payload | payload | Raft   | term  | base offset | max timestamp    | offset count | kind | zero   |
-//!   | "HWF1" | CRC    | bytes   | CRC     | index  |       |             | ms, signed       |              |      | 3      |
-//!   | u32    | u32    | u32     | u32     | u64    | u64   | u64         | i64              | u32          | u8   |        |
-//!   +--------+--------+---------+---------+--------+-------+-------------+------------------+--------------+------+--------+
+//!   0        4        8         12        16       24
+//!   +--------+--------+---------+---------+--------+-------+
+//!   | magic  | header | payload | payload | Raft   | term  |
+//!   | "HWF1" | CRC    | bytes   | CRC     | index  |       |
+//!   | u32    | u32    | u32     | u32     | u64    | u64   |
+//!   +--------+--------+---------+---------+--------+-------+
+//!   32            40                 48             52     53
+//!   +-------------+------------------+--------------+------+--------+
+//!   | base offset | max timestamp    | offset count | kind | zero   |
+//!   |             | ms, signed       |              |      | 3      |
+//!   | u64         | i64              | u32          | u8   |        |
+//!   +-------------+------------------+--------------+------+--------+
 //!  56 payload, then zeros up to a multiple of 8
 //! ```
 //!
@@ -551,11 +557,18 @@ mod tests {
     proptest! {
         #[test]
         fn decoding_gives_back_what_was_encoded(
-            kind in kinds(), body: Vec<u8>, index in 1..u64::MAX, term in 0..1u64 << 31, base in 0..1u64 << 60, salt: u64, timestamp: i64,
+            kind in kinds(),
+            body: Vec<u8>,
+            index in 1..u64::MAX,
+            term in 0..1u64 << 31,
+            base in 0..1u64 << 60,
+            salt: u64,
+            timestamp: i64,
         ) {
             let payload = if kind == FrameKind::Batch { batch(&body) } else { body.into() };
             let mut frame = new_frame(kind, payload);
-            (frame.index, frame.term, frame.max_timestamp_ms) = (RaftIndex(index), Term(term), timestamp);
+            (frame.index, frame.term, frame.max_timestamp_ms) =
+                (RaftIndex(index), Term(term), timestamp);
             let encoded = encode(&frame, Offset(base), 1).unwrap().with_salt(salt);
             let bytes = encoded.to_vec();
             prop_assert_eq!(bytes.len() as u64, encoded.header().frame_bytes());
@@ -563,7 +576,11 @@ mod tests {
             prop_assert_eq!(encoded.header().index, frame.index);
             let payload = &bytes[HEADER_BYTES..HEADER_BYTES + frame.payload.len()];
             prop_assert_eq!(encoded.header().verify_payload(payload), Ok(()));
-            prop_assert_eq!(decode_header(&bytes, salt.wrapping_add(1)), Err(Error::Header), "another life of the file");
+            prop_assert_eq!(
+                decode_header(&bytes, salt.wrapping_add(1)),
+                Err(Error::Header),
+                "another life of the file"
+            );
         }
 
         #[test]
@@ -573,7 +590,11 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_fields_under_a_good_crc_never_panic(mut bytes in prop::array::uniform32(any::<u8>()), rest in prop::array::uniform20(any::<u8>()), kind in 0..8u8) {
+        fn arbitrary_fields_under_a_good_crc_never_panic(
+            mut bytes in prop::array::uniform32(any::<u8>()),
+            rest in prop::array::uniform20(any::<u8>()),
+            kind in 0..8u8
+        ) {
             bytes[0..4].copy_from_slice(&MAGIC);
             let mut header = [0; HEADER_BYTES];
             header[..32].copy_from_slice(&bytes);
@@ -591,7 +612,9 @@ mod tests {
 
         #[test]
         fn any_flipped_bit_of_a_header_is_found(bit in 0..HEADER_BYTES * 8) {
-            let mut bytes = encode(&new_frame(FrameKind::NoOp, Bytes::new()), Offset(9), SALT).unwrap().to_vec();
+            let mut bytes = encode(&new_frame(FrameKind::NoOp, Bytes::new()), Offset(9), SALT)
+                .unwrap()
+                .to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
             prop_assert_eq!(decode_header(&bytes, SALT), Err(Error::Header));
         }

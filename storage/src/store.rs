@@ -141,7 +141,8 @@ impl Store {
             || identity.broker_id.is_some_and(|known| known != broker_id);
         if differs {
             return Err(Error::invalid(format!(
-                "the data directory belongs to broker {:?} of cluster {:?}, not to broker {broker_id} of {cluster}",
+                "the data directory belongs to broker {:?} of cluster {:?}, not to broker \
+                 {broker_id} of {cluster}",
                 identity.broker_id, identity.cluster
             )));
         }
@@ -323,11 +324,16 @@ impl Store {
             return Err(Error::Corrupt {
                 path: directory.to_owned(),
                 reason: format!(
-                    "there are files, but nothing says that log {id} was created: move the directory away to begin with an empty log"
+                    "there are files, but nothing says that log {id} was created: move the \
+                     directory away to begin with an empty log"
                 ),
             });
         }
-        tracing::info!(log = %id, directory, "a crash undid the creation of the log; its files are removed");
+        tracing::info!(
+            log = %id,
+            directory,
+            "a crash undid the creation of the log; its files are removed"
+        );
         Ok(recovery::remove_remains(fs, Path::new(directory))?)
     }
 

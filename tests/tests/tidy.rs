@@ -370,8 +370,8 @@ const EMPTY_NAMES: &[&str] = &[
 /// Lines before the tests that no file exceeds; about 500 is a sign to split already.
 const MAX_LINES_BEFORE_TESTS: usize = 700;
 
-/// Columns that a comment takes at most, as code does by rustfmt.
-const COMMENT_COLUMNS: usize = 100;
+/// Columns of a line at most. It holds for comments, strings and macros too, which rustfmt skips.
+const MAX_COLUMNS: usize = 100;
 
 /// Where `Principal::` may stand: a caller is who the gate says, and nobody else.
 const SAYS_WHO_CALLS: &[&str] = &[
@@ -757,20 +757,12 @@ fn files_stay_short() {
 }
 
 #[test]
-fn comments_fit_where_code_does() {
+fn lines_stay_short() {
     let mut wrong = Vec::new();
     for (name, text) in sources() {
-        let mut is_example = false;
-        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| is_comment(line)) {
-            let comment = line.trim_start().trim_start_matches(['/', '!']).trim();
-            is_example ^= comment.starts_with("```");
-            let is_table = comment.starts_with('|') || comment.contains("   ");
-            // A link alone cannot be wrapped.
-            let is_text = comment.split(' ').count() > 2 && !is_table && !is_example;
-            if is_text && line.chars().count() > COMMENT_COLUMNS {
-                wrong.push(format!("{name}:{number}"));
-            }
-        }
+        let lines = (1..).zip(text.lines());
+        let long = lines.filter(|(_, line)| line.chars().count() > MAX_COLUMNS);
+        wrong.extend(long.map(|(number, _)| format!("{name}:{number}")));
     }
     assert!(wrong.is_empty(), "wrap them: {wrong:?}");
 }

@@ -118,7 +118,8 @@ impl ControllerClient {
         let lagging = || {
             ApiError::new(
                 Reason::BrokerNotAvailable,
-                "this broker does not have the newest metadata yet: try again, or ask another broker",
+                "this broker does not have the newest metadata yet: try again, or ask another \
+                 broker",
             )
         };
         self.await_image(answered.metadata_version, deadline)

@@ -147,7 +147,8 @@ impl Partitions {
         let error = ApiError::new(
             Reason::NotLeaderOrFollower,
             format!(
-                "no replica of partition {} of topic {} is on this broker: refresh the metadata and ask its leader",
+                "no replica of partition {} of topic {} is on this broker: refresh the metadata \
+                 and ask its leader",
                 named.partition, topic.name
             ),
         );

@@ -66,7 +66,8 @@ impl ClusterConfig {
             "cluster.seeds",
             format_args!("{:?}", self.seeds),
             self.parse_seeds().is_some(),
-            "empty, or brokers with their addresses, each once, such as 1@10.0.0.1:7411,2@10.0.0.2:7411",
+            "empty, or brokers with their addresses, each once, such as \
+             1@10.0.0.1:7411,2@10.0.0.2:7411",
         );
         check.that(
             "cluster.controller_voters",

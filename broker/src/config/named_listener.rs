@@ -16,8 +16,9 @@ const MAX_LISTENERS: usize = 8;
 const MAX_NAME_BYTES: usize = 32;
 
 /// What the list must be.
-pub(super) const NAMED_LISTENERS: &str = "empty, or at most 8 listeners, each name and address once, such as host=0.0.0.0:9410@localhost:9410 \
-     (a name of a-z, 0-9 and `-`; not client, peer or http)";
+pub(super) const NAMED_LISTENERS: &str = "empty, or at most 8 listeners, each name and address \
+    once, such as host=0.0.0.0:9410@localhost:9410 (a name of a-z, 0-9 and `-`; not client, peer \
+    or http)";
 
 /// A listener for clients with a name of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,7 +25,8 @@ impl OtlpConfig {
             "otlp.endpoint",
             format_args!("{:?}", self.endpoint),
             self.endpoint.is_empty() || (cfg!(feature = "otlp") && is_url),
-            "empty, or a URL such as http://127.0.0.1:4317 where the broker was built with the feature `otlp`",
+            "empty, or a URL such as http://127.0.0.1:4317 where the broker was built with the \
+             feature `otlp`",
         );
     }
 }

@@ -17,18 +17,26 @@ const OPENING: &str = "\
 
 A value comes from the first of these that sets it:
 
-1. a flag: `--listen`, `--data-dir` and others (`highwater-broker --help`), or `--set KEY=VALUE` for any key
-2. the environment: `HIGHWATER_` and the key in capitals with `_` for `.`, such as `HIGHWATER_FETCH_MAX_BYTES` for `fetch.max_bytes`
+1. a flag: `--listen`, `--data-dir` and others (`highwater-broker --help`), or `--set KEY=VALUE` \
+        for any key
+2. the environment: `HIGHWATER_` and the key in capitals with `_` for `.`, such as \
+        `HIGHWATER_FETCH_MAX_BYTES` for `fetch.max_bytes`
 3. the TOML file that `--config FILE` or `HIGHWATER_CONFIG` names
 4. the default
 
-`highwater-broker config check --config FILE` says everything that is wrong, each with the key, where it was set, and what is allowed;
-its exit status is 0 when nothing is. `highwater-broker config print` shows the values in force with the source of each, as TOML that can be
-used as a file again, or with `--format json` as an array of `{key, value, default, source, place}`. Both take the flags that the
-broker takes. A key or variable that does not exist is refused: a misspelt limit that is silently ignored is no limit.
+`highwater-broker config check --config FILE` says everything that is wrong, each with the key, \
+        where it was set, and what is allowed;
+its exit status is 0 when nothing is. `highwater-broker config print` shows the values in force \
+        with the source of each, as TOML that can be
+used as a file again, or with `--format json` as an array of `{key, value, default, source, \
+        place}`. Both take the flags that the
+broker takes. A key or variable that does not exist is refused: a misspelt limit that is silently \
+        ignored is no limit.
 
-Numbers are whole and without a unit: the unit is the last word of the key (`_ms` milliseconds, `_bytes` bytes); where there is none, what
-the key names is counted. `HIGHWATER_LOG` is short for `HIGHWATER_LOG_LEVEL`. Variables that Kubernetes sets for a service called `highwater`
+Numbers are whole and without a unit: the unit is the last word of the key (`_ms` milliseconds, \
+        `_bytes` bytes); where there is none, what
+the key names is counted. `HIGHWATER_LOG` is short for `HIGHWATER_LOG_LEVEL`. Variables that \
+        Kubernetes sets for a service called `highwater`
 are not taken for keys. A broker reads its configuration once, at its start.
 ";
 

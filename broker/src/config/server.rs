@@ -124,7 +124,8 @@ const HOST_AND_PORT: &str = "empty, or a host and a port, such as broker-1.examp
 
 const NEEDS_CERTIFICATE: &str =
     "true, false; true only with `server.tls.certificate` and `server.tls.key`";
-const NEEDS_PEER_CA: &str = "true, false; true only with `server.tls.certificate`, `server.tls.key` and `server.tls.peer_ca`";
+const NEEDS_PEER_CA: &str = "true, false; true only with `server.tls.certificate`, \
+    `server.tls.key` and `server.tls.peer_ca`";
 
 impl ServerConfig {
     pub(super) fn check(&self, check: &mut Check, insecure: bool) {
@@ -260,7 +261,8 @@ fn check_address(check: &mut Check, key: &'static str, text: &str, insecure: boo
 fn check_reach(check: &mut Check, key: &'static str, address: SocketAddr, insecure: bool) {
     if !address.ip().is_loopback() && !insecure {
         let reason = "other machines could reach it, and clients are not authenticated yet: use a \
-                      loopback address, or allow it with --insecure (key `insecure`) where the network is trusted";
+            loopback address, or allow it with --insecure (key `insecure`) where the network is \
+            trusted";
         check.wrong(key, address, reason.to_owned());
     }
 }

@@ -43,7 +43,8 @@ fn each_number_has_bounds() {
 #[test]
 fn each_layer_wins_over_those_before_it() {
     let (_folder, file) = with_file(
-        "[fetch]\nmax_partitions = 7\nmax_bytes = 1000000\npush_bytes = 1\ndefault_partition_bytes = 1\n",
+        "[fetch]\nmax_partitions = 7\nmax_bytes = 1000000\npush_bytes = 1\n\
+         default_partition_bytes = 1\n",
     );
     let effective = file
         .environment(variables(&[

@@ -110,13 +110,16 @@ settings! {
     /// The data directory.
     pub struct StorageConfig {
         /// Size of a journal file. Larger ones are rolled less often; each is preallocated.
-        pub journal_file_bytes: u64 = highwater_storage::Config::default().journal_file_bytes, in 16_384..=1 << 40;
+        pub journal_file_bytes: u64 = highwater_storage::Config::default().journal_file_bytes,
+            in 16_384..=1 << 40;
         /// Bytes written since the last checkpoint at which the next is due; at twice that, writes
         /// wait. Bounds how long a start takes.
-        pub checkpoint_interval_bytes: u64 = highwater_storage::Config::default().checkpoint_interval_bytes, in 4096..=1 << 40;
+        pub checkpoint_interval_bytes: u64 =
+            highwater_storage::Config::default().checkpoint_interval_bytes, in 4096..=1 << 40;
         /// Free bytes of the disk below which produce is refused. Reads, trims and deletes go on,
         /// which is how room is made. Files kept for reuse count as free.
-        pub min_free_bytes: u64 = highwater_storage::Config::default().min_free_bytes, in 0..=1 << 50;
+        pub min_free_bytes: u64 = highwater_storage::Config::default().min_free_bytes,
+            in 0..=1 << 50;
         /// Bytes set aside at start for journal and checkpoints, so that a full disk does not stop
         /// deletes.
         pub reserve_bytes: u64 = highwater_storage::Config::default().reserve_bytes, in 0..=1 << 40;

@@ -116,7 +116,8 @@ impl Subscription {
             let stop = self.reader.stop.clone();
             let give_up_at = self.gives_up_at();
             tokio::select! {
-                () = tokio::time::sleep_until(give_up_at.unwrap_or_else(Instant::now)), if give_up_at.is_some() => {}
+                () = tokio::time::sleep_until(give_up_at.unwrap_or_else(Instant::now)),
+                    if give_up_at.is_some() => {}
                 request = self.requests.next(), if !self.requests_ended => self.take(request)?,
                 () = self.changed.notified() => {}
                 () = stop.cancelled() => return Err(api_error::shutting_down()),

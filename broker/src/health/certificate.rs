@@ -12,13 +12,13 @@ const NOTICE: Duration = Duration::from_secs(14 * 86_400);
 /// That a certificate whose last second is `end` ends soon, or has ended, where that is so. Both
 /// times are seconds since the Unix epoch.
 pub(super) fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
-    const REMEDY: &str = "Replace the file that server.tls.certificate names, and the key with it: the broker \
-                          reads them without a restart";
+    const REMEDY: &str = "Replace the file that server.tls.certificate names, and the key with it: \
+        the broker reads them without a restart";
     if now > end {
         let ago = Age(Duration::from_secs(now - end));
         let message = format!(
-            "the certificate of this broker expired {ago} ago: clients and brokers that check it cannot \
-             connect. {REMEDY}"
+            "the certificate of this broker expired {ago} ago: clients and brokers that check it \
+             cannot connect. {REMEDY}"
         );
         return Some(finding(
             HealthState::Critical,

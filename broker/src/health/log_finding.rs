@@ -64,7 +64,9 @@ impl Help<'_> {
         match self {
             Self::Rebuild => "It is rebuilt from the others; no action is needed".to_owned(),
             Self::RebuildLater => {
-                "It is rebuilt from the others after the current change of replicas; no action is needed".to_owned()
+                "It is rebuilt from the others after the current change of replicas; no action is \
+                 needed"
+                    .to_owned()
             }
             Self::RestoreMajority {
                 topic,
@@ -72,35 +74,42 @@ impl Help<'_> {
                 replication_factor,
             } => {
                 let anew = match replication_factor {
-                    Some(factor) => format!("`highwater topic alter {topic} -r {factor}` adds new replicas"),
+                    Some(factor) => format!(
+                        "`highwater topic alter {topic} -r {factor}` adds new \
+                        replicas"
+                    ),
                     None => "new replicas are added automatically".to_owned(),
                 };
-                let recover =
-                    format!("`highwater cluster recover {topic}` shows what would be lost and asks, then {anew}");
+                let recover = format!(
+                    "`highwater cluster recover {topic}` shows what would be lost and \
+                        asks, then {anew}"
+                );
                 if *replicas == 2 {
                     format!(
-                        "The other replica alone is not a majority and cannot rebuild it. To continue with \
-                         that replica's records: {recover}"
+                        "The other replica alone is not a majority and cannot rebuild it. To \
+                         continue with that replica's records: {recover}"
                     )
                 } else {
                     format!(
-                        "It is rebuilt once a majority of the partition's replicas is up: start the brokers \
-                         that hold them. If they are lost permanently: {recover}"
+                        "It is rebuilt once a majority of the partition's replicas is up: start \
+                         the brokers that hold them. If they are lost permanently: {recover}"
                     )
                 }
             }
             Self::AcceptLoss { repair_command } => format!(
-                "No other broker holds the partition. Intact records can be read; writes are refused. To \
-                 continue without the lost records, stop the broker and run `{repair_command}`"
+                "No other broker holds the partition. Intact records can be read; writes are \
+                 refused. To continue without the lost records, stop the broker and run \
+                 `{repair_command}`"
             ),
-            Self::FindOut => "Intact records can be read; writes are refused. The broker is finding out which \
-                              others hold the partition: look again in a moment"
+            Self::FindOut => "Intact records can be read; writes are refused. The broker is \
+                finding out which others hold the partition: look again in a moment"
                 .to_owned(),
             Self::CheckDisk => {
                 "It takes no more writes. Check the disk, then restart the broker".to_owned()
             }
-            Self::Report => "The data is intact, but the replica stopped because of a bug. Please report this \
-                             with the log of the broker".to_owned(),
+            Self::Report => "The data is intact, but the replica stopped because of a bug. Please \
+                report this with the log of the broker"
+                .to_owned(),
         }
     }
 }

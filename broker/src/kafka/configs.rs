@@ -160,7 +160,7 @@ async fn apply(
     call: &Call,
     wanted: impl Iterator<Item = (ResourceKey, Result<ConfigEdits, ApiError>)>,
 ) -> Vec<AlterConfigsResourceResponse> {
-    let apply = |(resource_type, name): ResourceKey, change: Result<ConfigEdits, ApiError>| async move {
+    let apply = |(resource_type, name): ResourceKey, change: Result<ConfigEdits, _>| async move {
         check_type(resource_type)?;
         if resource_type == TOPIC {
             return topics.edit_configs(&call.caller, &name, change?).await;

@@ -54,8 +54,8 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
     Instruments {
         turn_seconds: catalog.histogram(
             "highwater_shard_turn_duration_seconds",
-            "Time that a shard's turn took: deciding, writing to logs, applying. A shard serves all of its partitions, so a \
-             long turn holds up all of them",
+            "Time that a shard's turn took: deciding, writing to logs, applying. A shard serves \
+             all of its partitions, so a long turn holds up all of them",
             SECONDS,
         ),
         turn_commands: catalog.histogram(
@@ -65,17 +65,20 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
         ),
         sync_seconds: catalog.histogram(
             "highwater_journal_sync_duration_seconds",
-            "Time to write what has gathered to the journal and sync it. Every acknowledgement waits for one",
+            "Time to write what has gathered to the journal and sync it. Every acknowledgement \
+             waits for one",
             SECONDS,
         ),
         group_turns: catalog.histogram(
             "highwater_journal_group_turns",
-            "Turns of shards that one sync of the journal made durable. More than 1: group commit is at work",
+            "Turns of shards that one sync of the journal made durable. More than 1: group commit \
+             is at work",
             COUNTS,
         ),
         group_bytes: catalog.histogram(
             "highwater_journal_group_bytes",
-            "Bytes written from one sync of the journal to the next, those of topics with write.caching among them",
+            "Bytes written from one sync of the journal to the next, those of topics with \
+             write.caching among them",
             BYTES,
         ),
         checkpoint_seconds: catalog.histogram(

@@ -35,23 +35,27 @@ impl Peers {
         Self {
             up: catalog.gauges(
                 "highwater_peer_up",
-                "1 while the broker is up: heartbeats pass both ways, its disk and shards make progress",
+                "1 while the broker is up: heartbeats pass both ways, its disk and shards make \
+                 progress",
                 &["broker"],
             ),
             downs: catalog.counters(
                 "highwater_peer_downs_total",
-                "How often a broker that was up was found down, by cause: silent, deaf, restarted, disk, shard, gone",
+                "How often a broker that was up was found down, by cause: silent, deaf, restarted, \
+                 disk, shard, gone",
                 &["broker", "cause"],
             ),
             clock_differences: catalog.gauges(
                 "highwater_peer_clock_difference_seconds",
-                "Seconds that a broker's clock is ahead of this one's, as its last heartbeat said; negative where it is behind. More than 300 \
-                 either way: one of the two is wrong, see CLOCK_SKEW",
+                "Seconds that a broker's clock is ahead of this one's, as its last heartbeat said; \
+                 negative where it is behind. More than 300 either way: one of the two is wrong, \
+                 see CLOCK_SKEW",
                 &["broker"],
             ),
             connects: catalog.counters(
                 "highwater_peer_connects_total",
-                "Connections made to a broker. More than one: the connection broke, or the broker restarted",
+                "Connections made to a broker. More than one: the connection broke, or the broker \
+                 restarted",
                 &["broker"],
             ),
             queue_messages: catalog.gauges(
@@ -75,14 +79,16 @@ impl Peers {
             ),
             lost: catalog.counters(
                 "highwater_peer_lost_messages_total",
-                "Raft messages that were not sent, by cause: queue (it was full, or there is no connection), route (it is not \
-                 known where the replica is), form. Raft repeats what matters",
+                "Raft messages that were not sent, by cause: queue (it was full, or there is no \
+                 connection), route (it is not known where the replica is), form. Raft repeats \
+                 what matters",
                 &["cause"],
             ),
             refused: catalog.counters(
                 "highwater_peer_refused_messages_total",
-                "What other brokers sent and this one did not take, by cause. Some of `unknown` while a broker starts or a \
-                 topic is deleted is no fault; `damaged` points to the network or a memory",
+                "What other brokers sent and this one did not take, by cause. Some of `unknown` \
+                 while a broker starts or a topic is deleted is no fault; `damaged` points to the \
+                 network or a memory",
                 &["cause"],
             ),
         }

@@ -24,7 +24,8 @@ impl Records {
         Self {
             produced_batches: catalog.counter(
                 "highwater_produced_batches_total",
-                "Record batches handed to their partitions. Refusals later on are in highwater_request_errors_total",
+                "Record batches handed to their partitions. Refusals later on are in \
+                 highwater_request_errors_total",
             ),
             produced_records: catalog.counter(
                 "highwater_produced_records_total",
@@ -36,8 +37,8 @@ impl Records {
             ),
             acknowledged: catalog.histogram(
                 "highwater_produce_acknowledgement_seconds",
-                "Time from the arrival of a batch to its outcome, on streams and in requests: what a producer waits, \
-                 without the network",
+                "Time from the arrival of a batch to its outcome, on streams and in requests: what \
+                 a producer waits, without the network",
                 SECONDS,
             ),
             fetched_records: catalog.counter(
@@ -46,7 +47,8 @@ impl Records {
             ),
             fetched_bytes: catalog.counter(
                 "highwater_fetched_bytes_total",
-                "Bytes of those records: batches as stored, or decoded where the client asked for that",
+                "Bytes of those records: batches as stored, or decoded where the client asked for \
+                 that",
             ),
         }
     }

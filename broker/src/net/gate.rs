@@ -243,7 +243,8 @@ impl Rules {
             return Err(ApiError::new(
                 Reason::LimitExceeded,
                 format!(
-                    "the request's metadata has {bytes} bytes, server.http2.max_metadata_bytes allows {most}"
+                    "the request's metadata has {bytes} bytes, server.http2.max_metadata_bytes \
+                     allows {most}"
                 ),
             )
             .with("limit", "server.http2.max_metadata_bytes")

@@ -116,7 +116,8 @@ async fn send_away(stream: &mut TcpStream, side: Side) -> io::Result<()> {
         Side::Kafka => {}
         Side::Probes => {
             let answer = format!(
-                "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{TLS_ONLY}\n",
+                "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n\
+                 connection: close\r\n\r\n{TLS_ONLY}\n",
                 TLS_ONLY.len() + 1
             );
             stream.write_all(answer.as_bytes()).await?;

@@ -274,7 +274,11 @@ impl Listener {
         }
         if !leaves_enough(&stream, self.claim) {
             self.connections.refused.fetch_add(1, Ordering::Relaxed);
-            warn!(%peer, "connection refused: the file handles that are left are for the data directory (raise the limit of open files)");
+            warn!(
+                %peer,
+                "connection refused: the file handles that are left are for the data directory \
+                 (raise the limit of open files)"
+            );
             return None;
         }
         if let Err(error) = stream.set_nodelay(true) {

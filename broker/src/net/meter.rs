@@ -131,7 +131,8 @@ impl Meter {
         if flag != 0 {
             return Err(ApiError::new(
                 Reason::InvalidRequest,
-                "the message is marked as compressed: send messages uncompressed, batches are compressed inside",
+                "the message is marked as compressed: send messages uncompressed, batches are \
+                 compressed inside",
             ));
         }
         let length = u32::from_be_bytes(length);
@@ -168,7 +169,8 @@ fn too_large(measure: &Measure, length: u32) -> ApiError {
     ApiError::new(
         Reason::LimitExceeded,
         format!(
-            "the message has {length} bytes, {limit} allows {most}: send less at once or raise the limit"
+            "the message has {length} bytes, {limit} allows {most}: send less at once or raise the \
+             limit"
         ),
     )
     .with("limit", limit)

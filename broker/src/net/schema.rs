@@ -424,7 +424,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_decodes_is_not_refused(bytes in prop::collection::vec(any::<u8>(), 0..64), piece in 1_usize..9) {
+        fn what_decodes_is_not_refused(
+            bytes in prop::collection::vec(any::<u8>(), 0..64),
+            piece in 1_usize..9
+        ) {
             let decodes = v1::FetchRequest::decode(&bytes[..]).is_ok();
             let scans = count("/highwater.v1.FetchService/Fetch", &bytes, piece);
             // groups are decoded (and ignored) by prost, and refused here

@@ -216,8 +216,9 @@ impl ControllerStart<'_> {
                         }
                         _ => {
                             return Err(self.unusable(&format!(
-                                "it belongs to another broker of cluster {cluster_id}, or to one that was removed, or is an old \
-                                 copy: start with an empty data directory",
+                                "it belongs to another broker of cluster {cluster_id}, or to one \
+                                 that was removed, or is an old copy: start with an empty data \
+                                 directory",
                             )));
                         }
                     };
@@ -231,7 +232,12 @@ impl ControllerStart<'_> {
                     self.readiness.waits(format!(
                         "it waits for cluster {cluster_id} to take it in: {error}"
                     ));
-                    warn!(%seed, %cluster_id, %error, "waiting for the cluster to take this broker");
+                    warn!(
+                        %seed,
+                        %cluster_id,
+                        %error,
+                        "waiting for the cluster to take this broker"
+                    );
                     tokio::time::sleep(JOIN_PAUSE).await;
                 }
                 Err(error) => return Err(Error::Join(error)),

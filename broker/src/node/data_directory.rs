@@ -95,7 +95,8 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
             HealthState::Warning,
             "UNKNOWN_DIRECTORY",
             format!(
-                "directory {directory} in {data_dir} belongs to no log. It is kept; remove it by hand when it is not needed"
+                "directory {directory} in {data_dir} belongs to no log. It is kept; remove it by \
+                 hand when it is not needed"
             ),
         ));
     }
@@ -104,8 +105,8 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
             HealthState::Critical,
             "JOURNAL_DAMAGED",
             format!(
-                "the journal in {data_dir} is damaged: {damage}. What each log may lack is reported beside this; a partition that was created \
-                 in what is lost does not start"
+                "the journal in {data_dir} is damaged: {damage}. What each log may lack is \
+                 reported beside this; a partition that was created in what is lost does not start"
             ),
         ));
     }

@@ -28,8 +28,8 @@ pub enum Error {
     },
     /// The data directory belongs to another broker.
     #[error(
-        "the data directory belongs to broker {found}, and this is configured as broker {configured}: set broker_id \
-         to {found}, or choose another data directory"
+        "the data directory belongs to broker {found}, and this is configured as broker \
+         {configured}: set broker_id to {found}, or choose another data directory"
     )]
     OtherBroker {
         /// In the data directory.
@@ -39,7 +39,8 @@ pub enum Error {
     },
     /// The controller's log is not there or cannot be used.
     #[error(
-        "the controller's log in {data_dir} cannot be used, so it is not known what the cluster consists of: {reason}"
+        "the controller's log in {data_dir} cannot be used, so it is not known what the cluster \
+         consists of: {reason}"
     )]
     Controller {
         /// Path of the data directory.
@@ -49,8 +50,9 @@ pub enum Error {
     },
     /// The controller's log is damaged, and no other broker has it.
     #[error(
-        "the controller's log in {data_dir} is damaged, so it is not known what the cluster consists of: {reason}. No other \
-         broker can have it. To go on without what is lost, run `{}`",
+        "the controller's log in {data_dir} is damaged, so it is not known what the cluster \
+         consists of: {reason}. No other broker can have it. To go on without what is lost, run \
+         `{}`",
         repair_command(.data_dir)
     )]
     ControllerDamaged {
@@ -64,8 +66,9 @@ pub enum Error {
     Join(ApiError),
     /// The cluster has removed this broker, or another data directory took its place.
     #[error(
-        "this broker was removed from the cluster, or replaced by another data directory. {data_dir} is no \
-         longer valid and can be deleted; to join again, start with an empty data directory"
+        "this broker was removed from the cluster, or replaced by another data directory. \
+         {data_dir} is no longer valid and can be deleted; to join again, start with an empty data \
+         directory"
     )]
     Removed {
         /// Path of the data directory.

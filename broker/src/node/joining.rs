@@ -64,7 +64,8 @@ pub(super) fn check_feature_level(level: u32, understood: u32) -> Result<(), Api
     Err(ApiError::new(
         Reason::Unsupported,
         format!(
-            "the cluster runs at feature level {level} and this program understands {understood} at most: start a newer version"
+            "the cluster runs at feature level {level} and this program understands {understood} \
+             at most: start a newer version"
         ),
     ))
 }
@@ -132,10 +133,11 @@ pub(super) async fn register(
             return Err(Error::Join(error));
         }
         readiness.waits(format!(
-            "it waits to be registered in the cluster, which needs a majority of its controllers: {error}"
+            "it waits to be registered in the cluster, which needs a majority of its controllers: \
+             {error}"
         ));
-        warn!(%error, "waiting to be registered in the cluster, which needs a majority of its controllers; if \
-                       that is permanently lost, see `highwater-broker recover --help`");
+        warn!(%error, "waiting to be registered in the cluster, which needs a majority of its \
+            controllers; if that is permanently lost, see `highwater-broker recover --help`");
         tokio::time::sleep(PAUSE).await;
     }
 }

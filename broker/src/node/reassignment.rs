@@ -268,7 +268,8 @@ impl Reassigner {
             warn!(
                 topic = %led.topic_id,
                 partition = %led.partition,
-                "a change of replicas makes no progress: too few of its voters, or of the controllers, answer"
+                "a change of replicas makes no progress: too few of its voters, or of the \
+                 controllers, answer"
             );
         }
     }
@@ -292,7 +293,13 @@ impl Reassigner {
                 "a partition has other members"
             ),
             Err(error) => {
-                debug!(%topic, %partition, %error, ?changes, "a partition's members are not changed now");
+                debug!(
+                    %topic,
+                    %partition,
+                    %error,
+                    ?changes,
+                    "a partition's members are not changed now"
+                );
             }
         }
     }
@@ -305,7 +312,11 @@ impl Reassigner {
                 answer,
             });
         if let Err(error) = still_leads.await {
-            debug!(group = led.group.0, %error, "a leader that is not sure of itself reports nothing");
+            debug!(
+                group = led.group.0,
+                %error,
+                "a leader that is not sure of itself reports nothing"
+            );
             return;
         }
         let Some(status) = self.status(led).await.filter(|status| !status.is_changing) else {

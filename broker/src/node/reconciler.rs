@@ -120,7 +120,9 @@ impl Reconciler {
             self.done.send_replace(image);
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(retry), if !is_done => retry = (retry * 2).min(LONGEST_RETRY),
+                () = tokio::time::sleep(retry), if !is_done => {
+                    retry = (retry * 2).min(LONGEST_RETRY);
+                }
             }
         }
     }
@@ -169,7 +171,12 @@ impl Reconciler {
         for start in unclean_recoveries {
             let (location, group) = (start.location, start.group);
             if let Err(error) = self.recover_as_sole_voter(start).await {
-                error!(topic = %location.topic_id, partition = %location.partition, %error, "a partition cannot begin again");
+                error!(
+                    topic = %location.topic_id,
+                    partition = %location.partition,
+                    %error,
+                    "a partition cannot begin again"
+                );
                 is_done = false;
             } else if self.runs_in(location, group) {
                 begun.push((location, group));
@@ -262,7 +269,12 @@ impl Reconciler {
                         raft::Error::Storage(highwater_storage::Error::Corrupt { .. })
                     );
                     if !self.lost.contains_key(&location) {
-                        error!(topic = %location.topic_id, partition = %location.partition, %error, "a replica cannot be started");
+                        error!(
+                            topic = %location.topic_id,
+                            partition = %location.partition,
+                            %error,
+                            "a replica cannot be started"
+                        );
                     }
                     if is_lost {
                         lost.insert(location, error.to_string());
@@ -468,7 +480,12 @@ impl Reconciler {
         self.detached.remove(&location);
         self.parts.recovered.remove(&log);
         self.parts.health.log_deleted(log);
-        info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica deleted");
+        info!(
+            topic = %location.topic_id,
+            partition = %location.partition,
+            replica = location.replica.0,
+            "replica deleted"
+        );
         Ok(())
     }
 

@@ -98,9 +98,14 @@ impl ReplicaRepair {
     fn controller_failure(&self) -> Option<HealthFinding> {
         let has_failed = self.cluster.role() == Some(Role::Quarantined);
         has_failed.then(|| {
-            let message = "this broker's replica of the controller failed, so that the broker hears of no changes of the cluster; its log \
-                           says why. Restart the broker: it is given another one where the other controllers are a majority";
-            finding(HealthState::Critical, "CONTROLLER_FAILED", message.to_owned())
+            let message = "this broker's replica of the controller failed, so that the broker \
+                hears of no changes of the cluster; its log says why. Restart the broker: it is \
+                given another one where the other controllers are a majority";
+            finding(
+                HealthState::Critical,
+                "CONTROLLER_FAILED",
+                message.to_owned(),
+            )
         })
     }
 
@@ -185,22 +190,35 @@ impl ReplicaRepair {
         let recovered = image.recovered().filter_map(|(topic, index, recovery)| {
             let partition = topic.partition(index)?;
             partition.replica_on(self.me)?;
-            let brokers: Vec<_> = recovery.lost.iter().map(|broker| broker.0.to_string()).collect();
+            let brokers: Vec<_> = recovery
+                .lost
+                .iter()
+                .map(|broker| broker.0.to_string())
+                .collect();
             let (name, count) = (&topic.name, topic.replication_factor);
-            let began = format!("partition {index} of topic {name} began again without brokers {}", brokers.join(", "));
+            let began = format!(
+                "partition {index} of topic {name} began again without brokers {}",
+                brokers.join(", ")
+            );
             let message = if topic.is_internal() {
                 format!(
-                    "{began}: what its consumer groups committed last before that may be lost, so that they read records again. This stays \
-                     until it has its other replicas again, which it gets by itself when three brokers are up"
+                    "{began}: what its consumer groups committed last before that may be lost, so \
+                     that they read records again. This stays until it has its other replicas \
+                     again, which it gets by itself when three brokers are up"
                 )
             } else {
                 format!(
-                    "{began}: what was acknowledged from offset {} on before that is lost. This stays until it has its {count} replicas \
-                     again: `highwater topic alter {name} -r {count}`",
+                    "{began}: what was acknowledged from offset {} on before that is lost. This \
+                     stays until it has its {count} replicas again: `highwater topic alter {name} \
+                     -r {count}`",
                     recovery.log_end_offset
                 )
             };
-            Some(finding(HealthState::Warning, "PARTITION_RECOVERED", message))
+            Some(finding(
+                HealthState::Warning,
+                "PARTITION_RECOVERED",
+                message,
+            ))
         });
         recovered.collect()
     }
@@ -266,7 +284,13 @@ impl ReplicaRepair {
         match self.controller.ask(command).await {
             Ok(_) => {
                 let reason = &patient.failure.reason;
-                info!(topic, %partition, replica, reason, "a failed replica is being rebuilt from the others");
+                info!(
+                    topic,
+                    %partition,
+                    replica,
+                    reason,
+                    "a failed replica is being rebuilt from the others"
+                );
             }
             Err(error) => {
                 warn!(topic, %partition, replica, %error, "a failed replica cannot be rebuilt yet");

@@ -145,7 +145,8 @@ impl Testimony {
                 warn!(
                     answers = answers.len(),
                     needed = self.inquiry.needed,
-                    "too few of the other brokers answer to tell whether the data directory is an old copy of itself"
+                    "too few of the other brokers answer to tell whether the data directory is an \
+                     old copy of itself"
                 );
                 return verdict;
             }

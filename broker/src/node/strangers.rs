@@ -39,9 +39,10 @@ pub(super) async fn tell(peers: Peers, health: Arc<Health>) {
 fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> Vec<HealthFinding> {
     let told = answering.iter().map(|(broker, other)| {
         let message = format!(
-            "this broker belongs to cluster {own}, and at the address of broker {broker} answers one of cluster {other}: what is in the one is \
-             not in the other. If broker {broker} lost its disk and founded a cluster anew, stop it, and let it come back into this one with an \
-             empty data directory (`highwater cluster replace {broker}`)"
+            "this broker belongs to cluster {own}, and at the address of broker {broker} answers \
+             one of cluster {other}: what is in the one is not in the other. If broker {broker} \
+             lost its disk and founded a cluster anew, stop it, and let it come back into this one \
+             with an empty data directory (`highwater cluster replace {broker}`)"
         );
         finding(HealthState::Critical, OTHER_CLUSTER, message)
     });
@@ -52,9 +53,10 @@ fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> 
         .filter(|caller| caller.is_calling && caller.cluster_id != own && !is_told(caller));
     let callers = callers.map(|Stranger { broker, cluster_id, .. }| {
         let message = format!(
-            "broker {broker} of cluster {cluster_id} takes this broker for one of its cluster, and it belongs to {own}: topics that are missed \
-             here may be there. If that cluster is the one that counts, stop the brokers of this one before they take records. Otherwise stop \
-             broker {broker} for good"
+            "broker {broker} of cluster {cluster_id} takes this broker for one of its cluster, and \
+             it belongs to {own}: topics that are missed here may be there. If that cluster is the \
+             one that counts, stop the brokers of this one before they take records. Otherwise \
+             stop broker {broker} for good"
         );
         finding(HealthState::Warning, OTHER_CLUSTER, message)
     });

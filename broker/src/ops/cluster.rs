@@ -164,8 +164,8 @@ impl Cluster {
     pub(crate) fn trust_clock(&self, caller: &Caller) -> Result<i64, ApiError> {
         caller.may(Permission::Alter, Resource::Cluster)?;
         let now = self.peers.clock().trust().ok_or_else(|| {
-            let message = "the clocks of the other brokers show another time: set the wrong clock, and this \
-                           one is trusted automatically";
+            let message = "the clocks of the other brokers show another time: set the wrong clock, \
+                and this one is trusted automatically";
             ApiError::new(Reason::PolicyViolation, message)
         })?;
         info!(

@@ -30,8 +30,8 @@ fn without_coordinator(partitions: &Partitions) -> Option<HealthFinding> {
     let count = leaderless.count();
     (count > 0).then(|| {
         let message = format!(
-            "{count} of {} coordinators of consumer groups have no leader: members of their groups can neither join nor commit. \
-             Start the brokers that are down",
+            "{count} of {} coordinators of consumer groups have no leader: members of their groups \
+             can neither join nor commit. Start the brokers that are down",
             topic.partitions.len()
         );
         finding(HealthState::Critical, "NO_COORDINATOR", message)
@@ -47,8 +47,9 @@ fn not_enough_in_sync(found: &[UnderReplicated]) -> Option<HealthFinding> {
     let mut refusing = found.iter().filter(is_refusing);
     let first = refusing.next()?;
     let message = format!(
-        "{} of the partitions that are led here refuse records as NOT_ENOUGH_REPLICAS, such as {}-{}: {} of its replicas keep up and \
-         min.insync.replicas wants {}. Start the brokers that are down",
+        "{} of the partitions that are led here refuse records as NOT_ENOUGH_REPLICAS, such as \
+         {}-{}: {} of its replicas keep up and min.insync.replicas wants {}. Start the brokers \
+         that are down",
         1 + refusing.count(),
         first.partition.topic.name,
         first.partition.index,
@@ -67,8 +68,8 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
         HealthState::Warning,
         "UNDER_REPLICATED",
         format!(
-            "{} of the partitions that are led here have replicas that are not in sync, such as {}-{} on broker {}. Those on brokers \
-             that are up catch up by themselves",
+            "{} of the partitions that are led here have replicas that are not in sync, such as \
+             {}-{} on broker {}. Those on brokers that are up catch up by themselves",
             found.len(),
             first.partition.topic.name,
             first.partition.index,

@@ -284,7 +284,8 @@ impl Placement {
             return Ok(replica.id);
         }
         let problem = format!(
-            "the replica of {name} on broker {wanted} does not keep up: it can lead when it has caught up"
+            "the replica of {name} on broker {wanted} does not keep up: it can lead when it has \
+             caught up"
         );
         Err(ApiError::new(Reason::NotEnoughReplicas, problem))
     }
@@ -312,7 +313,8 @@ impl Placement {
         handed_over.await.map(drop).ok_or_else(|| {
             ApiError::new(
                 Reason::RequestTimedOut,
-                "the other replica did not take over in time: this broker leads the partition still, and it may yet be taken over",
+                "the other replica did not take over in time: this broker leads the partition \
+                 still, and it may yet be taken over",
             )
         })
     }

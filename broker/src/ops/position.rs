@@ -69,7 +69,8 @@ pub(super) fn leader_term(
         PartitionRole::Quarantined => {
             return Err(ApiError::new(
                 Reason::NotLeaderOrFollower,
-                "the partition's log failed or is damaged, so it has no leader here: see the broker's health",
+                "the partition's log failed or is damaged, so it has no leader here: see the \
+                 broker's health",
             ));
         }
     };
@@ -84,7 +85,8 @@ pub(super) fn leader_term(
         Some(known) if known < term.0 => Err(ApiError::new(
             Reason::FencedLeaderEpoch,
             format!(
-                "the request names leader epoch {known}, the partition is in {}: refresh the metadata",
+                "the request names leader epoch {known}, the partition is in {}: refresh the \
+                 metadata",
                 term.0
             ),
         )
@@ -131,7 +133,10 @@ pub(super) fn position(
     if offset < log_start || offset > partition.shared.log_end() {
         return Err(ApiError::new(
             Reason::OffsetOutOfRange,
-            format!("offset {offset} is outside of what the partition holds, {log_start} to {high_watermark}"),
+            format!(
+                "offset {offset} is outside of what the partition holds, {log_start} to \
+                {high_watermark}"
+            ),
         )
         .with("log_start_offset", log_start)
         .with("high_watermark", high_watermark));

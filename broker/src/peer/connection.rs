@@ -124,7 +124,9 @@ impl PeerConnection {
             }
             let jitter = rand::rng().random_range(0.5..1.0);
             tokio::select! {
-                () = tokio::time::sleep(wait.mul_f64(jitter)) => wait = (wait * 2).min(LONGEST_WAIT),
+                () = tokio::time::sleep(wait.mul_f64(jitter)) => {
+                    wait = (wait * 2).min(LONGEST_WAIT);
+                }
                 () = self.outbox.retry.notified() => {}
             }
         }

@@ -89,7 +89,11 @@ impl Groups for Shards<GroupMachine> {
             replicas: Arc::clone(&replicas),
         });
         if let Err(error) = lost {
-            warn!(%error, "some groups wait for their election timeout before they replace a leader that is gone");
+            warn!(
+                %error,
+                "some groups wait for their election timeout before they replace a leader that is \
+                 gone"
+            );
         }
     }
 

@@ -86,7 +86,11 @@ impl HostedPartition {
         ) {
             let operation = ShardOperation::ElectIfNeeded { group: self.group };
             if let Err(error) = self.shards.operate(self.group, operation) {
-                debug!(group = self.group.0, %error, "a partition that has not started could not elect its leader");
+                debug!(
+                    group = self.group.0,
+                    %error,
+                    "a partition that has not started could not elect its leader"
+                );
             }
         }
     }
@@ -298,7 +302,8 @@ impl HostedPartitions {
             ApiError::new(
                 Reason::LeaderNotAvailable,
                 format!(
-                    "partition {index} of topic {name} has no leader on this broker yet: try again shortly"
+                    "partition {index} of topic {name} has no leader on this broker yet: try again \
+                     shortly"
                 ),
             )
         } else {

@@ -95,7 +95,8 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     }
     if !options.accept_loss {
         anyhow::bail!(
-            "nothing was changed; to continue without the lost records, run this again with --accept-loss"
+            "nothing was changed; to continue without the lost records, run this again with \
+             --accept-loss"
         );
     }
     if !options.yes && !is_confirmed("give up these records for good")? {

@@ -52,7 +52,8 @@ pub enum Problem {
     },
     /// The certificate has ended.
     #[error(
-        "it expired {ago} ago and is refused. Renew it; the broker reads a replaced file automatically"
+        "it expired {ago} ago and is refused. Renew it; the broker reads a replaced file \
+         automatically"
     )]
     Expired {
         /// Since then.
@@ -66,8 +67,8 @@ pub enum Problem {
     },
     /// The certificate is for something else.
     #[error(
-        "it is not for {0}. A broker shows it to others as a server and as a client: its extended key usages must be both \
-         serverAuth and clientAuth, or none at all"
+        "it is not for {0}. A broker shows it to others as a server and as a client: its extended \
+         key usages must be both serverAuth and clientAuth, or none at all"
     )]
     OtherUsage(Usage),
     /// The certificate is of another authority, or a link between them is missing or wrong.

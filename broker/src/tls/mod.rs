@@ -80,7 +80,10 @@ impl Tls {
         let source = Source::of(config);
         let material = Material::of(source.read()?, &source)?;
         if let Some(error) = judge(&material, &source, now)? {
-            warn!(problem = %error, "the certificate of this broker is in use, and others may refuse it");
+            warn!(
+                problem = %error,
+                "the certificate of this broker is in use, and others may refuse it"
+            );
         }
         let millis = |value: u32| Duration::from_millis(u64::from(value));
         Ok(Some(Self {

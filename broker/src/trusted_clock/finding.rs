@@ -21,7 +21,8 @@ pub(crate) fn clock_finding(
     };
     let of_difference = |lead_ms: i64| {
         format!(
-            "this broker's clock is {} most brokers that answer. Up to 5 minutes do no harm. Check the time service of its machine",
+            "this broker's clock is {} most brokers that answer. Up to 5 minutes do no harm. Check \
+             the time service of its machine",
             against(lead_ms, "that of"),
         )
     };
@@ -37,14 +38,16 @@ fn of_doubt(doubt: Doubt) -> Option<String> {
     {
         return Some(if is_outvoted {
             format!(
-                "this broker's clock is {} most brokers. Until it is set right the broker {KEPT}, and others lead in its place where they can. \
-                 Set the clock, and check the time service of the machine",
+                "this broker's clock is {} most brokers. Until it is set right the broker {KEPT}, \
+                 and others lead in its place where they can. Set the clock, and check the time \
+                 service of the machine",
                 against(ahead_ms, "that of")
             )
         } else {
             format!(
-                "this broker's clock is {} another broker, and there is no majority that knows which of them is right. Until they agree the \
-                 broker {KEPT}. Set the wrong clock, and check the time services of the machines",
+                "this broker's clock is {} another broker, and there is no majority that knows \
+                 which of them is right. Until they agree the broker {KEPT}. Set the wrong clock, \
+                 and check the time services of the machines",
                 against(ahead_ms, "that of")
             )
         });
@@ -54,8 +57,9 @@ fn of_doubt(doubt: Doubt) -> Option<String> {
     }
     let minutes = doubt.ends_in_ms.unwrap_or_default().div_ceil(60_000);
     let then = format!(
-        "The broker {KEPT} for another {minutes} min. If the time is right, nothing need be done, unless records that are old by now are to \
-         stay: then raise their retention.ms. If it is wrong, set the clock before that"
+        "The broker {KEPT} for another {minutes} min. If the time is right, nothing need be done, \
+         unless records that are old by now are to stay: then raise their retention.ms. If it is \
+         wrong, set the clock before that"
     );
     let is_usual = |ahead_ms: i64| (0..USUAL_PAUSE_MS).contains(&ahead_ms);
     match doubt.cause {

@@ -80,7 +80,10 @@ fn values_in_force_are_printed_with_their_sources_and_can_be_fed_back() {
     let entry = |key: &str| entries.iter().find(|entry| entry["key"] == key).unwrap();
     assert_eq!(
         entry("fetch.max_partitions").to_string(),
-        r#"{"key":"fetch.max_partitions","value":7,"default":10000,"source":"file","place":"broker.toml:2"}"#
+        concat!(
+            r#"{"key":"fetch.max_partitions","value":7,"default":10000,"source":"file","#,
+            r#""place":"broker.toml:2"}"#
+        )
     );
     assert_eq!(entry("rack")["place"], "HIGHWATER_RACK");
     assert_eq!(entry("broker_id")["place"], serde_json::Value::Null);

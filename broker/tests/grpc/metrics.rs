@@ -106,7 +106,8 @@ async fn the_metrics_tell_what_was_done() {
         ("highwater_open_streams{method=\"WatchMetadata\"}", 1.0),
         ("highwater_open_streams{method=\"ProduceStream\"}", 0.0),
         (
-            "highwater_request_errors_total{method=\"Produce\",reason=\"UNKNOWN_TOPIC_OR_PARTITION\"}",
+            "highwater_request_errors_total{method=\"Produce\",\
+             reason=\"UNKNOWN_TOPIC_OR_PARTITION\"}",
             1.0,
         ),
         (

@@ -41,7 +41,8 @@ Examples:
   highwater consume flights -o -10 -n 10 -p 3            the last 10 records of partition 3
   highwater consume flights -o @-1h -f '%T %k %v\\n'      the last hour, with time and key
   highwater consume flights -e --format json             an object on a line for each record
-  highwater consume flights -g billing                   this process's share, as one of the group billing")]
+  highwater consume flights -g billing                   \
+        this process's share, as one of the group billing")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -61,11 +62,23 @@ pub(crate) struct Options {
     /// Read as a member of this consumer group: partitions are shared out among its members, each
     /// goes on where the group committed last, and what was printed is committed. -o start, end or
     /// @TIME is for partitions without a committed offset
-    #[arg(short, long, value_name = "GROUP", add = group_names::completer(), conflicts_with_all = ["exit", "partitions"])]
+    #[arg(
+        short,
+        long,
+        value_name = "GROUP",
+        add = group_names::completer(),
+        conflicts_with_all = ["exit", "partitions"]
+    )]
     group: Option<String>,
 
     /// Stop after this many records
-    #[arg(short = 'n', long, value_name = "COUNT", allow_hyphen_values = true, value_parser = parse_count)]
+    #[arg(
+        short = 'n',
+        long,
+        value_name = "COUNT",
+        allow_hyphen_values = true,
+        value_parser = parse_count
+    )]
     count: Option<u64>,
 
     /// Only these partitions, with commas between them [default: all]

@@ -104,8 +104,8 @@ pub(super) async fn run(
     let owed = output.reader.owes();
     if matches!(ended, Ok(End::ReaderGone)) && owed > 0 {
         context.note(&format!(
-            "the reader went, and may not have used the last {owed} records: they are not committed, and come again; to take so many and no \
-             more: -n COUNT"
+            "the reader went, and may not have used the last {owed} records: they are not \
+             committed, and come again; to take so many and no more: -n COUNT"
         ));
     }
     // That all partitions go with the end of the command is no news to who ends it.
@@ -138,8 +138,8 @@ async fn join(
         OffsetSpec::End => OffsetReset::Latest,
         OffsetSpec::Time(timestamp_ms) => OffsetReset::Timestamp(timestamp_ms),
         _ => {
-            let why = "a group resumes at its committed offset; -o start, end or @TIME applies only to a new \
-                       group";
+            let why = "a group resumes at its committed offset; -o start, end or @TIME applies \
+                only to a new group";
             return Err(Failure::misuse(what, why).remedy(format!(
                 "to set its offsets: highwater group seek {} --to OFFSET",
                 job.group

@@ -55,7 +55,12 @@ pub(crate) struct Options {
     key: Option<String>,
 
     /// A header for all records; may be repeated
-    #[arg(short = 'H', long = "header", value_name = "NAME:VALUE", value_parser = pair::parse_header)]
+    #[arg(
+        short = 'H',
+        long = "header",
+        value_name = "NAME:VALUE",
+        value_parser = pair::parse_header
+    )]
     headers: Vec<(String, String)>,
 
     /// Send to this partition [default: by key, or any without a key]
@@ -150,7 +155,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     };
     let ending = tokio::select! {
         ending = sending.run(blocks, interrupts, context) => ending,
-        never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => match never {},
+        never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => {
+            match never {}
+        }
     };
     progress.finish();
     let (refusal, interrupted) = match ending {
@@ -309,7 +316,8 @@ impl Sending<'_> {
             if outstanding > 0 {
                 let outstanding = counted(outstanding, "record");
                 let note = format!(
-                    "interrupted: waiting for the acknowledgement of {outstanding}; Ctrl-C again does not wait"
+                    "interrupted: waiting for the acknowledgement of {outstanding}; Ctrl-C again \
+                     does not wait"
                 );
                 progress.aside(|| context.note(&note));
             }
@@ -459,7 +467,8 @@ impl Refusal {
                 let mut failure = explain(format!("{what}, line {line}"), &error);
                 if error.reason() == Reason::MessageTooLarge {
                     failure = failure.remedy(format!(
-                        "allow larger ones: highwater topic alter {topic} -c max.message.bytes=BYTES"
+                        "allow larger ones: highwater topic alter {topic} -c \
+                         max.message.bytes=BYTES"
                     ));
                 }
                 failure.remedy(what_became_of_the_others(line, counts))

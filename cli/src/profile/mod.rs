@@ -171,7 +171,8 @@ impl Given {
             _ => ("are", "come", "them"),
         };
         Some(format!(
-            "{} {is} set and {comes} before profile \"{name}\": unset {it}, or say --profile {name}",
+            "{} {is} set and {comes} before profile \"{name}\": unset {it}, or say --profile \
+             {name}",
             names.join(", ")
         ))
     }
@@ -320,8 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_on_the_command_line_comes_before_the_environment_and_that_before_the_profile_in_use()
-     {
+    fn flags_override_the_environment_which_overrides_the_profile_in_use() {
         let with_variables = |named, brokers: &[&str]| {
             let given = Given {
                 environment: said(&["e:1"], Some("/e.pem")),
@@ -335,7 +335,8 @@ mod tests {
         assert_eq!(
             in_use.note.as_deref(),
             Some(
-                "HIGHWATER_BROKERS, HIGHWATER_TLS_CA are set and come before profile \"prod\": unset them, or say --profile prod"
+                "HIGHWATER_BROKERS, HIGHWATER_TLS_CA are set and come before profile \"prod\": \
+                 unset them, or say --profile prod"
             )
         );
         let named = with_variables(Some("prod"), &[]);

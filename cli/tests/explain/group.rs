@@ -94,7 +94,8 @@ async fn partitions_that_change_hands() {
 
     first.beat().await;
     let said = until(&address, &GROUP, place, "waiting_for_revocation").await;
-    let expected = "member second (program) is to read it and waits until member first (program) has let it go";
+    let expected = "member second (program) is to read it and waits until member first (program) \
+        has let it go";
     assert!(said.starts_with(expected), "{said}");
     assert!(said.contains("has been asked to for"), "{said}");
 

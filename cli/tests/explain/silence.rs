@@ -43,7 +43,8 @@ async fn a_listener_that_never_answers_silences_nobody() {
     assert_eq!(
         said,
         format!(
-            "{advertised} takes connections and does not answer; the others hear it: look at the network between here and it, and whether it is out of file handles"
+            "{advertised} takes connections and does not answer; the others hear it: look at the \
+             network between here and it, and whether it is out of file handles"
         )
     );
     let brokers = run(&addresses, &["cluster", "brokers"]).await;

@@ -34,7 +34,8 @@ pub enum ProcessingError<E> {
     Reading(Box<Error>),
     /// The handler returned an error.
     #[error(
-        "the record at offset {offset} of partition {partition} of topic {topic} was not processed: {source}"
+        "the record at offset {offset} of partition {partition} of topic {topic} was not \
+         processed: {source}"
     )]
     Handler {
         /// Topic.
@@ -61,7 +62,8 @@ pub enum ProcessingError<E> {
     /// [`ProcessingError::Panicked`]; this error is repeated. The record is tried again by a new
     /// `process_by_key`, or by the next owner of the partition.
     #[error(
-        "partition {partition} of topic {topic} is held up by the record at offset {offset}, which was not processed"
+        "partition {partition} of topic {topic} is held up by the record at offset {offset}, which \
+         was not processed"
     )]
     HeldUp {
         /// Topic.
@@ -115,7 +117,9 @@ impl Consumer {
     /// and does not keep others from being fetched.
     ///
     /// ```no_run
-    /// # async fn bill(mut consumer: highwater_client::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn bill(
+    /// #     mut consumer: highwater_client::Consumer,
+    /// # ) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut billing = consumer.process_by_key(50, |record| async move {
     ///     println!("{:?}", record.value);
     ///     Ok::<(), std::io::Error>(())

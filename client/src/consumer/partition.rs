@@ -109,7 +109,8 @@ impl Partition {
     pub(super) fn follows(&self, id: SubscriptionId, assignment: u64) -> bool {
         matches!(
             self.state,
-            State::Reading { subscription, assignment_id, .. } if subscription == id && assignment_id == Some(assignment)
+            State::Reading { subscription, assignment_id, .. }
+                if subscription == id && assignment_id == Some(assignment)
         )
     }
 }

@@ -232,8 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_in_vain_is_remembered_until_it_comes_and_that_there_was_such_until_all_is_taken()
-     {
+    fn an_unmet_demand_is_remembered_until_it_is_met_and_flagged_until_all_is_taken() {
         let mut prefetched = filled(&[0, 0]);
         assert!(prefetched.take(|place| place == 1).is_none());
         prefetched.want();
@@ -270,7 +269,12 @@ mod tests {
                 } else {
                     prop_assert!((0..4).all(|place| !wants(place) || here[place].is_empty()));
                 }
-                let bytes_at = |place: usize| here[place].iter().map(|(_, bytes)| *bytes as u64).sum::<u64>();
+                let bytes_at = |place: usize| {
+                    here[place]
+                        .iter()
+                        .map(|(_, bytes)| *bytes as u64)
+                        .sum::<u64>()
+                };
                 for place in 0..4 {
                     prop_assert_eq!(prefetched.bytes_at(place), bytes_at(place));
                     let of_broker = (place % 2..4).step_by(2).map(bytes_at).sum::<u64>();

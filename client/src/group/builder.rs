@@ -167,7 +167,7 @@ impl GroupConsumerBuilder {
     ///             Rebalance::Assigned(_) => {}
     ///             Rebalance::Revoked(partitions) => {
     ///                 let offsets = partitions.iter().filter_map(|p| processed.remove_entry(p));
-    ///                 let committed = commits.commit(offsets).expect("they are still this member's");
+    ///                 let committed = commits.commit(offsets).expect("still assigned");
     ///                 tokio::spawn(async move {
     ///                     if let Err(error) = committed.await {
     ///                         eprintln!("the next owner repeats some records: {error}");

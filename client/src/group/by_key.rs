@@ -50,14 +50,16 @@ impl GroupConsumer {
     /// During a rebalance:
     /// - Before a partition is given away, its running handlers finish and their records are
     ///   committed. Records that wait are left to the next owner. If the handlers take longer than
-    ///   [`GroupConsumerBuilder::rebalance_timeout`](crate::GroupConsumerBuilder::rebalance_timeout),
+    ///   [`rebalance_timeout`](crate::GroupConsumerBuilder::rebalance_timeout),
     ///   the member loses all its partitions.
     /// - When a partition is lost, its handlers are cancelled at their next `await`, because the
     ///   next owner may already process the same records.
     /// - Processing of all other partitions continues.
     ///
     /// ```no_run
-    /// # async fn bill(mut consumer: highwater_client::GroupConsumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn bill(
+    /// #     mut consumer: highwater_client::GroupConsumer,
+    /// # ) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut billing = consumer.process_by_key(50, |record| async move {
     ///     println!("{:?}", record.value);
     ///     Ok::<(), std::io::Error>(())

@@ -114,8 +114,8 @@ impl GroupConsumer {
                 return result;
             }
             if !self.departing.is_empty() {
-                tracing::warn!(%error, "the last processed records could not be committed before the partition \
-                                        was revoked; they are read again");
+                tracing::warn!(%error, "the last processed records could not be committed before \
+                    the partition was revoked; they are read again");
             }
         }
         self.part();

@@ -60,7 +60,9 @@ struct Progress {
 /// at the offset that the group committed last.
 ///
 /// ```no_run
-/// # async fn bill(_: &highwater_client::ConsumedRecord) -> Result<(), highwater_client::Error> { Ok(()) }
+/// # async fn bill(
+/// #     _: &highwater_client::ConsumedRecord,
+/// # ) -> Result<(), highwater_client::Error> { Ok(()) }
 /// # async fn work(client: highwater_client::Client) -> Result<(), highwater_client::Error> {
 /// let group = client.consumer().group("billing").topics(["orders"]);
 /// let mut consumer = group.commit_done().build().await?;
@@ -86,11 +88,11 @@ struct Progress {
 /// [`GroupConsumer::close`]. Records that were received but not committed are delivered again, to
 /// the partition's next owner. What counts as processed depends on how records are read:
 ///
-/// | records are read with | a record counts as processed once |
-/// |---|---|
-/// | [`GroupConsumer::recv`] | `recv` is called again |
-/// | `recv`, after [`GroupConsumerBuilder::commit_done`] | [`GroupConsumer::done`] was called for it and for all records before it in its partition |
-/// | [`GroupConsumer::process_by_key`] | its handler returned `Ok`, and so did those of all records before it in its partition |
+/// - With [`GroupConsumer::recv`]: once `recv` is called again.
+/// - With `recv`, after [`GroupConsumerBuilder::commit_done`]: once [`GroupConsumer::done`] was
+///   called for it and for all records before it in its partition.
+/// - With [`GroupConsumer::process_by_key`]: once its handler returned `Ok`, and so did those of
+///   all records before it in its partition.
 ///
 /// In the first case the record received last is not committed when the consumer is closed, so a
 /// program that stops or fails while it handles a record gets that record again. A program that has
@@ -342,7 +344,10 @@ impl GroupConsumer {
                         task::send(channel, farewell.clone(), FAREWELL_TIME)
                     });
             if let Err(error) = left.await {
-                tracing::debug!(%error, "the group learns that the member ended when its session expires");
+                tracing::debug!(
+                    %error,
+                    "the group learns that the member ended when its session expires"
+                );
             }
         }
         committed

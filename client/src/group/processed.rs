@@ -245,7 +245,10 @@ mod tests {
     proptest! {
         #[test]
         fn the_first_unfinished_is_the_first_that_was_given_and_not_named(
-            steps in prop::collection::vec((any::<bool>(), 1..4_u64, any::<prop::sample::Index>()), 1..200),
+            steps in prop::collection::vec(
+                (any::<bool>(), 1..4_u64, any::<prop::sample::Index>()),
+                1..200,
+            ),
         ) {
             let mut given = Given::from(0);
             let (mut unfinished, mut all) = (BTreeSet::new(), Vec::new());

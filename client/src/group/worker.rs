@@ -62,7 +62,9 @@ impl GroupConsumerBuilder {
     /// ```no_run
     /// # use std::time::Duration;
     /// # use highwater_client::ConsumedRecord;
-    /// # async fn work(client: highwater_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn work(
+    /// #     client: highwater_client::Client,
+    /// # ) -> Result<(), Box<dyn std::error::Error>> {
     /// let group = client.consumer().group("billing").topics(["orders"]);
     /// let billing = group.run(50, |order: ConsumedRecord| async move {
     ///     let text = std::str::from_utf8(order.value.as_deref().unwrap_or_default())?;
@@ -261,7 +263,13 @@ impl<H> Shift<H> {
                 return self.put_aside(&record, error).await;
             }
             retries -= 1;
-            tracing::debug!(topic = &*record.topic, partition = record.partition, offset = record.offset, %error, "it is tried again");
+            tracing::debug!(
+                topic = &*record.topic,
+                partition = record.partition,
+                offset = record.offset,
+                %error,
+                "it is tried again"
+            );
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
                 () = self.is_ending.cancelled() => return Err(Left::Waiting),
@@ -328,7 +336,14 @@ impl DeadLetters {
             dead = dead.value(value);
         }
         self.producer.send(dead).await?.await?;
-        tracing::warn!(topic = &*record.topic, partition = record.partition, offset = record.offset, %error, "it was put into {}", self.topic);
+        tracing::warn!(
+            topic = &*record.topic,
+            partition = record.partition,
+            offset = record.offset,
+            %error,
+            "it was put into {}",
+            self.topic
+        );
         Ok(())
     }
 }

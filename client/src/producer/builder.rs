@@ -203,8 +203,9 @@ impl ProducerBuilder {
     fn check_promise(&self) -> Result<(), Error> {
         let (most, problem) = match self.rules.numbering {
             Numbering::On if self.acks != Acks::Quorum => {
-                let problem = "idempotence requires acks=quorum: what a leader alone has can be lost, and then sent again \
-                               it would not be recognised. Call enable_idempotence(false) for records stored at least once";
+                let problem = "idempotence requires acks=quorum: what a leader alone has can be \
+                    lost, and then sent again it would not be recognised. Call \
+                    enable_idempotence(false) for records stored at least once";
                 return Err(Error::config("acks", problem));
             }
             Numbering::On => (

@@ -130,7 +130,8 @@ impl RecordMetadata {
 /// permanently. Dropping it does not cancel anything: the record is still sent, and
 /// [`Producer::flush`](crate::Producer::flush) reports its failure.
 #[derive(Debug)]
-#[must_use = "a record is acknowledged only once its delivery has resolved; to wait for many, drop them and flush"]
+#[must_use = "a record is acknowledged only once its delivery has resolved; to wait for many, drop \
+    them and flush"]
 pub struct Delivery {
     outcome: Arc<Outcome>,
     /// Place of the record in its batch.

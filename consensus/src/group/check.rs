@@ -26,7 +26,8 @@ pub(super) fn check_log(
     }
     if hard_state.commit > last || applied.index > last || applied.index.next() < first {
         return Err(damaged(format!(
-            "its log holds entries {first} to {last}, its state is applied up to {}, committed up to {}",
+            "its log holds entries {first} to {last}, its state is applied up to {}, committed up \
+             to {}",
             applied.index, hard_state.commit
         )));
     }

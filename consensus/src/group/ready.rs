@@ -103,7 +103,12 @@ impl Group {
             }
             // Every replica refuses it alike: the members stay.
             Err(error) => {
-                tracing::error!(replica = self.replica.0, index = entry.index, %error, "a membership change cannot be applied");
+                tracing::error!(
+                    replica = self.replica.0,
+                    index = entry.index,
+                    %error,
+                    "a membership change cannot be applied"
+                );
             }
         }
         Ok(())

@@ -26,7 +26,8 @@ pub struct Receiving {
 pub enum BadPiece {
     /// The log begins where it cannot.
     #[error(
-        "the source's log begins at index {index} and offset {offset}, which does not lead to index {upto}"
+        "the source's log begins at index {index} and offset {offset}, which does not lead to \
+         index {upto}"
     )]
     Beginning {
         /// Its first index.

@@ -149,7 +149,11 @@ impl<M: Machine> GroupReplica<M> {
         if let Err(error) = &finished.frames
             && error.is_retriable()
         {
-            tracing::debug!(group = self.group_id.0, %error, "entries for a follower are read later");
+            tracing::debug!(
+                group = self.group_id.0,
+                %error,
+                "entries for a follower are read later"
+            );
             return Ok(());
         }
         let frames = or_gone(finished.frames)?;

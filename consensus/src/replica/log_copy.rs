@@ -53,7 +53,12 @@ impl<M: Machine> GroupReplica<M> {
             ..
         } = snapshot::open(offer.get_snapshot())?;
         let board = Arc::new(Board::default());
-        tracing::info!(group = self.group_id.0, replica = self.id.0, index = %applied.index, "copied the log");
+        tracing::info!(
+            group = self.group_id.0,
+            replica = self.id.0,
+            index = %applied.index,
+            "copied the log"
+        );
         self.log_copy = Some(LogCopy {
             offer,
             upto: applied.index,

@@ -95,15 +95,7 @@ impl<M: Machine> Start<M> {
         let is_damaged = opened.is_err();
         let consensus = match opened {
             Ok(group) => Consensus::Running(Box::new(group)),
-            Err(failed) => {
-                let (log, error) = *failed;
-                tracing::error!(group = self.group.0, %error, "a replica is quarantined from the start");
-                Consensus::Quarantined {
-                    log: Some(Box::new(log)),
-                    failure_kind: (&error).into(),
-                    reason: error.to_string(),
-                }
-            }
+            Err(failed) => quarantined(self.group, *failed),
         };
         let mut replica =
             GroupReplica::begin(self.group, self.replica, machine, consensus, applied);
@@ -114,6 +106,15 @@ impl<M: Machine> Start<M> {
             replica.observe_role();
         }
         Ok((replica, reader))
+    }
+}
+
+fn quarantined(group: GroupId, (log, error): (Log, Error)) -> Consensus {
+    tracing::error!(group = group.0, %error, "a replica is quarantined from the start");
+    Consensus::Quarantined {
+        log: Some(Box::new(log)),
+        failure_kind: (&error).into(),
+        reason: error.to_string(),
     }
 }
 

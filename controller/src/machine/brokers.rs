@@ -117,8 +117,9 @@ impl ControllerMachine {
                 let is_on_it = replicas.iter().any(|replica| replica.broker == id);
                 if is_on_it && replicas.len() > left {
                     return cannot(format!(
-                        "partitions of topic `{}` have {} replicas, and {left} other brokers would be left. Add brokers, or \
-                         lower its number of replicas: highwater topic alter {} -r {left}",
+                        "partitions of topic `{}` have {} replicas, and {left} other brokers would \
+                         be left. Add brokers, or lower its number of replicas: highwater topic \
+                         alter {} -r {left}",
                         topic.name,
                         replicas.len(),
                         topic.name,

@@ -373,8 +373,8 @@ fn check_move(
         return Err(invalid(
             wanted,
             format!(
-                "{} brokers are named and the topic has {} replicas of each partition; for another number: highwater topic \
-                 alter {} -r {}",
+                "{} brokers are named and the topic has {} replicas of each partition; for another \
+                 number: highwater topic alter {} -r {}",
                 brokers.len(),
                 topic.replication_factor,
                 topic.name,

@@ -56,9 +56,9 @@ impl ClusterImage {
                 Some(Trace::Silent(silence)) if *silence >= self.lost_after(*broker) => {}
                 Some(Trace::Silent(silence)) => {
                     return Err(format!(
-                        "broker {broker} sent a heartbeat {:.1} s ago and may return with its data. It counts \
-                         as lost after {} s without a heartbeat; if its disk is lost, run `highwater cluster \
-                         replace {broker}`, and {} s are enough",
+                        "broker {broker} sent a heartbeat {:.1} s ago and may return with its \
+                         data. It counts as lost after {} s without a heartbeat; if its disk is \
+                         lost, run `highwater cluster replace {broker}`, and {} s are enough",
                         silence.as_secs_f64(),
                         LOST_AFTER.as_secs(),
                         AWAY_AFTER.as_secs()
@@ -66,8 +66,8 @@ impl ClusterImage {
                 }
                 Some(Trace::Held) | None => {
                     return Err(format!(
-                        "broker {broker} is up and its replica is not known to be damaged, so no recovery is \
-                         needed"
+                        "broker {broker} is up and its replica is not known to be damaged, so no \
+                         recovery is needed"
                     ));
                 }
             }

@@ -270,7 +270,8 @@ fn each_broker_has_a_replica_of_the_controller_group_for_good() {
     controller.handle(register(broker(2))).unwrap();
     let again = controller.handle(register(broker(2)));
     assert!(
-        matches!(again, Ok(Decision::Answer { ref response, after: Some(_) }) if *response == registered(3))
+        matches!(again, Ok(Decision::Answer { ref response, after: Some(_) })
+            if *response == registered(3))
     );
     controller.commit_all();
     controller.done(create("a", 1));
@@ -919,12 +920,19 @@ fn command() -> impl Strategy<Value = Command> {
                 })
             }
         ),
-        2 => (name.clone(), key.clone(), value, any::<bool>()).prop_map(|(name, key, value, unset)| {
-            let change = if unset { alter(name, &[], &[key]) } else { alter(name, &[(key, value)], &[]) };
-            Command::AlterTopic(change)
+        2 => (name.clone(), key.clone(), value, any::<bool>()).prop_map(|drawn| {
+            let (name, key, value, unset) = drawn;
+            Command::AlterTopic(match unset {
+                true => alter(name, &[], &[key]),
+                false => alter(name, &[(key, value)], &[]),
+            })
         }),
-        2 => (name.clone(), 1..9_u32).prop_map(|(name, total)| Command::AddPartitions(add(name, total))),
-        2 => (name.clone(), proptest::option::of(id.clone())).prop_map(|(name, id)| delete(name, id)),
+        2 => (name.clone(), 1..9_u32).prop_map(|(name, total)| {
+            Command::AddPartitions(add(name, total))
+        }),
+        2 => (name.clone(), proptest::option::of(id.clone())).prop_map(|(name, id)| {
+            delete(name, id)
+        }),
         2 => (id, broker_id.clone()).prop_map(|(id, broker)| Command::ReportDeletion {
             topic_id: topic_id(id),
             broker: BrokerId(broker),
@@ -1029,7 +1037,11 @@ proptest! {
                 Step::EndMoves => moves::end_all(&mut controller),
                 Step::Commit { entries } => controller.commit(entries),
                 Step::Drop { proposals } => {
-                    let kept = controller.log.len().saturating_sub(proposals).max(controller.applied);
+                    let kept = controller
+                        .log
+                        .len()
+                        .saturating_sub(proposals)
+                        .max(controller.applied);
                     controller.machine.retract(RaftIndex(kept as u64 + 1));
                     controller.log.truncate(kept);
                 }

@@ -190,10 +190,18 @@ proptest! {
             if members > 0 {
                 // Whoever had more than the largest share allows had to give that away; nobody gave
                 // more.
-                let mut had: Vec<_> = scene.readers.keys().map(|id| before.get(id).map_or(0, BTreeSet::len)).collect();
+                let mut had: Vec<_> = scene
+                    .readers
+                    .keys()
+                    .map(|id| before.get(id).map_or(0, BTreeSet::len))
+                    .collect();
                 had.sort_unstable_by(|a, b| b.cmp(a));
                 let share = |rank: usize| total / members + usize::from(rank < total % members);
-                let least: usize = had.iter().enumerate().map(|(rank, had)| had.saturating_sub(share(rank))).sum();
+                let least: usize = had
+                    .iter()
+                    .enumerate()
+                    .map(|(rank, had)| had.saturating_sub(share(rank)))
+                    .sum();
                 prop_assert_eq!(moved, least);
             }
         }

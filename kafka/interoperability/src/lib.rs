@@ -199,7 +199,9 @@ macro_rules! check_all {
         let checked = [$( ours::$request::API, )*];
         assert_eq!(checked, ApiKey::ALL, "an API is missing here");
         let mut only_ours = Vec::new();
-        $( only_ours.extend(check::<ours::$request, theirs::$request, theirs::$response>(&mut chance)); )*
+        $( only_ours.extend(
+            check::<ours::$request, theirs::$request, theirs::$response>(&mut chance)
+        ); )*
         only_ours
     }};
 }

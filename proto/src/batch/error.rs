@@ -91,7 +91,8 @@ pub enum Error {
     },
     /// Producer fields that are neither all set nor all absent.
     #[error(
-        "the batch has producer id {id}, epoch {epoch}, sequence {sequence}: all or none must be set"
+        "the batch has producer id {id}, epoch {epoch}, sequence {sequence}: all or none must be \
+         set"
     )]
     Producer {
         /// Producer id.

@@ -7,7 +7,8 @@
 //! 12  4      leader epoch           outside the checksum
 //! 16  1      magic                  2
 //! 17  4      CRC-32C                of everything from byte 21 to the end of the batch
-//! 21  2      attributes             bits 0-2 codec, 3 timestamp type, 4 transactional, 5 control, 6 delete horizon
+//! 21  2      attributes             bits 0-2 codec, 3 timestamp type, 4 transactional,
+//!                                   5 control, 6 delete horizon
 //! 23  4      last offset delta      offsets that the batch takes - 1
 //! 27  8      base timestamp         of the first record, milliseconds since 1970
 //! 35  8      max timestamp          the greatest of all records, or the append time

@@ -4,7 +4,8 @@
 //! length            varint    bytes that follow it
 //! attributes        1 byte    0
 //! timestamp delta   varlong   to the batch's base timestamp
-//! offset delta      varint    to the batch's base offset: 0, 1, 2, ... as sent; compaction leaves holes
+//! offset delta      varint    to the batch's base offset: 0, 1, 2, ... as sent;
+//!                             compaction leaves holes
 //! key length        varint    -1: no key
 //! key
 //! value length      varint    -1: no value

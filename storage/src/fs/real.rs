@@ -84,7 +84,11 @@ impl Fs for RealFs {
         if let Err(source) = allocate(&file, len) {
             // The name is ours and holds nothing: that it goes away is all that is left to do.
             if let Err(error) = fs::remove_file(&path) {
-                tracing::warn!(path = %path.display(), %error, "cannot remove a file for which there is no space");
+                tracing::warn!(
+                    path = %path.display(),
+                    %error,
+                    "cannot remove a file for which there is no space"
+                );
             }
             return Err(Error::new(FsOperation::Allocate, path, source));
         }
@@ -253,7 +257,8 @@ impl File for RealFile {
         self.check_range(FsOperation::Write, position, total)?;
         let mut buffers = buffers;
         let mut position = position;
-        IoSlice::advance_slices(&mut buffers, 0); // Leading empty slices would read as "nothing written".
+        // Leading empty slices would read as "nothing written".
+        IoSlice::advance_slices(&mut buffers, 0);
         while !buffers.is_empty() {
             let count = buffers.len().min(MAX_SLICES_PER_WRITE);
             match rustix::io::pwritev(&self.file, &buffers[..count], position) {

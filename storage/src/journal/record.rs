@@ -8,18 +8,23 @@
 //!   +------+--------+-------------+--------+------+---------------------------+
 //! ```
 //!
-//! | kind | body |
-//! |---|---|
-//! | 1 log opened | applied index u64, term u64, max segment bytes u64, write caching u8, directory, conf state, snapshot (strings: length u32, bytes) |
-//! | 2 log deleted | |
-//! | 3 segment opened | generation u32, zero u32, salt u64, first index u64, base offset u64, file bytes u64 (0: a head, no file) |
-//! | 4 truncated | generation that follows u32, zero u32, first removed index u64 |
-//! | 5 hard state | term u64, vote u64, commit u64 |
-//! | 6 frames | generation u32, zero u32, position u64, then the frames byte for byte as in the segment |
-//! | 7 snapshot installed | index u64, term u64, next offset u64, log start u64, conf state, snapshot |
-//! | 8 spec changed | max segment bytes u64, write caching u8 |
-//! | 9 segment synced | generation u32, zero u32, then the end: position, next index, term, next offset, max timestamp, u64 each |
-//! | 10 log copied | applied index u64, term u64, log start u64, conf state, snapshot, then first index u64, offset there u64, term before u64, terms (count u32; first index, term u64 each), segments (count u32; as 3 and 9 have them: opening, end) |
+//! - Kind 1, log opened: applied index u64, term u64, max segment bytes u64, write caching u8,
+//!   directory, conf state, snapshot (strings: length u32, bytes).
+//! - Kind 2, log deleted: no body.
+//! - Kind 3, segment opened: generation u32, zero u32, salt u64, first index u64, base offset u64,
+//!   file bytes u64 (0: a head, no file).
+//! - Kind 4, truncated: generation that follows u32, zero u32, first removed index u64.
+//! - Kind 5, hard state: term u64, vote u64, commit u64.
+//! - Kind 6, frames: generation u32, zero u32, position u64, then the frames byte for byte as in
+//!   the segment.
+//! - Kind 7, snapshot installed: index u64, term u64, next offset u64, log start u64, conf state,
+//!   snapshot.
+//! - Kind 8, spec changed: max segment bytes u64, write caching u8.
+//! - Kind 9, segment synced: generation u32, zero u32, then the end: position, next index, term,
+//!   next offset, max timestamp, u64 each.
+//! - Kind 10, log copied: applied index u64, term u64, log start u64, conf state, snapshot, then
+//!   first index u64, offset there u64, term before u64, terms (count u32; first index, term u64
+//!   each), segments (count u32; as 3 and 9 have them: opening, end).
 //!
 //! A record is never checked by itself: its group's CRC covers it. Decoding still bounds every
 //! length by what is there, because a journal may have been written by anybody.

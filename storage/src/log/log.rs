@@ -472,7 +472,11 @@ impl Log {
         if let Some(last) = self.sealed.last()
             && let Err(error) = last.segment.segment().release_tail()
         {
-            tracing::warn!(log = %self.id(), %error, "the space after the last segment could not be given back");
+            tracing::warn!(
+                log = %self.id(),
+                %error,
+                "the space after the last segment could not be given back"
+            );
         }
     }
 

@@ -129,7 +129,11 @@ impl LogShared {
                 "offsets {} to {}: {reason}",
                 hole.from_offset, hole.to_offset
             );
-            tracing::error!(log = %self.id, reason, "a reader met damage: the log takes no more records");
+            tracing::error!(
+                log = %self.id,
+                reason,
+                "a reader met damage: the log takes no more records"
+            );
             self.note_change();
             DamageMet {
                 missing: MissingFrames::from(*hole),

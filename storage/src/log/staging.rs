@@ -395,7 +395,8 @@ impl Staged {
             return Ok(());
         }
         Err(Error::invalid(format!(
-            "frames {} to {} for log {} do not make log {} as of {}, which starts at offset {log_start}",
+            "frames {} to {} for log {} do not make log {} as of {}, which starts at offset \
+             {log_start}",
             staging.start.index,
             staging.next_index.previous(),
             staging.shared.id(),

@@ -20,7 +20,8 @@ impl Log {
         }
         if first_removed <= self.hard_state.commit || first_removed < self.start.index {
             return Err(Error::invalid(format!(
-                "cannot remove index {first_removed} of log {}: it is committed or gone (first {}, commit {})",
+                "cannot remove index {first_removed} of log {}: it is committed or gone (first {}, \
+                 commit {})",
                 self.id(),
                 self.start.index,
                 self.hard_state.commit

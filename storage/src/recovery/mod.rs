@@ -161,7 +161,10 @@ impl Loaded {
                     });
                 }
                 Err(error @ Error::Corrupt { .. }) => {
-                    tracing::warn!(%error, "a checkpoint is damaged; the one before it is used if there is one");
+                    tracing::warn!(
+                        %error,
+                        "a checkpoint is damaged; the one before it is used if there is one"
+                    );
                     first_error.get_or_insert(error);
                     if !numbers.is_empty() {
                         fs.rename(
@@ -319,7 +322,11 @@ impl Replayed {
         self.scan.sync(&**fs, self.contents.journal)?;
         for rebuilt in &logs {
             if let Some(damage) = &rebuilt.damage {
-                tracing::error!(log = %rebuilt.replay.log, reason = %damage.reason, "a log is damaged");
+                tracing::error!(
+                    log = %rebuilt.replay.log,
+                    reason = %damage.reason,
+                    "a log is damaged"
+                );
             }
         }
         Ok(Restored {

@@ -11,7 +11,13 @@ pub(crate) enum Error {
     Io(#[from] fs::Error),
     /// Frames that were written are not there, or not as they were written. Others of the segment
     /// may be.
-    #[error("indexes {} to {} (offsets {} to {}) are damaged: {reason}", hole.from, hole.to, hole.from_offset, hole.to_offset)]
+    #[error(
+        "indexes {} to {} (offsets {} to {}) are damaged: {reason}",
+        hole.from,
+        hole.to,
+        hole.from_offset,
+        hole.to_offset
+    )]
     Damaged {
         /// What is missing.
         hole: Hole,

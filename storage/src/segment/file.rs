@@ -271,7 +271,11 @@ impl Segment {
         file.read_exact_at(&mut fields, 0)?;
         if header::decode(&fields) != Some((self.log, self.spec)) {
             // Each frame proves itself with the salt, so the rest can still be read.
-            tracing::warn!(path = %path.display(), log = %self.log, "the header block of a segment is damaged");
+            tracing::warn!(
+                path = %path.display(),
+                log = %self.log,
+                "the header block of a segment is damaged"
+            );
         }
         Ok(())
     }

@@ -750,7 +750,11 @@ proptest! {
         let mut list: Vec<Frame> = Vec::new();
         for (at, (records, bytes)) in shapes.into_iter().enumerate() {
             let index = at as u64 + 1;
-            let new = if records == 0 { new_frame(index, FrameKind::Events, 0, vec![1; bytes].into()) } else { batch(index, records, bytes) };
+            let new = if records == 0 {
+                new_frame(index, FrameKind::Events, 0, vec![1; bytes].into())
+            } else {
+                batch(index, records, bytes)
+            };
             let encoded = encode(&active, std::slice::from_ref(&new));
             active.append(&encoded).unwrap();
             let payload = encoded[0].to_vec()[frame::HEADER_BYTES..][..new.payload.len()].to_vec();
@@ -768,21 +772,39 @@ proptest! {
                     *at == 0 || bytes <= max_bytes
                 }).map(|(_, frame)| frame.clone()).collect::<Vec<_>>()
             };
-            let by_index = list.iter().filter(|frame| (from..from + count).contains(&frame.index.0)).collect();
-            let read = active.segment().read_entries(RaftIndex(from), RaftIndex(from + count), max_bytes).unwrap();
+            let by_index = list
+                .iter()
+                .filter(|frame| (from..from + count).contains(&frame.index.0))
+                .collect();
+            let read = active
+                .segment()
+                .read_entries(RaftIndex(from), RaftIndex(from + count), max_bytes)
+                .unwrap();
             prop_assert_eq!(read, wanted(by_index));
             let upto = Offset(from + count);
             let by_offset: Vec<&Frame> = list.iter()
-                .filter(|frame| frame.offset_count > 0 && frame.next_offset() > Offset(from) && frame.base_offset < upto).collect();
+                .filter(|frame| frame.offset_count > 0
+                    && frame.next_offset() > Offset(from)
+                    && frame.base_offset < upto)
+                .collect();
             let read = active.segment().read_records(Offset(from), upto, max_bytes).unwrap();
             prop_assert_eq!(&read, &wanted(by_offset.clone()));
-            if let Some(cached) = active.segment().read_records_cached(Offset(from), upto, max_bytes).unwrap() {
+            if let Some(cached) = active
+                .segment()
+                .read_records_cached(Offset(from), upto, max_bytes)
+                .unwrap()
+            {
                 prop_assert_eq!(&read[..cached.len()], &cached[..]);
             }
             let timestamp = i64::try_from(from * 1000 + 1).unwrap();
-            let by_time = list.iter().find(|frame| frame.offset_count > 0 && frame.max_timestamp_ms >= timestamp);
+            let by_time = list
+                .iter()
+                .find(|frame| frame.offset_count > 0 && frame.max_timestamp_ms >= timestamp);
             let found = active.segment().find_timestamp(timestamp, Offset(u64::MAX)).unwrap();
-            prop_assert_eq!(found, by_time.map(|frame| (frame.base_offset, frame.max_timestamp_ms)));
+            prop_assert_eq!(
+                found,
+                by_time.map(|frame| (frame.base_offset, frame.max_timestamp_ms))
+            );
         }
     }
 
@@ -791,7 +813,9 @@ proptest! {
         let fs = SimFs::new(1);
         let end = written(&files(&fs), 65536, 3, 100).end();
         let path = path_of(directory(), Generation(1));
-        fs.corrupt(&path, |bytes| bytes[usize::try_from(end.position).unwrap()..][..noise.len()].copy_from_slice(&noise));
+        fs.corrupt(&path, |bytes| {
+            bytes[usize::try_from(end.position).unwrap()..][..noise.len()].copy_from_slice(&noise)
+        });
         let mut active = files(&fs).reopen(LOG, directory(), spec(1, 1, 0, 65536), end).unwrap();
         prop_assert_eq!(active.recover_tail().unwrap(), vec![]);
         prop_assert_eq!(active.end(), end);

@@ -59,7 +59,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn runs_agree_with_a_set_of_bytes(ranges in prop::collection::vec((0..60usize, 1..10usize), 0..30), asked in (0..60usize, 1..10usize)) {
+        fn runs_agree_with_a_set_of_bytes(
+            ranges in prop::collection::vec((0..60usize, 1..10usize), 0..30),
+            asked in (0..60usize, 1..10usize)
+        ) {
             let mut verified = Verified::default();
             let mut bytes = [false; 80];
             for (start, len) in ranges {
@@ -70,7 +73,11 @@ mod tests {
             let asked_bytes = asked.start as u64..asked.end as u64;
             prop_assert_eq!(verified.contains(&asked_bytes), asked.clone().all(|at| bytes[at]));
             let runs: Vec<_> = verified.runs.into_iter().collect();
-            prop_assert!(runs.windows(2).all(|pair| pair[0].1 < pair[1].0), "runs that touch are one: {:?}", runs);
+            prop_assert!(
+                runs.windows(2).all(|pair| pair[0].1 < pair[1].0),
+                "runs that touch are one: {:?}",
+                runs
+            );
         }
     }
 }

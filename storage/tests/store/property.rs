@@ -43,8 +43,12 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
         1 => (0..9u64, 0..9u32).prop_map(|(indexes, records)| Op::Install(indexes, records)),
         1 => Just(Op::Checkpoint),
         1 => mode.prop_map(Op::Reopen),
-        3 => (any::<u8>(), any::<u8>(), 0..20_000u64).prop_map(|(from, to, max)| Op::ReadEntries(from, to, max)),
-        3 => (any::<u8>(), any::<u8>(), 0..20_000u64).prop_map(|(from, to, max)| Op::ReadRecords(from, to, max)),
+        3 => (any::<u8>(), any::<u8>(), 0..20_000u64).prop_map(|(from, to, max)| {
+            Op::ReadEntries(from, to, max)
+        }),
+        3 => (any::<u8>(), any::<u8>(), 0..20_000u64).prop_map(|(from, to, max)| {
+            Op::ReadRecords(from, to, max)
+        }),
         2 => any::<u8>().prop_map(Op::FindTime),
     ];
     prop::collection::vec(op, 1..40)

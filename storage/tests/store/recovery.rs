@@ -175,7 +175,8 @@ fn check_log(
     });
     assert!(
         states.iter().any(fits) || is_cut_short,
-        "log {id} (cached: {}, next offset {}) holds {} after changes {must}..={may}, which should leave {}",
+        "log {id} (cached: {}, next offset {}) holds {} after changes {must}..={may}, which should \
+         leave {}",
         is_cached,
         log.next_offset(),
         describe(&frames),

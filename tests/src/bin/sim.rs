@@ -22,7 +22,8 @@ fn main() -> ExitCode {
     for seed in wanted.first..wanted.end {
         match sim::run(seed, wanted.options) {
             Ok(summary) => println!(
-                "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too old, {} leaders, {} s",
+                "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too \
+                 old, {} leaders, {} s",
                 summary.trace_hash,
                 summary.events,
                 summary.acked_batches,

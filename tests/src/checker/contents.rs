@@ -142,7 +142,8 @@ fn producer_sequences_are_unique(evidence: &Evidence<'_>, violations: &mut Vec<V
             violations.push(evidence.violation(
                 Rule::StoredOnce,
                 format!(
-                    "sequence {sequence} of producer {id} epoch {epoch} is at offset {first} and at offset {}",
+                    "sequence {sequence} of producer {id} epoch {epoch} is at offset {first} and \
+                     at offset {}",
                     record.offset
                 ),
             ));

@@ -85,8 +85,8 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} records acknowledged ({} expired unread), {} refused, {} unknown ({} of them found); \
-             {} answers with {} records; {} records at the end",
+            "{} records acknowledged ({} expired unread), {} refused, {} unknown ({} of them \
+             found); {} answers with {} records; {} records at the end",
             self.acked,
             self.expired_unread,
             self.refused,

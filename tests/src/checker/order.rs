@@ -68,7 +68,8 @@ fn real_time_is_respected(evidence: &Evidence<'_>, violations: &mut Vec<Violatio
             violations.push(evidence.violation(
                 Rule::RealTimeOrder,
                 format!(
-                    "w{}#{} was sent when w{}#{} was acknowledged up to offset {}, and is at {offset}",
+                    "w{}#{} was sent when w{}#{} was acknowledged up to offset {}, and is at \
+                     {offset}",
                     send.writer,
                     send.sequences.start,
                     earlier.writer,

@@ -135,7 +135,8 @@ fn log_start_has_a_reason(evidence: &Evidence<'_>, violations: &mut Vec<Violatio
         }
         if !evidence.expiring && log_start > highest_trim {
             fail(format!(
-                "the log starts at {log_start}, but nobody trimmed beyond {highest_trim} and nothing expires"
+                "the log starts at {log_start}, but nobody trimmed beyond {highest_trim} and \
+                 nothing expires"
             ));
         }
     }
@@ -159,7 +160,8 @@ fn readers_see_no_step_back(evidence: &Evidence<'_>, violations: &mut Vec<Violat
                 violations.push(evidence.violation(
                     rule,
                     format!(
-                        "to reader {} (high watermark, log start, epoch) went from {then:?} to {now:?}",
+                        "to reader {} (high watermark, log start, epoch) went from {then:?} to \
+                         {now:?}",
                         read.reader
                     ),
                 ));

@@ -36,7 +36,8 @@ fn page_is_committed(
         violations.push(evidence.violation(
             Rule::ExpiredIsRefused,
             format!(
-                "reader {} asked for offset {} and was answered as if it were there; the log starts at {}",
+                "reader {} asked for offset {} and was answered as if it were there; the log \
+                 starts at {}",
                 read.reader, read.from, page.log_start
             ),
         ));
@@ -62,7 +63,8 @@ fn page_is_contiguous(
     }
     if page.next_offset != expected {
         fail(format!(
-            "reader {} asked for offset {}, got everything before {expected}, and was told to go on at {}",
+            "reader {} asked for offset {}, got everything before {expected}, and was told to go \
+             on at {}",
             read.reader, read.from, page.next_offset
         ));
     }
@@ -104,7 +106,8 @@ fn refusals_are_justified(evidence: &Evidence<'_>, violations: &mut Vec<Violatio
             violations.push(evidence.violation(
                 Rule::HeldIsServed,
                 format!(
-                    "reader {} was told that offset {} is out of range; the log surely held {highest_log_start} to {log_end}",
+                    "reader {} was told that offset {} is out of range; the log surely held \
+                     {highest_log_start} to {log_end}",
                     read.reader, read.from
                 ),
             ));

@@ -39,7 +39,8 @@ pub(super) struct Report {
 impl Default for Report {
     fn default() -> Self {
         println!(
-            "time    load  fault: what happened | named | ok | all go on | longest pause of a producer"
+            "time    load  fault: what happened | named | ok | all go on | longest pause of a \
+             producer"
         );
         Self {
             began: Instant::now(),
@@ -131,7 +132,8 @@ impl Report {
         let acked: u64 = told.acked.values().sum();
         let late = self.lines.iter().filter(|line| is_late(line)).count();
         println!(
-            "{} faults in {} minutes, {acked} records acknowledged; health answered within {:.1?}; {late} named late, {} red",
+            "{} faults in {} minutes, {acked} records acknowledged; health answered within {:.1?}; \
+             {late} named late, {} red",
             self.lines.len(),
             self.began.elapsed().as_secs() / 60,
             self.slowest_answer,

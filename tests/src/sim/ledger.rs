@@ -118,7 +118,8 @@ impl Ledger {
             return broken(
                 Check::RealTimeOrder,
                 format!(
-                    "batch {} was sent when everything below {floor} was acknowledged, and got {base_offset}",
+                    "batch {} was sent when everything below {floor} was acknowledged, and got \
+                     {base_offset}",
                     number.0
                 ),
             );
@@ -284,7 +285,8 @@ impl Ledger {
             if now < sent_at.plus(least) {
                 let (batch, age) = (placed.batch.0, seconds_since(sent_at, now));
                 let detail = format!(
-                    "group {} let go batch {batch} at {base}, {age} s after it was sent by the true time",
+                    "group {} let go batch {batch} at {base}, {age} s after it was sent by the \
+                     true time",
                     group.0
                 );
                 return broken(Check::KeptForItsTime, detail);
@@ -308,7 +310,8 @@ impl Ledger {
                 return broken(
                     Check::ProducerOrder,
                     format!(
-                        "group {} has sequence {} of producer {} at {offset}, where {expected:?} comes next",
+                        "group {} has sequence {} of producer {} at {offset}, where {expected:?} \
+                         comes next",
                         group.0, stamp.sequence, stamp.id
                     ),
                 );

@@ -247,7 +247,8 @@ impl World {
         broken(
             Check::AckIsDurable,
             format!(
-                "batch {} of group {} was acknowledged at {offset} and is durable on {holders:?} of {members:?} only",
+                "batch {} of group {} was acknowledged at {offset} and is durable on {holders:?} \
+                 of {members:?} only",
                 number.0, group.0
             ),
         )

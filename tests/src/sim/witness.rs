@@ -115,7 +115,8 @@ impl Witness {
             return broken(
                 Check::MarksOnlyGrow,
                 format!(
-                    "group {}: high watermark and log start are {marks:?} in term {term} and were {seen:?} in term {other}",
+                    "group {}: high watermark and log start are {marks:?} in term {term} and were \
+                     {seen:?} in term {other}",
                     group.0
                 ),
             );

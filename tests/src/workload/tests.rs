@@ -24,7 +24,10 @@ fn verdict_on(flaw: Flaw) -> Verdict {
         let readers: BTreeSet<_> = ledger
             .reads
             .iter()
-            .filter(|read| matches!(&read.outcome, Some((_, ReadOutcome::Records(page))) if !page.records.is_empty()))
+            .filter(|read| {
+                matches!(&read.outcome,
+                Some((_, ReadOutcome::Records(page))) if !page.records.is_empty())
+            })
             .map(|read| read.reader)
             .collect();
         readers.len() == ReaderKind::ALL.len()

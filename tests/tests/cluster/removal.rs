@@ -42,9 +42,9 @@ impl Scene {
         assert_eq!(status.code(), Some(REMOVED_STATUS), "{log}");
         let last_run = log.rsplit("--- start ").next().unwrap();
         let said = format!(
-            "error: this broker was removed from the cluster, or replaced by another data directory. \
-             {data_dir} is no longer valid and can be deleted; to join again, start with an empty data \
-             directory"
+            "error: this broker was removed from the cluster, or replaced by another data \
+             directory. {data_dir} is no longer valid and can be deleted; to join again, start \
+             with an empty data directory"
         );
         assert!(last_run.contains(&said), "{last_run}");
     }

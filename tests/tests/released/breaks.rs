@@ -83,7 +83,8 @@ fn compare<T>(
         // In Python and others, programs name the file. Those between brokers are none of theirs.
         if file != released_file && !name.contains(".internal.") {
             found.push(format!(
-                "{name} has moved from {released_file} to {file}: programs import it from the first."
+                "{name} has moved from {released_file} to {file}: programs import it from the \
+                 first."
             ));
         }
         rules(name, released, today, found);
@@ -307,7 +308,8 @@ fn each_break_is_told_in_a_sentence() {
         (|file| file.service.clear(), "shop.Shop is gone."),
         (
             |file| file.name = Some("orders.proto".to_owned()),
-            "shop.Order has moved from shop.proto to orders.proto: programs import it from the first.",
+            "shop.Order has moved from shop.proto to orders.proto: programs import it from the \
+             first.",
         ),
         (
             |file| drop(file.message_type[0].field.remove(0)),

@@ -47,13 +47,14 @@ impl Groups {
             group: Lag {
                 records: catalog.gauges(
                     "highwater_group_lag_records",
-                    "Records that the group has not committed yet, in the partitions that it committed to and that have leaders",
+                    "Records that the group has not committed yet, in the partitions that it \
+                     committed to and that have leaders",
                     &["group"],
                 ),
                 seconds: catalog.real_gauges(
                     "highwater_group_lag_seconds",
-                    "Age of the oldest unread record, by its timestamp; 0 if there is none. Absent if no \
-                     record has a timestamp",
+                    "Age of the oldest unread record, by its timestamp; 0 if there is none. Absent \
+                     if no record has a timestamp",
                     &["group"],
                 ),
             },
@@ -72,7 +73,8 @@ impl Groups {
             partition: Lag {
                 records: catalog.gauges(
                     "highwater_group_partition_lag_records",
-                    "The same, of one partition. Absent where the groups of this page have more than 10,000 partitions together",
+                    "The same, of one partition. Absent where the groups of this page have more \
+                     than 10,000 partitions together",
                     &["group", "topic", "partition"],
                 ),
                 seconds: catalog.real_gauges(

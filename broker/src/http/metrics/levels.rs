@@ -81,13 +81,14 @@ impl Levels {
         );
         let findings = catalog.gauges(
             "highwater_health_findings",
-            "Open health findings of this broker; `highwater cluster health` and /readyz say what it is",
+            "Open health findings of this broker; `highwater cluster health` and /readyz say what \
+             it is",
             &["state"],
         );
         let directory_failed = catalog.gauge(
             "highwater_data_directory_failed",
-            "1 when a write or sync of the journal or a checkpoint failed: nothing is acknowledged until the broker is \
-             restarted on a sound disk",
+            "1 when a write or sync of the journal or a checkpoint failed: nothing is acknowledged \
+             until the broker is restarted on a sound disk",
         );
         let failed_logs = catalog.gauge(
             "highwater_failed_logs",
@@ -95,7 +96,8 @@ impl Levels {
         );
         let damaged_logs = catalog.gauge(
             "highwater_damaged_logs",
-            "Logs in which readers met damage since the start. Damage that the start found is in highwater_health_findings",
+            "Logs in which readers met damage since the start. Damage that the start found is in \
+             highwater_health_findings",
         );
         catalog.section("Disk");
         let disk_free = catalog.gauge(
@@ -130,14 +132,16 @@ impl Levels {
             catalog.counter("highwater_log_entry_bytes_total", "Bytes of those entries");
         let written_bytes = catalog.counter(
             "highwater_written_bytes_total",
-            "Bytes written to the journal, and bytes that topics with write.caching wrote to memory only",
+            "Bytes written to the journal, and bytes that topics with write.caching wrote to \
+             memory only",
         );
         catalog.section("Cluster");
         let topics = catalog.gauge("highwater_topics", "Topics of the cluster");
         let partitions = catalog.gauges(
             "highwater_partitions",
-            "Partitions on this broker: led here; electing a leader; led elsewhere; idle, not needed since the start, and \
-             led here as soon as they are; failed, which take no records",
+            "Partitions on this broker: led here; electing a leader; led elsewhere; idle, not \
+             needed since the start, and led here as soon as they are; failed, which take no \
+             records",
             &["state"],
         );
         let under_replicated = catalog.gauge(
@@ -146,17 +150,19 @@ impl Levels {
         );
         let leaderless = catalog.gauge(
             "highwater_partitions_without_leader",
-            "Partitions of the whole cluster that are neither written nor read, as this broker sees it: too few of their replicas are up, or \
-             they have elected no leader for 5 s. Those of the coordinators of groups are among them",
+            "Partitions of the whole cluster that are neither written nor read, as this broker \
+             sees it: too few of their replicas are up, or they have elected no leader for 5 s. \
+             Those of the coordinators of groups are among them",
         );
         let below_min_in_sync = catalog.gauge(
             "highwater_partitions_below_min_insync",
-            "Partitions that are led here and refuse records, because fewer replicas keep up than min.insync.replicas wants",
+            "Partitions that are led here and refuse records, because fewer replicas keep up than \
+             min.insync.replicas wants",
         );
         let controller = catalog.gauge(
             "highwater_controller_broker_id",
-            "Id of the broker that leads the controller, as far as this one knows; 0: there is no leader, and \
-             topics cannot be changed",
+            "Id of the broker that leads the controller, as far as this one knows; 0: there is no \
+             leader, and topics cannot be changed",
         );
         let leads_controller = catalog.gauge(
             "highwater_controller_leader",
@@ -165,7 +171,8 @@ impl Levels {
         catalog.section("Consumer groups");
         let coordinators = catalog.gauge(
             "highwater_group_coordinators",
-            "Coordinators that are led here; those of all brokers together are groups.coordinators once a group was asked for",
+            "Coordinators that are led here; those of all brokers together are groups.coordinators \
+             once a group was asked for",
         );
         let groups = catalog.gauge(
             "highwater_groups",
@@ -189,7 +196,8 @@ impl Levels {
         );
         let memory_limit = catalog.gauge(
             "highwater_request_memory_limit_bytes",
-            "Memory that they may hold (requests.memory_bytes); beyond it requests wait or are refused",
+            "Memory that they may hold (requests.memory_bytes); beyond it requests wait or are \
+             refused",
         );
         catalog.section("Connections");
         let connections = catalog.gauges(
@@ -209,7 +217,8 @@ impl Levels {
         );
         let certificate_end = catalog.gauges(
             "highwater_tls_certificate_expires_seconds",
-            "When the certificate that this broker shows expires, in seconds since the Unix epoch. Absent without TLS",
+            "When the certificate that this broker shows expires, in seconds since the Unix epoch. \
+             Absent without TLS",
             &[],
         );
         Self {

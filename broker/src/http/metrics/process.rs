@@ -38,7 +38,8 @@ impl Process {
             ),
             resident_bytes: catalog.gauge(
                 "highwater_process_resident_memory_bytes",
-                "Memory of the process, mapped segments included: the operating system takes those back when it needs to",
+                "Memory of the process, mapped segments included: the operating system takes those \
+                 back when it needs to",
             ),
             anonymous_bytes: catalog.gauge(
                 "highwater_process_anonymous_memory_bytes",

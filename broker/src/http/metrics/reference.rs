@@ -10,15 +10,18 @@ use crate::metrics::{Catalog, Entry, Metrics};
 const PREAMBLE: &str = "\
 # Metrics
 
-A broker shows its metrics on its HTTP listener (`server.http.address`, `127.0.0.1:7412` by default), in Prometheus' text format:
+A broker shows its metrics on its HTTP listener (`server.http.address`, `127.0.0.1:7412` by \
+        default), in Prometheus' text format:
 
 | page | what is there |
 |---|---|
 | `/metrics` | everything below but the last two sections |
 | `/metrics/topics` | series per topic |
-| `/metrics/groups` | the lag of the consumer groups that the broker coordinates, as of the moment in which the page is asked for |
+| `/metrics/groups` | the lag of the consumer groups that the broker coordinates, as of the moment \
+        in which the page is asked for |
 | `/livez` | 200 while the process runs |
-| `/readyz` | 200 while the broker serves clients, 503 while it starts, stops, or can write nothing; the body says what is wrong |
+| `/readyz` | 200 while the broker serves clients, 503 while it starts, stops, or can write \
+        nothing; the body says what is wrong |
 
 ```yaml
 scrape_configs:
@@ -34,24 +37,35 @@ scrape_configs:
     static_configs: [{ targets: [\"127.0.0.1:7412\"] }]
 ```
 
-A dashboard for Grafana is in [ops/grafana/highwater.json](../ops/grafana/highwater.json), alert rules for Prometheus are in
+A dashboard for Grafana is in [ops/grafana/highwater.json](../ops/grafana/highwater.json), alert \
+        rules for Prometheus are in
 [ops/prometheus/alerts.yml](../ops/prometheus/alerts.yml).
 
-**No metric has a label for the partition**, but for those of the lag. A broker may hold 10,000 of them, which would make as many series for each metric;
-`highwater topic describe` shows a single one. The number of topics is not bounded either: what is told per topic is on a page of
-its own, read from numbers that the broker has anyhow, so that recording costs nothing per topic. Labels of the main page are
+**No metric has a label for the partition**, but for those of the lag. A broker may hold 10,000 of \
+        them, which would make as many series for each metric;
+`highwater topic describe` shows a single one. The number of topics is not bounded either: what is \
+        told per topic is on a page of
+its own, read from numbers that the broker has anyhow, so that recording costs nothing per topic. \
+        Labels of the main page are
 methods, reasons of errors, listeners, shards and states, all few.
 
-The lag of a group is shown by the broker that coordinates it, per group, topic and partition; with more than 10,000 partitions on the page, not
-per partition. The leaders of the partitions are asked while the page is made, so that it costs nothing when nobody asks, and the numbers are as right
-after a change of leaders as before; a partition without a leader is left out, and so is a group without a coordinator. The lag in seconds is the
-age of the oldest record that is not committed yet, by the record's own timestamp: it shows how far behind a group is before it has read
-anything at the present rate, and needs no history. Producers whose clocks are wrong, or that send old events, make it wrong in the same way.
+The lag of a group is shown by the broker that coordinates it, per group, topic and partition; \
+        with more than 10,000 partitions on the page, not
+per partition. The leaders of the partitions are asked while the page is made, so that it costs \
+        nothing when nobody asks, and the numbers are as right
+after a change of leaders as before; a partition without a leader is left out, and so is a group \
+        without a coordinator. The lag in seconds is the
+age of the oldest record that is not committed yet, by the record's own timestamp: it shows how \
+        far behind a group is before it has read
+anything at the present rate, and needs no history. Producers whose clocks are wrong, or that send \
+        old events, make it wrong in the same way.
 
-Histograms have buckets from 10 us to 10 s. Recording takes a few atomic operations and no lock. What is a level (sizes, queues,
+Histograms have buckets from 10 us to 10 s. Recording takes a few atomic operations and no lock. \
+        What is a level (sizes, queues,
 health) is read when the page is asked for.
 
-This page is made from the code: `HIGHWATER_UPDATE_DOCS=1 cargo test -p highwater-broker --lib metrics::reference` writes it.
+This page is made from the code: `HIGHWATER_UPDATE_DOCS=1 cargo test -p highwater-broker --lib \
+        metrics::reference` writes it.
 ";
 
 /// Every metric that a broker shows.

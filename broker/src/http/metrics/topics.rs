@@ -31,12 +31,14 @@ impl Topics {
             ),
             records: catalog.counters(
                 "highwater_topic_records_total",
-                "Records that were ever committed to the topic's partitions on this broker: the sum of their high watermarks",
+                "Records that were ever committed to the topic's partitions on this broker: the \
+                 sum of their high watermarks",
                 &["topic"],
             ),
             held: catalog.gauges(
                 "highwater_topic_records",
-                "Records that the topic's partitions on this broker hold: high watermarks less log starts",
+                "Records that the topic's partitions on this broker hold: high watermarks less log \
+                 starts",
                 &["topic"],
             ),
         }

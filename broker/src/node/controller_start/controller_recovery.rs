@@ -44,8 +44,8 @@ impl ControllerStart<'_> {
         warn!(
             cluster_id = %new_cluster_id.cluster,
             last_index = %newest.log.last_index(),
-            "the controller restarts with this broker as its only member, under a new cluster id; changes that \
-             others acknowledged after its last entry are lost"
+            "the controller restarts with this broker as its only member, under a new cluster id; \
+             changes that others acknowledged after its last entry are lost"
         );
         let origin = LogSource::UncleanRecovery(FoundLog::new(newest));
         self.start_from(replica, origin).await?;
@@ -80,7 +80,10 @@ impl ControllerStart<'_> {
             store.change_cluster_id(new_cluster_id)
         })
         .await?;
-        warn!(cluster_id = %new_cluster_id.cluster, "the data directory belongs to another cluster now");
+        warn!(
+            cluster_id = %new_cluster_id.cluster,
+            "the data directory belongs to another cluster now"
+        );
         Ok(())
     }
 }

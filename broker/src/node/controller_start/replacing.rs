@@ -188,16 +188,18 @@ impl ControllerStart<'_> {
     pub(super) fn told(&self, reason: &str) -> HealthFinding {
         if self.me.is_set_back {
             let message = format!(
-                "the data directory {} was set back to an old copy. Its replicas are rebuilt from the others; nothing is to be done. \
-                 Partitions that no other broker holds go on with what the copy holds: what was acknowledged since it was made is \
-                 lost. This stays until the next start",
+                "the data directory {} was set back to an old copy. Its replicas are rebuilt from \
+                 the others; nothing is to be done. Partitions that no other broker holds go on \
+                 with what the copy holds: what was acknowledged since it was made is lost. This \
+                 stays until the next start",
                 self.data_dir()
             );
             return finding(HealthState::Warning, "DIRECTORY_SET_BACK", message);
         }
         let message = format!(
-            "the controller's log in {} could not be used: {reason}. Another replica took its place and was filled by the other \
-             brokers. Check the disk. This stays until the next start",
+            "the controller's log in {} could not be used: {reason}. Another replica took its \
+             place and was filled by the other brokers. Check the disk. This stays until the next \
+             start",
             self.data_dir()
         );
         finding(HealthState::Warning, "CONTROLLER_REPLICA_REPLACED", message)
@@ -220,10 +222,12 @@ impl ControllerStart<'_> {
     fn lose(&mut self, lost: ReplicaId, reason: &str) {
         warn!(
             reason,
-            "the controller's log cannot be used; asking the other brokers for another replica in its place"
+            "the controller's log cannot be used; asking the other brokers for another replica in \
+             its place"
         );
         self.readiness.waits(format!(
-            "it waits for another replica of the controller, because {reason}. That needs a majority of the other controllers"
+            "it waits for another replica of the controller, because {reason}. That needs a \
+             majority of the other controllers"
         ));
         self.me.lost_controller_replica = Some(lost);
     }
@@ -248,9 +252,9 @@ impl ControllerStart<'_> {
                     Registered::SupersededBy(known) => self.note_stale_directory(known).await?,
                 },
                 Err(error) if error.is_retriable() => {
-                    warn!(%seed, %error, "waiting for another replica of the controller, which needs a \
-                                          majority of the other controllers; if that is permanently lost, see \
-                                          `highwater-broker recover --help`");
+                    warn!(%seed, %error, "waiting for another replica of the controller, which \
+                        needs a majority of the other controllers; if that is permanently lost, \
+                        see `highwater-broker recover --help`");
                 }
                 Err(error) => return Err(Error::Join(error)),
             }
@@ -273,8 +277,9 @@ impl ControllerStart<'_> {
         findings: &mut Vec<HealthFinding>,
     ) -> Result<(), Error> {
         loop {
+            let registering = joining::register(self.controller, &self.me, self.readiness);
             let (lost, reason) = tokio::select! {
-                registered = joining::register(self.controller, &self.me, self.readiness) => match registered? {
+                registered = registering => match registered? {
                     Registered::With(replica) if replica == own => break,
                     // It was given up at an earlier start, and the one that was to take its place
                     // is not here. What that one promised is lost, so that it is given up, too.
@@ -287,7 +292,9 @@ impl ControllerStart<'_> {
                         (own, STALE_DIRECTORY.to_owned())
                     }
                 },
-                () = self.quarantined() => (own, "it failed; the log of this process says more".to_owned()),
+                () = self.quarantined() => {
+                    (own, "it failed; the log of this process says more".to_owned())
+                }
             };
             self.detach(own).await?;
             findings.push(self.told(&reason));
@@ -329,7 +336,8 @@ impl ControllerStart<'_> {
             if !is_told {
                 warn!(
                     replica = own.0,
-                    "another replica of the controller takes the place of this one when the other controllers are a majority without it"
+                    "another replica of the controller takes the place of this one when the other \
+                     controllers are a majority without it"
                 );
                 is_told = true;
             }
@@ -362,7 +370,8 @@ impl ControllerStart<'_> {
             if members.votes(replica) {
                 warn!(
                     replica = replica.0,
-                    "the log of a replica of the controller that was replaced is kept: the controllers still count its vote"
+                    "the log of a replica of the controller that was replaced is kept: the \
+                     controllers still count its vote"
                 );
                 continue;
             }

@@ -310,29 +310,33 @@ impl fmt::Display for Obstacle {
             Self::Unreachable { seed, cause } => {
                 write!(
                     f,
-                    "seed {} does not answer: {cause}. Where the cluster is there without it, name one of its brokers in cluster.seeds",
+                    "seed {} does not answer: {cause}. Where the cluster is there without it, name \
+                     one of its brokers in cluster.seeds",
                     Shown(seed)
                 )
             }
             Self::OtherBroker { seed, found } => write!(
                 f,
-                "at the address of seed {} broker {found} answers: correct cluster.seeds, or broker_id there",
+                "at the address of seed {} broker {found} answers: correct cluster.seeds, or \
+                 broker_id there",
                 Shown(seed)
             ),
             Self::Impostor { seed, found } => write!(
                 f,
-                "at this broker's own address, {}, a broker with the same number and the data directory {found} answers: stop one \
-                 of them, or give it a number of its own",
+                "at this broker's own address, {}, a broker with the same number and the data \
+                 directory {found} answers: stop one of them, or give it a number of its own",
                 Shown(seed)
             ),
             Self::SameDirectory { seed, other } => write!(
                 f,
-                "seed {} has the data directory of broker {other}, or a copy of it: each broker needs its own",
+                "seed {} has the data directory of broker {other}, or a copy of it: each broker \
+                 needs its own",
                 Shown(seed)
             ),
             Self::TwoClusters { seed, found, other } => write!(
                 f,
-                "seed {} belongs to cluster {found} and another seed to {other}: give this broker the seeds of one cluster",
+                "seed {} belongs to cluster {found} and another seed to {other}: give this broker \
+                 the seeds of one cluster",
                 Shown(seed)
             ),
             Self::OtherSeeds { seed, found } => {
@@ -346,20 +350,21 @@ impl fmt::Display for Obstacle {
             }
             Self::NotEmpty { seed } => write!(
                 f,
-                "seed {} belongs to no cluster, yet its data directory is not empty: it may hold records of a cluster that is \
-                 not here. Start it with an empty data directory",
+                "seed {} belongs to no cluster, yet its data directory is not empty: it may hold \
+                 records of a cluster that is not here. Start it with an empty data directory",
                 Shown(seed)
             ),
             Self::FoundedMeanwhile { seed, cluster_id } => write!(
                 f,
-                "this broker began to found a cluster and was interrupted, and now seed {} belongs to cluster {cluster_id}: \
-                 start this broker with an empty data directory, so that it can join",
+                "this broker began to found a cluster and was interrupted, and now seed {} belongs \
+                 to cluster {cluster_id}: start this broker with an empty data directory, so that \
+                 it can join",
                 Shown(seed)
             ),
             Self::BegunWithOtherSeeds { first } => write!(
                 f,
-                "this broker began to found a cluster when it was the first seed, which is now broker {first}: start it with an \
-                 empty data directory"
+                "this broker began to found a cluster when it was the first seed, which is now \
+                 broker {first}: start it with an empty data directory"
             ),
             Self::NotFirst { first } => write!(
                 f,
@@ -371,10 +376,12 @@ impl fmt::Display for Obstacle {
             }
             Self::Called { by, cluster_id } => write!(
                 f,
-                "the seeds are empty, and broker {by} of cluster {cluster_id} calls them: they were in that cluster, and no other is \
-                 founded beside it. To get back into it, name broker {by} in cluster.seeds and say which data directories are lost \
-                 (`highwater cluster replace`); where its controllers are gone for good, see `highwater-broker recover --help`. To begin \
-                 anew without it, stop broker {by} for good and start the seeds again"
+                "the seeds are empty, and broker {by} of cluster {cluster_id} calls them: they \
+                 were in that cluster, and no other is founded beside it. To get back into it, \
+                 name broker {by} in cluster.seeds and say which data directories are lost \
+                 (`highwater cluster replace`); where its controllers are gone for good, see \
+                 `highwater-broker recover --help`. To begin anew without it, stop broker {by} for \
+                 good and start the seeds again"
             ),
         }
     }

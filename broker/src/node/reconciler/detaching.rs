@@ -28,7 +28,12 @@ impl Reconciler {
         if let Some(running) = self.running.remove(&location) {
             self.detached.insert(location, running);
         }
-        info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica detached for a new one");
+        info!(
+            topic = %location.topic_id,
+            partition = %location.partition,
+            replica = location.replica.0,
+            "replica detached for a new one"
+        );
         Ok(())
     }
 
@@ -50,7 +55,12 @@ impl Reconciler {
             });
         let well = taken_up.await?;
         let running = self.detached.remove(&location);
-        info!(topic = %location.topic_id, partition = %location.partition, replica = location.replica.0, "replica is back in its place");
+        info!(
+            topic = %location.topic_id,
+            partition = %location.partition,
+            replica = location.replica.0,
+            "replica is back in its place"
+        );
         match well {
             Some(found) => {
                 let log = LogId(location.replica.0);

@@ -114,10 +114,18 @@ impl Reconciler {
                 .await;
             match reported {
                 Ok(_) => {
-                    info!(topic = %location.topic_id, partition = %location.partition, "a partition has begun again");
+                    info!(
+                        topic = %location.topic_id,
+                        partition = %location.partition,
+                        "a partition has begun again"
+                    );
                 }
                 Err(error) => {
-                    warn!(topic = %location.topic_id, %error, "that a partition began again could not be reported");
+                    warn!(
+                        topic = %location.topic_id,
+                        %error,
+                        "that a partition began again could not be reported"
+                    );
                     is_done = false;
                 }
             }

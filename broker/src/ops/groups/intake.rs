@@ -49,7 +49,8 @@ fn member_id(text: &str) -> Result<Arc<str>, ApiError> {
         return Ok(text.into());
     }
     Err(invalid(format!(
-        "`member_id` must have 1 to {MAX_NAME_BYTES} bytes and no control characters: draw a random UUID"
+        "`member_id` must have 1 to {MAX_NAME_BYTES} bytes and no control characters: draw a \
+         random UUID"
     )))
 }
 
@@ -87,7 +88,10 @@ pub(super) fn heartbeat(
         -1 => HeartbeatKind::Leave,
         -2 => HeartbeatKind::LeaveForAWhile,
         epoch => HeartbeatKind::Stay(Epoch(u64::try_from(epoch).map_err(|_| {
-            invalid("`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch that was answered last")
+            invalid(
+                "`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch that was \
+                answered last",
+            )
         })?)),
     };
     let instance = match beat.instance {
@@ -168,8 +172,8 @@ fn session_timeout_ms(asked: u32, config: &GroupsConfig) -> Result<u32, ApiError
         asked => Err(ApiError::new(
             Reason::InvalidSessionTimeout,
             format!(
-                "`session_timeout_ms` is {asked}: between {least} (groups.min_session_timeout_ms) and {most} \
-                 (groups.max_session_timeout_ms) is allowed"
+                "`session_timeout_ms` is {asked}: between {least} (groups.min_session_timeout_ms) \
+                 and {most} (groups.max_session_timeout_ms) is allowed"
             ),
         )
         .with("least", least)

@@ -185,7 +185,11 @@ impl Giving {
             }
             Err(StorageError::Compacted { .. }) => self.begin_later().await,
             Err(error) => {
-                warn!(group = self.group.0, %error, "frames for a replica that copies the log cannot be read");
+                warn!(
+                    group = self.group.0,
+                    %error,
+                    "frames for a replica that copies the log cannot be read"
+                );
                 Err(Status::unavailable("the frames cannot be read here"))
             }
         }

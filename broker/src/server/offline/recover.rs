@@ -60,18 +60,21 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
         let part = Part::Follows;
         store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
         println!(
-            "start the broker: it asks the seeds to take it into cluster {cluster}, with the partitions that it holds"
+            "start the broker: it asks the seeds to take it into cluster {cluster}, with the \
+             partitions that it holds"
         );
         return Ok(());
     }
     if let Some(damage) = controller.damage {
         anyhow::bail!(
-            "the controller's log here cannot be used, so the cluster cannot go on with it: {damage}"
+            "the controller's log here cannot be used, so the cluster cannot go on with it: \
+             {damage}"
         );
     }
     if !options.accept_loss {
         anyhow::bail!(
-            "nothing was changed; to continue from this broker's copy, run this again with --accept-loss"
+            "nothing was changed; to continue from this broker's copy, run this again with \
+             --accept-loss"
         );
     }
     if !options.yes && !is_confirmed("give up what the others acknowledged after that for good")? {
@@ -85,8 +88,9 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     let part = Part::Begins;
     store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
     println!(
-        "start the broker: the cluster goes on as {cluster}. For each other broker that is to take part, stop it, and run \
-         `highwater-broker recover --data-dir DIR --follow {cluster}` before it starts again"
+        "start the broker: the cluster goes on as {cluster}. For each other broker that is to take \
+         part, stop it, and run `highwater-broker recover --data-dir DIR --follow {cluster}` \
+         before it starts again"
     );
     Ok(())
 }
@@ -116,9 +120,12 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
     Ok(format!(
         "cluster {own}: the controller's log here ends with entry {last} of term {term}\n\
          controllers: brokers {}; other brokers: {}\n\
-         What other controllers acknowledged after that entry is lost: topics that were created, changed or deleted since, replicas that \
-         were moved, brokers that came or went. Of several brokers that are left, go on with the one whose entry has the highest term, and of \
-         these the highest number. Stop all others first, and never start one again that does not follow: together they could still be \
+         What other controllers acknowledged after that entry is lost: topics that were created, \
+         changed or deleted since, replicas that \
+         were moved, brokers that came or went. Of several brokers that are left, go on with the \
+         one whose entry has the highest term, and of \
+         these the highest number. Stop all others first, and never start one again that does not \
+         follow: together they could still be \
          the old cluster.",
         numbers(voters),
         numbers(others)

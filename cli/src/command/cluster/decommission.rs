@@ -18,9 +18,12 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Options of `highwater cluster decommission`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Its replicas move to other brokers, a few at a time, while producers and consumers continue; then it is removed. It may be
-up or down. Stop it when `highwater cluster brokers` no longer lists it; its data directory can then be deleted.
-To see the progress: highwater cluster moves. To undo it: highwater cluster cancel --broker BROKER")]
+Its replicas move to other brokers, a few at a time, while producers and consumers continue; then \
+        it is removed. It may be
+up or down. Stop it when `highwater cluster brokers` no longer lists it; its data directory can \
+        then be deleted.
+To see the progress: highwater cluster moves. To undo it: highwater cluster cancel --broker \
+        BROKER")]
 pub(crate) struct Options {
     /// The broker
     #[arg(value_name = "BROKER")]

@@ -67,7 +67,8 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     if cluster.controller().is_none() {
-        let message = "no broker leads the controller: topics cannot be changed until a majority of its voters is up";
+        let message = "no broker leads the controller: topics cannot be changed until a majority \
+            of its voters is up";
         findings.push(of_cluster("NO_CONTROLLER", message));
     }
     let leaderless = cluster.leaderless();

@@ -21,7 +21,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater cluster move flights 3 --to 1,2,4          partition 3 on brokers 1, 2 and 4; 1 is its preferred leader
+  highwater cluster move flights 3 --to 1,2,4          \
+        partition 3 on brokers 1, 2 and 4; 1 is its preferred leader
   highwater cluster move flights 3 --to 4,1,2 --wait   and wait until it is there
 How far it is: highwater cluster moves. To undo it: highwater cluster cancel flights 3")]
 pub(crate) struct Options {

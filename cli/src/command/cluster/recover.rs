@@ -174,8 +174,9 @@ fn waits(lost: &[OfflinePartition]) -> Vec<String> {
     let silent: BTreeMap<_, _> = silent.map(|silent| (silent.broker, silent)).collect();
     let told = silent.values().map(|silent| {
         format!(
-            "broker {broker} sent a heartbeat {} s ago and may return with its data: it counts as lost in {} \
-             s. If its disk is lost, run this to wait less: highwater cluster replace {broker}",
+            "broker {broker} sent a heartbeat {} s ago and may return with its data: it counts as \
+             lost in {} s. If its disk is lost, run this to wait less: highwater cluster replace \
+             {broker}",
             silent.silent_for.as_secs(),
             silent.lost_in.as_secs() + 1,
             broker = silent.broker,
@@ -201,7 +202,8 @@ fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     };
     (count > 0).then(|| {
         format!(
-            "what these consumer groups committed last may be lost, so that they read records again: {}{more}",
+            "what these consumer groups committed last may be lost, so that they read records \
+             again: {}{more}",
             shown.join(", ")
         )
     })
@@ -243,8 +245,9 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
     );
     if is_coordinator(lost) {
         return failure.remedy(
-            "start one of these brokers with its data directory; or, where their disks are lost, say so (highwater cluster replace), start \
-             one with an empty data directory and try again: it begins without groups",
+            "start one of these brokers with its data directory; or, where their disks are lost, \
+             say so (highwater cluster replace), start one with an empty data directory and try \
+             again: it begins without groups",
         );
     }
     failure.remedy("start one of these brokers with its data directory; or delete the topic")
@@ -252,8 +255,8 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
 
 fn question(lost: &[OfflinePartition]) -> String {
     format!(
-        "Records acknowledged after the log ends shown above will be lost permanently, and the brokers listed \
-         as lost must never return with their data. Recover {}?",
+        "Records acknowledged after the log ends shown above will be lost permanently, and the \
+         brokers listed as lost must never return with their data. Recover {}?",
         counted(lost.len() as u64, "partition")
     )
 }

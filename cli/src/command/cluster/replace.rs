@@ -11,8 +11,10 @@ use crate::failure::Failure;
 /// Options of `highwater cluster replace`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a broker whose data directory is lost for good and that is down. Afterwards start it again with its id and an empty data
-directory: it gets new replicas in place of those that it had. Records of which it had the only replica are lost.
+For a broker whose data directory is lost for good and that is down. Afterwards start it again \
+        with its id and an empty data
+directory: it gets new replicas in place of those that it had. Records of which it had the only \
+        replica are lost.
 If the old directory turns up before, start the broker with that instead: then nothing was lost.")]
 pub(crate) struct Options {
     /// The broker

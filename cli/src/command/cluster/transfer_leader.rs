@@ -11,7 +11,8 @@ use crate::topic_names;
 /// Options of `highwater cluster transfer-leader`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The partition's preferred leader gets it back after a while. For another preferred leader, move the partition to the same
+The partition's preferred leader gets it back after a while. For another preferred leader, move \
+        the partition to the same
 brokers in another order: highwater cluster move TOPIC PARTITION --to BROKERS")]
 pub(crate) struct Options {
     /// Name of the topic

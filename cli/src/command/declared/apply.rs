@@ -108,8 +108,8 @@ fn tell_what_follows(done: &[Step], context: &CommandContext) {
     let is_any = |is: fn(&Action) -> bool| done.iter().any(|step| is(&step.action));
     if is_any(|action| matches!(action, Action::AddPartitions { .. })) {
         context.note(
-            "where partitions were added, keys now map to other partitions: newer records of a key may be in \
-             another partition than older ones",
+            "where partitions were added, keys now map to other partitions: newer records of a key \
+             may be in another partition than older ones",
         );
     }
     if is_any(|action| matches!(action, Action::SetReplicas { .. })) {

@@ -232,7 +232,8 @@ topics:
     fn unknown_keys_are_refused_with_line_and_suggestion() {
         assert_eq!(
             refused("topics:\n- name: a\n  partitons: 3\n"),
-            "error: cannot read c.yaml, line 3: there is no key `partitons`\n  did you mean partitions?"
+            "error: cannot read c.yaml, line 3: there is no key `partitons`\n  \
+             did you mean partitions?"
         );
         assert_eq!(
             refused("topics:\n- name: a\n  colour: red\n"),

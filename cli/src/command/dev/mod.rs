@@ -56,7 +56,12 @@ pub(crate) struct Options {
     kafka: kafka::Options,
 
     /// Number of brokers, which form one cluster
-    #[arg(short = 'n', value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
+    #[arg(
+        short = 'n',
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..=9)
+    )]
     broker_count: u32,
 }
 
@@ -75,7 +80,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let starting = try_join_all(builders.into_iter().map(BrokerBuilder::start));
     let brokers = tokio::select! {
         started = starting => started.map_err(|error| start_failure(&error))?,
-        () = stop_signals.next() => return Err(Failure::new(CANNOT_START, "there was a signal to stop")),
+        () = stop_signals.next() => return Err(Failure::new(CANNOT_START, "there was a signal to \
+            stop")),
     };
 
     let address = brokers.first().map_or("", Broker::address).to_owned();
@@ -162,7 +168,8 @@ async fn resolve(listen: &str) -> Result<SocketAddr, Failure> {
         None => Err(Failure::new(what, "the name has no address")),
         Some(address) if !address.ip().is_loopback() => {
             Err(Failure::new(what, "other machines could reach it").remedy(
-                "use an address of this machine alone, such as 127.0.0.1:7410; highwater-broker serves others",
+                "use an address of this machine alone, such as 127.0.0.1:7410; highwater-broker \
+                 serves others",
             ))
         }
         Some(address) => Ok(address),

@@ -33,7 +33,8 @@ Examples:
   highwater group describe billing --format json > then.json
   highwater group seek billing --to-file then.json           where it was then
 
-A file has a line TOPIC PARTITION OFFSET for each partition, or is the JSON of group describe or seek.
+A file has a line TOPIC PARTITION OFFSET for each partition, or is the JSON of group describe or \
+        seek.
 
 The members of the group must be stopped first.")]
 pub(crate) struct Options {
@@ -174,7 +175,8 @@ async fn plan_by_file(
             if to != wanted {
                 let (start, end) = (held.start, held.end);
                 context.note(&format!(
-                    "{topic}/{partition}: {wanted} is not between its start {start} and its end {end}: {to} is the nearest"
+                    "{topic}/{partition}: {wanted} is not between its start {start} and its end \
+                     {end}: {to} is the nearest"
                 ));
             }
             plan.push(Sought {

@@ -11,7 +11,8 @@ use crate::profile::{Given, Profile, Said, file, parse_name};
 /// Options of `highwater profile create`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What is kept is what --brokers, --tls, --tls-ca, --tls-certificate and --tls-key say, or the environment:
+What is kept is what --brokers, --tls, --tls-ca, --tls-certificate and --tls-key say, or the \
+        environment:
   highwater profile create prod --brokers broker-1:7410,broker-2:7410 --tls-ca ca.pem")]
 pub(crate) struct Options {
     /// Name of the new profile
@@ -31,7 +32,8 @@ pub(super) fn run(
     if profiles.by_name.contains_key(&name) {
         return Err(
             Failure::new(what, "there is one of this name").remedy(format!(
-                "change it: highwater profile set KEY=VALUE --profile {name}; or delete it first: highwater profile delete {name}"
+                "change it: highwater profile set KEY=VALUE --profile {name}; or delete it first: \
+                 highwater profile delete {name}"
             )),
         );
     }

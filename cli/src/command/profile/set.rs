@@ -21,7 +21,12 @@ KEY is brokers, tls, tls_ca, tls_certificate or tls_key. That of a file is unset
   highwater profile set tls_ca= tls=false")]
 pub(crate) struct Options {
     /// Values to change, in the profile in use or the one that --profile names
-    #[arg(value_name = "KEY=VALUE", required = true, value_parser = parse_setting, add = completer())]
+    #[arg(
+        value_name = "KEY=VALUE",
+        required = true,
+        value_parser = parse_setting,
+        add = completer()
+    )]
     settings: Vec<(Field, String)>,
 }
 

@@ -37,7 +37,8 @@ Examples:
   highwater tls dev-ca certs                                     one broker, on this machine
   highwater tls dev-ca certs --broker 1@b1.test,2@b2.test        brokers of a cluster by their hosts
   highwater tls dev-ca certs --broker 1@b1.test,1@10.0.0.1       one with two hosts
-All certificates are also good for localhost. They are for development: the key of the authority lies beside them.")]
+All certificates are also good for localhost. They are for development: the key of the authority \
+        lies beside them.")]
 pub(crate) struct Options {
     /// Where to write the files; made when it is not there. What is there is never written over
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
@@ -45,11 +46,22 @@ pub(crate) struct Options {
 
     /// Brokers by their numbers, with a host that clients are told; a number may come again with
     /// another host
-    #[arg(long, value_name = "N@HOST,..", default_value = "1@localhost", value_delimiter = ',', value_parser = parse)]
+    #[arg(
+        long,
+        value_name = "N@HOST,..",
+        default_value = "1@localhost",
+        value_delimiter = ',',
+        value_parser = parse
+    )]
     broker: Vec<(u32, String)>,
 
     /// Days until the certificates expire
-    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]
+    #[arg(
+        long,
+        value_name = "DAYS",
+        default_value_t = 365,
+        value_parser = clap::value_parser!(u16).range(1..=3650)
+    )]
     days: u16,
 }
 

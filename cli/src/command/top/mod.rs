@@ -34,8 +34,10 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Options of `highwater top`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-On a terminal the page is drawn again and again; q or Ctrl-C ends it. Elsewhere, or with -n, pages come one after another.")]
+#[command(
+    after_help = "On a terminal the page is drawn again and again; q or Ctrl-C ends it. \
+    Elsewhere, or with -n, pages come one after another."
+)]
 pub(crate) struct Options {
     /// Time between two looks, over which rates are taken
     #[arg(short, long, value_name = "TIME", default_value = "2s", value_parser = parse_interval)]

@@ -50,7 +50,8 @@ fn summary(view: &View) -> String {
     let bytes: u64 = view.topics.iter().map(|topic| topic.bytes_per_second).sum();
     let lag: u64 = view.groups.iter().filter_map(|group| group.lag).sum();
     format!(
-        "{up} of {} brokers up, {partitions} partitions, {leaderless} without a leader, {records} records/s, {}/s, lag {lag}",
+        "{up} of {} brokers up, {partitions} partitions, {leaderless} without a leader, {records} \
+         records/s, {}/s, lag {lag}",
         view.brokers.len(),
         human_bytes(bytes),
     )

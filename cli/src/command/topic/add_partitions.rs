@@ -48,8 +48,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         context.note("dry run: nothing was changed");
     } else if !extended.is_empty() {
         context.note(
-            "keys now map to other partitions: newer records of a key may be in another partition than older \
-             ones",
+            "keys now map to other partitions: newer records of a key may be in another partition \
+             than older ones",
         );
     }
     context.answer(|| text(&extended), || &extended)

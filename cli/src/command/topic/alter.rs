@@ -25,14 +25,20 @@ const WHAT: &str = "cannot alter topics";
 Examples:
   highwater topic alter flights -c retention.ms=7d -c retention.bytes=1GiB
   highwater topic alter 'log-.*' --regex --unset retention.ms
-  highwater topic alter flights -r 3                       three replicas of each partition from now on
+  highwater topic alter flights -r 3                       \
+        three replicas of each partition from now on
 The configs and their values: highwater topic describe TOPIC")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: LongSelection,
 
     /// Set a config, such as retention.ms=7d; may be repeated
-    #[arg(short = 'c', long = "config", value_name = "NAME=VALUE", value_parser = pair::parse_config)]
+    #[arg(
+        short = 'c',
+        long = "config",
+        value_name = "NAME=VALUE",
+        value_parser = pair::parse_config
+    )]
     #[arg(required_unless_present_any = ["unset", "replicas"])]
     configs: Vec<(String, String)>,
 

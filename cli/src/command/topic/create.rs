@@ -26,7 +26,12 @@ pub(crate) struct Options {
     replicas: Option<u32>,
 
     /// Configs, such as retention.ms=7d; may be repeated
-    #[arg(short = 'c', long = "config", value_name = "NAME=VALUE", value_parser = pair::parse_config)]
+    #[arg(
+        short = 'c',
+        long = "config",
+        value_name = "NAME=VALUE",
+        value_parser = pair::parse_config
+    )]
     configs: Vec<(String, String)>,
 
     /// Check whether the topics could be created, and create none

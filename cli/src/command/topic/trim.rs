@@ -23,8 +23,10 @@ const WHAT: &str = "cannot trim topics";
 Examples:
   highwater topic trim flights --before end              delete all records, keep the topic
   highwater topic trim flights --before @-7d             delete what is older than a week
-  highwater topic trim flights --before 1000 -p 3        delete the offsets below 1000 of partition 3
-  highwater topic trim flights --before=-1000            keep the last 1000 records of each partition")]
+  highwater topic trim flights --before 1000 -p 3        \
+        delete the offsets below 1000 of partition 3
+  highwater topic trim flights --before=-1000            \
+        keep the last 1000 records of each partition")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
@@ -108,7 +110,8 @@ fn note_doubt(offset: OffsetSpec, context: &CommandContext) {
     };
     context.note(&match doubt {
         Doubt::Early => format!(
-            "{time} is before there were records: a number of seconds has 10 digits, one of milliseconds 13; a day is @2026-12-18"
+            "{time} is before there were records: a number of seconds has 10 digits, one of \
+             milliseconds 13; a day is @2026-12-18"
         ),
         Doubt::Future => format!("{time} is in the future: all records are older"),
     });

@@ -472,7 +472,10 @@ mod tests {
             let mut running: Vec<Ticket> = Vec::new();
             let mut done: Vec<Ticket> = Vec::new();
             for choice in choices {
-                while input.front().is_some_and(|next| queues.has_room(&next.topic, next.partition)) {
+                while input
+                    .front()
+                    .is_some_and(|next| queues.has_room(&next.topic, next.partition))
+                {
                     queues.push(input.pop_front().unwrap());
                 }
                 running.extend(begun(&mut queues).into_iter().map(|(ticket, _)| ticket));
@@ -483,13 +486,17 @@ mod tests {
                 }
                 let ticket = running.swap_remove(choice.index(running.len()));
                 let before = done.iter().rev().find(|earlier| {
-                    earlier.place == ticket.place && earlier.key == ticket.key && ticket.key.is_some()
+                    earlier.place == ticket.place
+                        && earlier.key == ticket.key
+                        && ticket.key.is_some()
                 });
                 prop_assert!(before.is_none_or(|earlier| earlier.offset < ticket.offset));
                 let place = ticket.place.clone();
                 done.push(ticket.clone());
                 if let Some(finished) = queues.finish(ticket) {
-                    let below = done.iter().filter(|one| one.place == place && one.offset < finished.0);
+                    let below = done
+                        .iter()
+                        .filter(|one| one.place == place && one.offset < finished.0);
                     prop_assert_eq!(below.count() as u64, finished.0);
                 }
             }
@@ -502,7 +509,8 @@ mod tests {
             each in 1..4usize,
         ) {
             let mut queues = KeyQueues::new(stuck.len() + 1, each);
-            let mut inputs: Vec<(u32, VecDeque<_>)> = (0..8).map(|p| (p, VecDeque::new())).collect();
+            let mut inputs: Vec<(u32, VecDeque<_>)> =
+                (0..8).map(|p| (p, VecDeque::new())).collect();
             for partition in arrivals {
                 let (_, queue) = &mut inputs[partition as usize];
                 queue.push_back(record(partition, queue.len() as u64, Some("a")));
@@ -511,19 +519,24 @@ mod tests {
             inputs.sort_by_key(|(partition, _)| !stuck.contains(partition));
             loop {
                 for (partition, queue) in &mut inputs {
-                    while queues.has_room(&"t".into(), *partition) && let Some(next) = queue.pop_front() {
+                    while queues.has_room(&"t".into(), *partition)
+                        && let Some(next) = queue.pop_front()
+                    {
                         queues.push(next);
                     }
                 }
                 let begun = begun(&mut queues);
-                let ends = begun.into_iter().filter(|(ticket, _)| !stuck.contains(&ticket.place.partition));
+                let ends = begun
+                    .into_iter()
+                    .filter(|(ticket, _)| !stuck.contains(&ticket.place.partition));
                 let ended: Vec<_> = ends.map(|(ticket, _)| queues.finish(ticket)).collect();
                 if ended.is_empty() {
                     break;
                 }
             }
             for (partition, queue) in inputs {
-                let is_done = queue.is_empty() && queues.lowest_unfinished(&place(partition)).is_none();
+                let is_done =
+                    queue.is_empty() && queues.lowest_unfinished(&place(partition)).is_none();
                 prop_assert!(is_done || stuck.contains(&partition));
             }
         }

@@ -44,7 +44,8 @@ impl Cluster {
                 format!(", seeded with {done} of {total} bytes")
             });
             said.push(format!(
-                "{number}: {role}, term {}, commit {}, applied {}{first}, last {}, members {}{log_copy}",
+                "{number}: {role}, term {}, commit {}, applied {}{first}, last {}, members \
+                 {}{log_copy}",
                 status.term,
                 status.commit,
                 status.applied,

@@ -316,7 +316,11 @@ proptest! {
     /// where each seed is there, is itself, and is empty.
     #[test]
     fn nobody_founds_but_the_first_and_only_over_empty_seeds(
-        one in any_seen(1), two in any_seen(2), three in any_seen(3), who in 1..5_u32, incarnation in 0..2_u32,
+        one in any_seen(1),
+        two in any_seen(2),
+        three in any_seen(3),
+        who in 1..5_u32,
+        incarnation in 0..2_u32,
     ) {
         let mut me = me(who);
         if incarnation > 0 {
