@@ -93,6 +93,7 @@ impl Scene {
     }
 
     /// Asks a broker for a topic that needs feature level 2.
+    #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
     pub(crate) fn compacted_topic(
         &self,
         number: u32,
