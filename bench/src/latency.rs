@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::{Client, Consumer, Producer, Record, Start};
+use highwater_client::{Client, Consumer, Producer, Record, StartOffset};
 use highwater_terminal::section;
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -39,7 +39,13 @@ pub struct Options {
     records: records::Options,
 
     /// Records per second in the end-to-end part
-    #[arg(long, value_name = "RECORDS", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000), help_heading = "Load")]
+    #[arg(
+        long,
+        value_name = "RECORDS",
+        default_value_t = 10_000,
+        value_parser = clap::value_parser!(u64).range(1..=1_000_000_000),
+        help_heading = "Load"
+    )]
     rate: u64,
 
     #[command(flatten)]
@@ -217,10 +223,10 @@ async fn consumer(client: &Client, topic: &Topic) -> Result<Consumer, Error> {
     let mut builder = client.consumer();
     for partition in 0..topic.partitions {
         let end = admin
-            .find_offset(&topic.name, partition, Start::Latest)
+            .find_offset(&topic.name, partition, StartOffset::Latest)
             .await;
         let end = end.map_err(failure)?.offset;
-        builder = builder.assign(&topic.name, partition, Start::Offset(end));
+        builder = builder.assign(&topic.name, partition, StartOffset::Offset(end));
     }
     builder.build().await.map_err(failure)
 }

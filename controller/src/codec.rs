@@ -20,7 +20,7 @@ use super::encoding::{
     encode_recovery, encode_replicas, encode_state, encode_topic, encode_uuid,
 };
 use super::image::{Broker, BrokerState, Topic};
-use super::partition::{Partition, Recovery, Replica};
+use super::partition::{Partition, Recovery, ReplicaAssignment};
 
 /// A value with its form in messages.
 pub(super) trait Codec: Sized {
@@ -63,7 +63,8 @@ macro_rules! records {
 macro_rules! variants {
     ($kind:ident as $wire:ident {
         $($variant:ident
-            $({ $($field:ident: $name:ident),* $(; without $($absent:ident),+)? } as $message:ident)?
+            $({ $($field:ident: $name:ident),* $(; without $($absent:ident),+)? }
+                as $message:ident)?
             $(($value:ident))?
         ;)+
         $(!$unsent:ident;)*
@@ -205,7 +206,9 @@ macro_rules! by_functions {
 
 by_functions! {
     Uuid as Bytes: |id: &Uuid| encode_uuid(*id), |bytes: Bytes| decode_uuid(&bytes);
-    TopicId as Bytes: |id: &TopicId| encode_uuid(id.0), |bytes: Bytes| decode_uuid(&bytes).map(TopicId);
+    TopicId as Bytes:
+        |id: &TopicId| encode_uuid(id.0),
+        |bytes: Bytes| decode_uuid(&bytes).map(TopicId);
     Option<TopicId> as Bytes: encode_optional, decode_optional;
     Option<PartitionIndex> as Option<u32>:
         |index: &Option<PartitionIndex>| index.map(|index| index.0),
@@ -222,8 +225,8 @@ by_functions! {
     Vec<Partition> as Vec<wire::Partition>:
         |partitions: &Vec<Partition>| partitions.iter().map(encode_partition).collect(),
         |partitions: Vec<_>| Ok(partitions.into_iter().map(decode_partition).collect());
-    Vec<Replica> as Vec<wire::Replica>:
-        |replicas: &Vec<Replica>| encode_replicas(replicas),
+    Vec<ReplicaAssignment> as Vec<wire::Replica>:
+        |replicas: &Vec<ReplicaAssignment>| encode_replicas(replicas),
         |replicas| Ok(decode_replicas(replicas));
 }
 

@@ -76,7 +76,7 @@ impl Partitions {
         let hosted = self.hosted.load();
         let led = hosted
             .iter()
-            .filter(|partition| partition.shared.standing().is_serving());
+            .filter(|partition| partition.shared.role().is_serving());
         let under_replicated = led.filter_map(|partition| {
             let topic = image.topic(partition.topic.id)?;
             let placed = topic.partition(partition.index)?;
@@ -147,7 +147,8 @@ impl Partitions {
         let error = ApiError::new(
             Reason::NotLeaderOrFollower,
             format!(
-                "no replica of partition {} of topic {} is on this broker: refresh the metadata and ask its leader",
+                "no replica of partition {} of topic {} is on this broker: refresh the metadata \
+                 and ask its leader",
                 named.partition, topic.name
             ),
         );

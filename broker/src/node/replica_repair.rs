@@ -21,11 +21,11 @@ use super::tasks::every;
 use crate::cluster::ControllerClient;
 use crate::controller::{ClusterImage, ClusterView, Command, Partition, Topic};
 use crate::health::{Health, HealthFinding, HealthState, Help, LogFinding, Trouble, finding};
-use crate::partition::Standing;
+use crate::partition::PartitionRole;
 use crate::peer::Peers;
 use crate::raft::machine::Role;
-use crate::raft::{Failure, FailureKind, Operation, ReplicaId, Shards};
-use crate::replica::{Hosted, HostedPartition, Replica};
+use crate::raft::{Failure, FailureKind, ReplicaId, ShardOperation, Shards};
+use crate::replica::{GroupMachine, Hosted, HostedPartition};
 
 /// Time between two looks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ const AT_ONCE: usize = 16;
 /// See the module's documentation.
 pub(super) struct ReplicaRepair {
     pub(super) me: BrokerId,
-    pub(super) shards: Shards<Replica>,
+    pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
     pub(super) peers: Peers,
@@ -98,9 +98,14 @@ impl ReplicaRepair {
     fn controller_failure(&self) -> Option<HealthFinding> {
         let has_failed = self.cluster.role() == Some(Role::Quarantined);
         has_failed.then(|| {
-            let message = "this broker's replica of the controller failed, so that the broker hears of no changes of the cluster; its log \
-                           says why. Restart the broker: it is given another one where the other controllers are a majority";
-            finding(HealthState::Critical, "CONTROLLER_FAILED", message.to_owned())
+            let message = "this broker's replica of the controller failed, so that the broker \
+                hears of no changes of the cluster; its log says why. Restart the broker: it is \
+                given another one where the other controllers are a majority";
+            finding(
+                HealthState::Critical,
+                "CONTROLLER_FAILED",
+                message.to_owned(),
+            )
         })
     }
 
@@ -114,8 +119,8 @@ impl ReplicaRepair {
                 let Some(here) = here.filter(|_| !partition.is_changing()) else {
                     continue;
                 };
-                let is_mendable = partition.lost.len() * 2 < partition.replicas.len();
-                let help = if is_mendable {
+                let is_repairable = partition.lost.len() * 2 < partition.replicas.len();
+                let help = if is_repairable {
                     Help::Rebuild
                 } else {
                     restore_majority(topic, partition)
@@ -143,13 +148,13 @@ impl ReplicaRepair {
             let Some((_, partition)) = placed(image, hosted.topic.id, hosted.index) else {
                 continue;
             };
-            let is_running = hosted.shared.standing() != Standing::Quarantined;
+            let is_running = hosted.shared.role() != PartitionRole::Quarantined;
             let Some(here) = partition.replica_on(self.me).filter(|_| is_running) else {
                 continue;
             };
             let reason = damaged.get(&LogId(here.id.0));
             if let Some(reason) = reason.filter(|_| partition.replicas.len() > 1) {
-                let operation = Operation::Fail {
+                let operation = ShardOperation::Fail {
                     replica: here.id,
                     reason: format!("a reader met damage: {reason}"),
                 };
@@ -185,22 +190,35 @@ impl ReplicaRepair {
         let recovered = image.recovered().filter_map(|(topic, index, recovery)| {
             let partition = topic.partition(index)?;
             partition.replica_on(self.me)?;
-            let brokers: Vec<_> = recovery.lost.iter().map(|broker| broker.0.to_string()).collect();
+            let brokers: Vec<_> = recovery
+                .lost
+                .iter()
+                .map(|broker| broker.0.to_string())
+                .collect();
             let (name, count) = (&topic.name, topic.replication_factor);
-            let began = format!("partition {index} of topic {name} began again without brokers {}", brokers.join(", "));
+            let began = format!(
+                "partition {index} of topic {name} began again without brokers {}",
+                brokers.join(", ")
+            );
             let message = if topic.is_internal() {
                 format!(
-                    "{began}: what its consumer groups committed last before that may be lost, so that they read records again. This stays \
-                     until it has its other replicas again, which it gets by itself when three brokers are up"
+                    "{began}: what its consumer groups committed last before that may be lost, so \
+                     that they read records again. This stays until it has its other replicas \
+                     again, which it gets by itself when three brokers are up"
                 )
             } else {
                 format!(
-                    "{began}: what was acknowledged from offset {} on before that is lost. This stays until it has its {count} replicas \
-                     again: `highwater topic alter {name} -r {count}`",
+                    "{began}: what was acknowledged from offset {} on before that is lost. This \
+                     stays until it has its {count} replicas again: `highwater topic alter {name} \
+                     -r {count}`",
                     recovery.log_end_offset
                 )
             };
-            Some(finding(HealthState::Warning, "PARTITION_RECOVERED", message))
+            Some(finding(
+                HealthState::Warning,
+                "PARTITION_RECOVERED",
+                message,
+            ))
         });
         recovered.collect()
     }
@@ -217,7 +235,7 @@ impl ReplicaRepair {
             failed.push((topic, index, failure));
         }
         let is_quarantined = |partition: &&Arc<HostedPartition>| {
-            partition.shared.standing() == Standing::Quarantined
+            partition.shared.role() == PartitionRole::Quarantined
         };
         for partition in hosted.replicas().filter(is_quarantined) {
             let status = self.shards.status(partition.group).await;
@@ -266,7 +284,13 @@ impl ReplicaRepair {
         match self.controller.ask(command).await {
             Ok(_) => {
                 let reason = &patient.failure.reason;
-                info!(topic, %partition, replica, reason, "a failed replica is being rebuilt from the others");
+                info!(
+                    topic,
+                    %partition,
+                    replica,
+                    reason,
+                    "a failed replica is being rebuilt from the others"
+                );
             }
             Err(error) => {
                 warn!(topic, %partition, replica, %error, "a failed replica cannot be rebuilt yet");

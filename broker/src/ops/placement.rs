@@ -284,7 +284,8 @@ impl Placement {
             return Ok(replica.id);
         }
         let problem = format!(
-            "the replica of {name} on broker {wanted} does not keep up: it can lead when it has caught up"
+            "the replica of {name} on broker {wanted} does not keep up: it can lead when it has \
+             caught up"
         );
         Err(ApiError::new(Reason::NotEnoughReplicas, problem))
     }
@@ -295,8 +296,8 @@ impl Placement {
         here: &HostedPartition,
         wanted: Option<BrokerId>,
     ) -> Result<(), ApiError> {
-        let standing = here.shared.standing();
-        if !standing.is_serving() {
+        let role = here.shared.role();
+        if !role.is_serving() {
             let refusal = Refusal::NotLeader { leader: None };
             return Err(self
                 .partitions
@@ -308,11 +309,12 @@ impl Placement {
         let to = self.successor(here, wanted)?;
         self.controller.transfer_leader_here(here.group, to)?;
         let by = Instant::now() + self.config.requests.timeout();
-        let handed_over = here.shared.wait_until(by, |now| now != standing);
+        let handed_over = here.shared.wait_until(by, |now| now != role);
         handed_over.await.map(drop).ok_or_else(|| {
             ApiError::new(
                 Reason::RequestTimedOut,
-                "the other replica did not take over in time: this broker leads the partition still, and it may yet be taken over",
+                "the other replica did not take over in time: this broker leads the partition \
+                 still, and it may yet be taken over",
             )
         })
     }
@@ -322,7 +324,7 @@ fn may_alter(caller: &Caller) -> Result<(), ApiError> {
     caller.may(Permission::Alter, Resource::Cluster)
 }
 
-fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::Replica>) -> Vec<BrokerId> {
+fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::ReplicaAssignment>) -> Vec<BrokerId> {
     replicas.map(|replica| replica.broker).collect()
 }
 

@@ -4,7 +4,9 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use futures::FutureExt;
-use highwater_client::{Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Offset, Start};
+use highwater_client::{
+    Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Offset, StartOffset,
+};
 use highwater_terminal::{Progress, parse_count, parse_partition};
 use jiff::Timestamp;
 
@@ -12,7 +14,7 @@ use super::consume_group::{self, Job};
 use crate::arguments::Format;
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
-use crate::context::{Context, tell};
+use crate::context::{CommandContext, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::format_string::FormatString;
@@ -39,7 +41,8 @@ Examples:
   highwater consume flights -o -10 -n 10 -p 3            the last 10 records of partition 3
   highwater consume flights -o @-1h -f '%T %k %v\\n'      the last hour, with time and key
   highwater consume flights -e --format json             an object on a line for each record
-  highwater consume flights -g billing                   this process's share, as one of the group billing")]
+  highwater consume flights -g billing                   \
+        this process's share, as one of the group billing")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -59,11 +62,23 @@ pub(crate) struct Options {
     /// Read as a member of this consumer group: partitions are shared out among its members, each
     /// goes on where the group committed last, and what was printed is committed. -o start, end or
     /// @TIME is for partitions without a committed offset
-    #[arg(short, long, value_name = "GROUP", add = group_names::completer(), conflicts_with_all = ["exit", "partitions"])]
+    #[arg(
+        short,
+        long,
+        value_name = "GROUP",
+        add = group_names::completer(),
+        conflicts_with_all = ["exit", "partitions"]
+    )]
     group: Option<String>,
 
     /// Stop after this many records
-    #[arg(short = 'n', long, value_name = "COUNT", allow_hyphen_values = true, value_parser = parse_count)]
+    #[arg(
+        short = 'n',
+        long,
+        value_name = "COUNT",
+        allow_hyphen_values = true,
+        value_parser = parse_count
+    )]
     count: Option<u64>,
 
     /// Only these partitions, with commas between them [default: all]
@@ -89,7 +104,7 @@ pub(crate) struct Options {
 }
 
 /// Prints records until there are no more wanted, or to be read, or nobody reads them.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot consume topic \"{}\"", options.topic);
     let form = options.form(context.format)?;
     let client = context.connect(&what).await?;
@@ -218,7 +233,7 @@ impl Options {
             .iter()
             .filter(|position| limits.reads(position.partition))
         {
-            let start = Start::Offset(Offset(position.nearest_held()));
+            let start = StartOffset::Offset(Offset(position.nearest_held()));
             consumer = consumer.assign(&self.topic, position.partition, start);
         }
         consumer
@@ -226,7 +241,7 @@ impl Options {
 }
 
 /// Tells the user when an offset is asked for by its number and the partition does not hold it.
-fn note_what_is_not_held(context: &Context, topic: &str, position: &Position) {
+fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Position) {
     let Position {
         partition,
         held,

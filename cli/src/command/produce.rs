@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::arguments::Format;
 use crate::broker_watch::{self, Activity};
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::early_timestamps::EarlyTimestamps;
 use crate::exit_status::ExitStatus;
 use crate::explain::explain;
@@ -55,7 +55,12 @@ pub(crate) struct Options {
     key: Option<String>,
 
     /// A header for all records; may be repeated
-    #[arg(short = 'H', long = "header", value_name = "NAME:VALUE", value_parser = pair::parse_header)]
+    #[arg(
+        short = 'H',
+        long = "header",
+        value_name = "NAME:VALUE",
+        value_parser = pair::parse_header
+    )]
     headers: Vec<(String, String)>,
 
     /// Send to this partition [default: by key, or any without a key]
@@ -115,7 +120,7 @@ impl From<Codec> for Compression {
 }
 
 /// Sends the lines.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot produce to topic \"{}\"", options.topic);
     let parser = LineParser::new(options.line_form(context.format)?, options.headers());
     let input = Input::open(options.file.as_deref())?;
@@ -150,7 +155,9 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
     };
     let ending = tokio::select! {
         ending = sending.run(blocks, interrupts, context) => ending,
-        never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => match never {},
+        never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => {
+            match never {}
+        }
     };
     progress.finish();
     let (refusal, interrupted) = match ending {
@@ -301,7 +308,7 @@ impl Sending<'_> {
         &mut self,
         blocks: mpsc::Receiver<Result<Block, lines::Error>>,
         mut interrupts: Interrupts,
-        context: &Context,
+        context: &CommandContext,
     ) -> Ending {
         let (counts, progress) = (self.counts, self.progress);
         let tell = || {
@@ -309,7 +316,8 @@ impl Sending<'_> {
             if outstanding > 0 {
                 let outstanding = counted(outstanding, "record");
                 let note = format!(
-                    "interrupted: waiting for the acknowledgement of {outstanding}; Ctrl-C again does not wait"
+                    "interrupted: waiting for the acknowledgement of {outstanding}; Ctrl-C again \
+                     does not wait"
                 );
                 progress.aside(|| context.note(&note));
             }
@@ -459,7 +467,8 @@ impl Refusal {
                 let mut failure = explain(format!("{what}, line {line}"), &error);
                 if error.reason() == Reason::MessageTooLarge {
                     failure = failure.remedy(format!(
-                        "allow larger ones: highwater topic alter {topic} -c max.message.bytes=BYTES"
+                        "allow larger ones: highwater topic alter {topic} -c \
+                         max.message.bytes=BYTES"
                     ));
                 }
                 failure.remedy(what_became_of_the_others(line, counts))

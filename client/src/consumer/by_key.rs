@@ -10,7 +10,7 @@ use highwater_proto::Offset;
 
 pub(crate) use self::running::RunningHandlers;
 use super::{ConsumedRecord, Consumer};
-use crate::{Error, Start};
+use crate::{Error, StartOffset};
 
 /// How far a partition is processed, from [`ByKey::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,8 @@ pub enum ProcessingError<E> {
     Reading(Box<Error>),
     /// The handler returned an error.
     #[error(
-        "the record at offset {offset} of partition {partition} of topic {topic} was not processed: {source}"
+        "the record at offset {offset} of partition {partition} of topic {topic} was not \
+         processed: {source}"
     )]
     Handler {
         /// Topic.
@@ -61,7 +62,8 @@ pub enum ProcessingError<E> {
     /// [`ProcessingError::Panicked`]; this error is repeated. The record is tried again by a new
     /// `process_by_key`, or by the next owner of the partition.
     #[error(
-        "partition {partition} of topic {topic} is held up by the record at offset {offset}, which was not processed"
+        "partition {partition} of topic {topic} is held up by the record at offset {offset}, which \
+         was not processed"
     )]
     HeldUp {
         /// Topic.
@@ -94,7 +96,9 @@ impl<H, E> std::fmt::Debug for ByKey<'_, H, E> {
 impl<H, E> Drop for ByKey<'_, H, E> {
     fn drop(&mut self) {
         for (topic, partition, offset) in self.handlers.unfinished() {
-            let sought = self.consumer.seek(topic, partition, Start::Offset(offset));
+            let sought = self
+                .consumer
+                .seek(topic, partition, StartOffset::Offset(offset));
             sought.expect("what was received is assigned as long as the consumer is borrowed");
         }
     }
@@ -113,7 +117,9 @@ impl Consumer {
     /// and does not keep others from being fetched.
     ///
     /// ```no_run
-    /// # async fn bill(mut consumer: highwater_client::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn bill(
+    /// #     mut consumer: highwater_client::Consumer,
+    /// # ) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut billing = consumer.process_by_key(50, |record| async move {
     ///     println!("{:?}", record.value);
     ///     Ok::<(), std::io::Error>(())

@@ -61,26 +61,26 @@ impl Scene {
     fn assign(&mut self, assignor: Assignor) -> usize {
         let before = std::mem::take(&mut self.targets);
         let none = BTreeSet::new();
-        let wish = |(id, reader): (&Arc<str>, &'_ Reader)| (Arc::clone(id), reader.clone());
-        let readers: BTreeMap<_, _> = self.readers.iter().map(wish).collect();
-        let wishes = readers.iter().map(|(id, reader)| {
-            let wish = Wish {
+        let subscription = |(id, reader): (&Arc<str>, &'_ Reader)| (Arc::clone(id), reader.clone());
+        let readers: BTreeMap<_, _> = self.readers.iter().map(subscription).collect();
+        let subscriptions = readers.iter().map(|(id, reader)| {
+            let subscription = MemberSubscription {
                 topics: &reader.topics,
                 target: before.get(id).unwrap_or(&none),
                 instance: reader.instance.as_deref(),
                 rack: reader.rack.as_deref(),
             };
-            (Arc::clone(id), wish)
+            (Arc::clone(id), subscription)
         });
-        let question = Question {
-            wishes: wishes.collect(),
+        let input = AssignmentInput {
+            subscriptions: subscriptions.collect(),
             topics: &self.topics,
             catalog: Some(&self.catalog),
         };
-        self.targets = assignor.assign(&question);
+        self.targets = assignor.assign(&input);
         assert_eq!(
             self.targets,
-            assignor.assign(&question),
+            assignor.assign(&input),
             "one question has one answer"
         );
         let lost = |(id, had): (&Arc<str>, &BTreeSet<TopicIdPartition>)| {
@@ -190,10 +190,18 @@ proptest! {
             if members > 0 {
                 // Whoever had more than the largest share allows had to give that away; nobody gave
                 // more.
-                let mut had: Vec<_> = scene.readers.keys().map(|id| before.get(id).map_or(0, BTreeSet::len)).collect();
+                let mut had: Vec<_> = scene
+                    .readers
+                    .keys()
+                    .map(|id| before.get(id).map_or(0, BTreeSet::len))
+                    .collect();
                 had.sort_unstable_by(|a, b| b.cmp(a));
                 let share = |rank: usize| total / members + usize::from(rank < total % members);
-                let least: usize = had.iter().enumerate().map(|(rank, had)| had.saturating_sub(share(rank))).sum();
+                let least: usize = had
+                    .iter()
+                    .enumerate()
+                    .map(|(rank, had)| had.saturating_sub(share(rank)))
+                    .sum();
                 prop_assert_eq!(moved, least);
             }
         }

@@ -1,11 +1,16 @@
 //! A checkpoint as a file.
 //!
 //! ```text
-//!   0          8         12    16       24            32             40            48      52       56
-//!   +----------+---------+-----+--------+-------------+--------------+-------------+-------+--------+----------+
-//!   | magic    | version | CRC | number | journal     | journal      | synced      | logs  | deleted| sections |
-//!   | HWCHKPNT | u32     | u32 | u64    | file u64    | group u64    | group u64   | u32   | u32    |          |
-//!   +----------+---------+-----+--------+-------------+--------------+-------------+-------+--------+----------+
+//!   0          8         12    16       24            32
+//!   +----------+---------+-----+--------+-------------+--------------+
+//!   | magic    | version | CRC | number | journal     | journal      |
+//!   | HWCHKPNT | u32     | u32 | u64    | file u64    | group u64    |
+//!   +----------+---------+-----+--------+-------------+--------------+
+//!   40            48      52       56
+//!   +-------------+-------+--------+----------+
+//!   | synced      | logs  | deleted| sections |
+//!   | group u64   | u32   | u32    |          |
+//!   +-------------+-------+--------+----------+
 //!
 //!   section:  bytes u32, CRC u32, body
 //! ```
@@ -211,7 +216,7 @@ pub(crate) fn read_whole(fs: &dyn Fs, path: &Path) -> fs::Result<Bytes> {
     let file = fs.open(path)?;
     if file.len() > MAX_FILE_BYTES {
         return Err(fs::Error::new(
-            fs::Operation::Read,
+            fs::FsOperation::Read,
             path,
             std::io::ErrorKind::FileTooLarge,
         ));

@@ -19,7 +19,7 @@ use crate::health::{HealthFinding, HealthState, finding};
 use crate::node::joining::Registered;
 use crate::node::stale_directory::{Testimony, Verdict};
 use crate::node::{Error, blocking, joining};
-use crate::raft::{FoundLog, Members, Operation, ReplicaId};
+use crate::raft::{FoundLog, Members, ReplicaId, ShardOperation};
 
 /// Why a replica in an old copy of the data directory is of no use.
 const STALE_DIRECTORY: &str = "the data directory was set back to an old copy";
@@ -79,7 +79,7 @@ impl ControllerStart<'_> {
         self.lose(lost, &reason);
         loop {
             if let Some(replica) = self.ask_for_another(&reason).await? {
-                if self.succession.is_none() {
+                if self.new_cluster_id.is_none() {
                     findings.push(self.told(&reason));
                 }
                 replaced.extend(newest);
@@ -108,7 +108,7 @@ impl ControllerStart<'_> {
         logs: &ControllerLogs,
         testimony: Option<&Testimony>,
     ) -> Result<Option<String>, Error> {
-        if self.succession.is_some() {
+        if self.new_cluster_id.is_some() {
             return Ok(Some("the cluster goes on as another one".to_owned()));
         }
         if let Some(damage) = &logs.damage {
@@ -188,16 +188,18 @@ impl ControllerStart<'_> {
     pub(super) fn told(&self, reason: &str) -> HealthFinding {
         if self.me.is_set_back {
             let message = format!(
-                "the data directory {} was set back to an old copy. Its replicas are rebuilt from the others; nothing is to be done. \
-                 Partitions that no other broker holds go on with what the copy holds: what was acknowledged since it was made is \
-                 lost. This stays until the next start",
+                "the data directory {} was set back to an old copy. Its replicas are rebuilt from \
+                 the others; nothing is to be done. Partitions that no other broker holds go on \
+                 with what the copy holds: what was acknowledged since it was made is lost. This \
+                 stays until the next start",
                 self.data_dir()
             );
             return finding(HealthState::Warning, "DIRECTORY_SET_BACK", message);
         }
         let message = format!(
-            "the controller's log in {} could not be used: {reason}. Another replica took its place and was filled by the other \
-             brokers. Check the disk. This stays until the next start",
+            "the controller's log in {} could not be used: {reason}. Another replica took its \
+             place and was filled by the other brokers. Check the disk. This stays until the next \
+             start",
             self.data_dir()
         );
         finding(HealthState::Warning, "CONTROLLER_REPLICA_REPLACED", message)
@@ -220,10 +222,12 @@ impl ControllerStart<'_> {
     fn lose(&mut self, lost: ReplicaId, reason: &str) {
         warn!(
             reason,
-            "the controller's log cannot be used; asking the other brokers for another replica in its place"
+            "the controller's log cannot be used; asking the other brokers for another replica in \
+             its place"
         );
         self.readiness.waits(format!(
-            "it waits for another replica of the controller, because {reason}. That needs a majority of the other controllers"
+            "it waits for another replica of the controller, because {reason}. That needs a \
+             majority of the other controllers"
         ));
         self.me.lost_controller_replica = Some(lost);
     }
@@ -248,9 +252,9 @@ impl ControllerStart<'_> {
                     Registered::SupersededBy(known) => self.note_stale_directory(known).await?,
                 },
                 Err(error) if error.is_retriable() => {
-                    warn!(%seed, %error, "waiting for another replica of the controller, which needs a \
-                                          majority of the other controllers; if that is permanently lost, see \
-                                          `highwater-broker recover --help`");
+                    warn!(%seed, %error, "waiting for another replica of the controller, which \
+                        needs a majority of the other controllers; if that is permanently lost, \
+                        see `highwater-broker recover --help`");
                 }
                 Err(error) => return Err(Error::Join(error)),
             }
@@ -273,8 +277,9 @@ impl ControllerStart<'_> {
         findings: &mut Vec<HealthFinding>,
     ) -> Result<(), Error> {
         loop {
+            let registering = joining::register(self.controller, &self.me, self.readiness);
             let (lost, reason) = tokio::select! {
-                registered = joining::register(self.controller, &self.me, self.readiness) => match registered? {
+                registered = registering => match registered? {
                     Registered::With(replica) if replica == own => break,
                     // It was given up at an earlier start, and the one that was to take its place
                     // is not here. What that one promised is lost, so that it is given up, too.
@@ -287,9 +292,11 @@ impl ControllerStart<'_> {
                         (own, STALE_DIRECTORY.to_owned())
                     }
                 },
-                () = self.quarantined() => (own, "it failed; the log of this process says more".to_owned()),
+                () = self.quarantined() => {
+                    (own, "it failed; the log of this process says more".to_owned())
+                }
             };
-            self.lay_aside(own).await?;
+            self.detach(own).await?;
             findings.push(self.told(&reason));
             let old = Replaced {
                 replica: own,
@@ -329,7 +336,8 @@ impl ControllerStart<'_> {
             if !is_told {
                 warn!(
                     replica = own.0,
-                    "another replica of the controller takes the place of this one when the other controllers are a majority without it"
+                    "another replica of the controller takes the place of this one when the other \
+                     controllers are a majority without it"
                 );
                 is_told = true;
             }
@@ -338,14 +346,14 @@ impl ControllerStart<'_> {
     }
 
     /// Stops the replica, so that another one of the group can start.
-    async fn lay_aside(&self, replica: ReplicaId) -> Result<(), Error> {
+    async fn detach(&self, replica: ReplicaId) -> Result<(), Error> {
         let group = CONTROLLER_GROUP;
-        let laid_aside = self.shards.ask(group, |answer| Operation::LayAside {
+        let detached = self.shards.ask(group, |answer| ShardOperation::Detach {
             group,
             replica,
             answer,
         });
-        Ok(laid_aside.await?)
+        Ok(detached.await?)
     }
 
     /// Deletes logs of replicas that others have taken the place of. What is in them is in the
@@ -362,12 +370,13 @@ impl ControllerStart<'_> {
             if members.votes(replica) {
                 warn!(
                     replica = replica.0,
-                    "the log of a replica of the controller that was replaced is kept: the controllers still count its vote"
+                    "the log of a replica of the controller that was replaced is kept: the \
+                     controllers still count its vote"
                 );
                 continue;
             }
             self.shards
-                .perform(CONTROLLER_GROUP, |answer| Operation::Delete {
+                .perform(CONTROLLER_GROUP, |answer| ShardOperation::Delete {
                     group: CONTROLLER_GROUP,
                     replica,
                     found,

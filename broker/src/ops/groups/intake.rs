@@ -10,7 +10,7 @@ use super::{Heartbeat, OffsetToCommit};
 use crate::access::Caller;
 use crate::config::GroupsConfig;
 use crate::coordinator::classic::Join;
-use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, Presence, Subscription};
+use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, HeartbeatKind, Subscription};
 use crate::ops::limits::within;
 
 /// Characters of ids of groups, members and instances: Kafka's bound for names of topics, which
@@ -49,7 +49,8 @@ fn member_id(text: &str) -> Result<Arc<str>, ApiError> {
         return Ok(text.into());
     }
     Err(invalid(format!(
-        "`member_id` must have 1 to {MAX_NAME_BYTES} bytes and no control characters: draw a random UUID"
+        "`member_id` must have 1 to {MAX_NAME_BYTES} bytes and no control characters: draw a \
+         random UUID"
     )))
 }
 
@@ -83,11 +84,14 @@ pub(super) fn heartbeat(
     config: &GroupsConfig,
 ) -> Result<coordinator::Heartbeat, ApiError> {
     let presence = match beat.epoch {
-        0 => Presence::Join,
-        -1 => Presence::Leave,
-        -2 => Presence::LeaveForAWhile,
-        epoch => Presence::Stay(Epoch(u64::try_from(epoch).map_err(|_| {
-            invalid("`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch that was answered last")
+        0 => HeartbeatKind::Join,
+        -1 => HeartbeatKind::Leave,
+        -2 => HeartbeatKind::LeaveForAWhile,
+        epoch => HeartbeatKind::Stay(Epoch(u64::try_from(epoch).map_err(|_| {
+            invalid(
+                "`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch that was \
+                answered last",
+            )
         })?)),
     };
     let instance = match beat.instance {
@@ -168,8 +172,8 @@ fn session_timeout_ms(asked: u32, config: &GroupsConfig) -> Result<u32, ApiError
         asked => Err(ApiError::new(
             Reason::InvalidSessionTimeout,
             format!(
-                "`session_timeout_ms` is {asked}: between {least} (groups.min_session_timeout_ms) and {most} \
-                 (groups.max_session_timeout_ms) is allowed"
+                "`session_timeout_ms` is {asked}: between {least} (groups.min_session_timeout_ms) \
+                 and {most} (groups.max_session_timeout_ms) is allowed"
             ),
         )
         .with("least", least)

@@ -8,7 +8,7 @@ use highwater_client::{Admin, Moves, OngoingMove, PlannedMove};
 use highwater_terminal::{Progress, Table, parse_partition};
 use serde::Serialize;
 
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::topic_names;
@@ -21,7 +21,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater cluster move flights 3 --to 1,2,4          partition 3 on brokers 1, 2 and 4; 1 is its preferred leader
+  highwater cluster move flights 3 --to 1,2,4          \
+        partition 3 on brokers 1, 2 and 4; 1 is its preferred leader
   highwater cluster move flights 3 --to 4,1,2 --wait   and wait until it is there
 How far it is: highwater cluster moves. To undo it: highwater cluster cancel flights 3")]
 pub(crate) struct Options {
@@ -68,7 +69,7 @@ impl From<PlannedMove> for Planned {
 }
 
 /// Moves a partition.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let Options {
         topic,
         partition,
@@ -187,7 +188,7 @@ impl From<Move> for Moving {
 }
 
 /// Shows what is under way.
-pub(crate) async fn list(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn list(context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot list the moves";
     let admin = context.connect(WHAT).await?.admin();
     let moves = View::new(&admin, context).moves(None).await;

@@ -4,15 +4,17 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::confirm::Consent;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
 /// Options of `highwater cluster replace`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a broker whose data directory is lost for good and that is down. Afterwards start it again with its id and an empty data
-directory: it gets new replicas in place of those that it had. Records of which it had the only replica are lost.
+For a broker whose data directory is lost for good and that is down. Afterwards start it again \
+        with its id and an empty data
+directory: it gets new replicas in place of those that it had. Records of which it had the only \
+        replica are lost.
 If the old directory turns up before, start the broker with that instead: then nothing was lost.")]
 pub(crate) struct Options {
     /// The broker
@@ -34,7 +36,7 @@ struct Replaceable {
 }
 
 /// Lets a broker be replaced.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let broker = options.broker;
     let what = format!("cannot let broker {broker} be replaced");
     let admin = context.connect(&what).await?.admin();

@@ -4,14 +4,15 @@ use clap::Args;
 use highwater_terminal::parse_partition;
 use serde::Serialize;
 
-use crate::context::{Context, explain_topic};
+use crate::context::{CommandContext, explain_topic};
 use crate::failure::Failure;
 use crate::topic_names;
 
 /// Options of `highwater cluster transfer-leader`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The partition's preferred leader gets it back after a while. For another preferred leader, move the partition to the same
+The partition's preferred leader gets it back after a while. For another preferred leader, move \
+        the partition to the same
 brokers in another order: highwater cluster move TOPIC PARTITION --to BROKERS")]
 pub(crate) struct Options {
     /// Name of the topic
@@ -36,7 +37,7 @@ struct Transferred {
 }
 
 /// Has another broker lead.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let Options {
         topic,
         partition,

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::offsets_file;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::group_names;
@@ -33,7 +33,8 @@ Examples:
   highwater group describe billing --format json > then.json
   highwater group seek billing --to-file then.json           where it was then
 
-A file has a line TOPIC PARTITION OFFSET for each partition, or is the JSON of group describe or seek.
+A file has a line TOPIC PARTITION OFFSET for each partition, or is the JSON of group describe or \
+        seek.
 
 The members of the group must be stopped first.")]
 pub(crate) struct Options {
@@ -72,7 +73,7 @@ struct Sought {
 }
 
 /// Sets committed offsets of the group.
-pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot seek group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
     let committed = admin.group_offsets(&options.group).await;
@@ -108,7 +109,7 @@ pub(crate) async fn run(options: Options, context: &Context) -> Result<(), Failu
 }
 
 /// Says of which cluster the group is, and which time was understood.
-fn note_target(options: &Options, context: &Context) {
+fn note_target(options: &Options, context: &CommandContext) {
     let remark = options.to.and_then(|to| to.remark(Timestamp::now()));
     let place = remark.unwrap_or("as follows".to_owned());
     let (cluster, group) = (context.cluster(), &options.group);
@@ -156,7 +157,7 @@ async fn plan_by_file(
     what: &str,
     options: &Options,
     file: &Path,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<Vec<Sought>, Failure> {
     let file = text_file::read(file, FILE_BYTES_MAX)?;
     let offsets = offsets_file::parse(&file.name, &file.text)?;
@@ -174,7 +175,8 @@ async fn plan_by_file(
             if to != wanted {
                 let (start, end) = (held.start, held.end);
                 context.note(&format!(
-                    "{topic}/{partition}: {wanted} is not between its start {start} and its end {end}: {to} is the nearest"
+                    "{topic}/{partition}: {wanted} is not between its start {start} and its end \
+                     {end}: {to} is the nearest"
                 ));
             }
             plan.push(Sought {

@@ -4,14 +4,15 @@ use clap::Args;
 
 use super::check::checked;
 use super::{Shown, variables_before};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Given, Profile, Said, file, parse_name};
 
 /// Options of `highwater profile create`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What is kept is what --brokers, --tls, --tls-ca, --tls-certificate and --tls-key say, or the environment:
+What is kept is what --brokers, --tls, --tls-ca, --tls-certificate and --tls-key say, or the \
+        environment:
   highwater profile create prod --brokers broker-1:7410,broker-2:7410 --tls-ca ca.pem")]
 pub(crate) struct Options {
     /// Name of the new profile
@@ -20,14 +21,19 @@ pub(crate) struct Options {
 }
 
 /// Keeps what is given as a profile, and lets it be the one in use.
-pub(super) fn run(options: Options, given: &Given, context: &Context) -> Result<(), Failure> {
+pub(super) fn run(
+    options: Options,
+    given: &Given,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     let name = options.name;
     let what = format!("cannot create profile \"{name}\"");
     let mut profiles = file::read()?;
     if profiles.by_name.contains_key(&name) {
         return Err(
             Failure::new(what, "there is one of this name").remedy(format!(
-                "change it: highwater profile set KEY=VALUE --profile {name}; or delete it first: highwater profile delete {name}"
+                "change it: highwater profile set KEY=VALUE --profile {name}; or delete it first: \
+                 highwater profile delete {name}"
             )),
         );
     }

@@ -5,7 +5,7 @@ use clap_complete::{ArgValueCompleter, CompletionCandidate};
 
 use super::check::checked;
 use super::{Shown, which};
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Field, Profile, file, parse_setting};
 
@@ -21,7 +21,12 @@ KEY is brokers, tls, tls_ca, tls_certificate or tls_key. That of a file is unset
   highwater profile set tls_ca= tls=false")]
 pub(crate) struct Options {
     /// Values to change, in the profile in use or the one that --profile names
-    #[arg(value_name = "KEY=VALUE", required = true, value_parser = parse_setting, add = completer())]
+    #[arg(
+        value_name = "KEY=VALUE",
+        required = true,
+        value_parser = parse_setting,
+        add = completer()
+    )]
     settings: Vec<(Field, String)>,
 }
 
@@ -29,7 +34,7 @@ pub(crate) struct Options {
 pub(super) fn run(
     options: &Options,
     named: Option<&str>,
-    context: &Context,
+    context: &CommandContext,
 ) -> Result<(), Failure> {
     let mut profiles = file::read()?;
     let name = which(&profiles, None, named, WHAT)?;

@@ -18,7 +18,7 @@ use rcgen::{
 };
 use serde::Serialize;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 const CANNOT_MAKE: &str = "cannot make certificates";
@@ -37,7 +37,8 @@ Examples:
   highwater tls dev-ca certs                                     one broker, on this machine
   highwater tls dev-ca certs --broker 1@b1.test,2@b2.test        brokers of a cluster by their hosts
   highwater tls dev-ca certs --broker 1@b1.test,1@10.0.0.1       one with two hosts
-All certificates are also good for localhost. They are for development: the key of the authority lies beside them.")]
+All certificates are also good for localhost. They are for development: the key of the authority \
+        lies beside them.")]
 pub(crate) struct Options {
     /// Where to write the files; made when it is not there. What is there is never written over
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
@@ -45,11 +46,22 @@ pub(crate) struct Options {
 
     /// Brokers by their numbers, with a host that clients are told; a number may come again with
     /// another host
-    #[arg(long, value_name = "N@HOST,..", default_value = "1@localhost", value_delimiter = ',', value_parser = parse)]
+    #[arg(
+        long,
+        value_name = "N@HOST,..",
+        default_value = "1@localhost",
+        value_delimiter = ',',
+        value_parser = parse
+    )]
     broker: Vec<(u32, String)>,
 
     /// Days until the certificates expire
-    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]
+    #[arg(
+        long,
+        value_name = "DAYS",
+        default_value_t = 365,
+        value_parser = clap::value_parser!(u16).range(1..=3650)
+    )]
     days: u16,
 }
 
@@ -95,7 +107,7 @@ struct Content {
 }
 
 /// Makes everything, then writes it.
-pub(crate) fn run(options: &Options, context: &Context) -> Result<(), Failure> {
+pub(crate) fn run(options: &Options, context: &CommandContext) -> Result<(), Failure> {
     let made = |error| Failure::new(CANNOT_MAKE, error);
     let mut contents = Vec::new();
     let made = make(options, &mut contents).map_err(made)?;
@@ -290,7 +302,7 @@ mod tests {
     fn files_are_made_once_with_keys_for_the_owner_only() {
         let directory = tempfile::tempdir().unwrap();
         let place = directory.path().join("certs");
-        let context = Context::new(Format::Json);
+        let context = CommandContext::new(Format::Json);
         let options = options(&place, &["1@a.test", "2@b.test", "2@10.0.0.2"]);
         run(&options, &context).unwrap();
         let mode = |name: &str| {
