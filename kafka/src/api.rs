@@ -89,7 +89,7 @@ apis! {
     Metadata = 3: 0..=13, 9;
     OffsetCommit = 8: 2..=10, 8, 2..=9;
     OffsetFetch = 9: 1..=10, 6, 1..=9;
-    FindCoordinator = 10: 0..=6, 3, 0..=5;
+    FindCoordinator = 10: 0..=6, 3;
     JoinGroup = 11: 0..=9, 6;
     Heartbeat = 12: 0..=4, 4;
     LeaveGroup = 13: 0..=5, 4;
@@ -101,7 +101,7 @@ apis! {
     CreateTopics = 19: 2..=7, 5;
     DeleteTopics = 20: 1..=6, 4;
     DeleteRecords = 21: 0..=2, 2;
-    InitProducerId = 22: 0..=6, 2, 0..=4;
+    InitProducerId = 22: 0..=6, 2, 0..=5;
     OffsetForLeaderEpoch = 23: 2..=4, 4;
     AddPartitionsToTxn = 24: 0..=5, 3, 0..=3;
     AddOffsetsToTxn = 25: 0..=4, 3, 0..=3;

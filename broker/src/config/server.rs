@@ -76,7 +76,8 @@ settings! {
         pub named: String = String::new();
         /// Takes connections with TLS only, here and at the named listeners (`server.tls`).
         pub tls: bool = false;
-        /// Connections at once at each of these listeners; further ones are closed.
+        /// Connections at once at each of these listeners; further ones are closed. As many again
+        /// may be waiting for their first request.
         pub max_connections: usize = 10_000, in 1..=1 << 20;
         /// A connection without requests is closed after this time. Longer than the 9 minutes after
         /// which Java's clients close it themselves.

@@ -111,6 +111,10 @@ pub(crate) fn check_and_normalize(
     let header = loop {
         match batch::validate(&batch, limits) {
             Ok(header) => break header,
+            // Clients would send a corrupt batch again, and this one would fail again.
+            Err(error @ (batch::Error::Cut { .. } | batch::Error::TrailingBytes { .. })) => {
+                return Err(ApiError::new(Reason::InvalidRecord, error.to_string()));
+            }
             Err(error) => {
                 batch = batch::normalize(&batch, &error).ok_or_else(|| ApiError::from(&error))?
             }

@@ -1,6 +1,7 @@
 //! Where connections come in: a broker's listeners, bound, and what others are told of them.
 
 use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
 
 use rustls::pki_types::UnixTime;
 use tokio::io::DuplexStream;
@@ -132,7 +133,11 @@ impl Listeners {
         abort: &CancellationToken,
     ) -> Result<(), Error> {
         let kafka = &config.server.kafka;
-        let half_open = HalfOpenLimits::of(&config.server);
+        // Some of these clients connect ahead of their first request.
+        let half_open = HalfOpenLimits {
+            connections: kafka.max_connections,
+            patience: Duration::from_millis(kafka.idle_timeout_ms.into()),
+        };
         for named in kafka.listeners() {
             let tls = self.tls.as_ref().filter(|_| kafka.tls);
             let listener =

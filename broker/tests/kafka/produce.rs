@@ -170,6 +170,7 @@ async fn bad_batches_are_refused_with_kafkas_codes() {
     let lz4 = batch_of(&[7; 1000], &[1], Compression::Lz4, None);
     for (batch, code) in [
         (flipped, ErrorCode::CorruptMessage),
+        (good.repeat(2), ErrorCode::InvalidRecord),
         (batch(&[1; 500]).into(), ErrorCode::MessageTooLarge),
         (batch(&[i64::MAX / 2]).into(), ErrorCode::InvalidTimestamp),
         (
