@@ -707,10 +707,11 @@ fn pure_files_touch_no_clock_disk_network_or_randomness() {
 }
 
 #[test]
-fn unsafe_stands_in_one_module() {
+fn unsafe_stands_only_at_the_operating_system() {
+    const ALLOWED: &[&str] = &["storage/src/fs/mmap.rs", "storage/src/fs/write_back.rs"];
     let wrong: Vec<_> = sources()
         .into_iter()
-        .filter(|(name, _)| name != "storage/src/fs/mmap.rs" && name != "tests/tests/tidy.rs")
+        .filter(|(name, _)| !ALLOWED.contains(&&**name) && name != "tests/tests/tidy.rs")
         .filter(|(_, text)| {
             text.lines().any(|line| {
                 !is_comment(line)
@@ -721,10 +722,7 @@ fn unsafe_stands_in_one_module() {
         })
         .map(|(name, _)| name)
         .collect();
-    assert!(
-        wrong.is_empty(),
-        "unsafe outside storage/src/fs/mmap.rs: {wrong:?}"
-    );
+    assert!(wrong.is_empty(), "unsafe outside {ALLOWED:?}: {wrong:?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The read-only mapping of a file: the only `unsafe` of the workspace.
+//! The read-only mapping of a file.
 #![allow(unsafe_code)]
 
 use std::fs;

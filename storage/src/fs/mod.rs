@@ -26,6 +26,7 @@ mod mmap;
 mod real;
 mod sim;
 mod spares;
+mod write_back;
 
 use std::fmt::Debug;
 use std::io::IoSlice;

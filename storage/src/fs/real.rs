@@ -12,6 +12,7 @@ use rustix::io::{Errno, retry_on_intr};
 
 use super::mmap::FileMap;
 use super::spares::Spares;
+use super::write_back::{Unsynced, WriteBack};
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
 
 /// Slices per `pwritev`; the kernel's own limit.
@@ -25,6 +26,7 @@ static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 pub struct RealFs {
     root: PathBuf,
     spares: Spares,
+    write_back: WriteBack,
 }
 
 impl RealFs {
@@ -47,7 +49,23 @@ impl RealFs {
         }
         let spares =
             Spares::new(&root).map_err(|source| Error::new(FsOperation::Open, &root, source))?;
-        Ok(Self { root, spares })
+        let write_back =
+            WriteBack::spawn().map_err(|source| Error::new(FsOperation::Open, &root, source))?;
+        Ok(Self {
+            root,
+            spares,
+            write_back,
+        })
+    }
+
+    fn handle(&self, file: fs::File, len: u64, path: PathBuf) -> Arc<dyn File> {
+        Arc::new(RealFile {
+            file: Arc::new(file),
+            len,
+            path,
+            unsynced: Unsynced::default(),
+            write_back: self.write_back.clone(),
+        })
     }
 
     fn full(&self, path: &Path) -> PathBuf {
@@ -92,11 +110,7 @@ impl Fs for RealFs {
             }
             return Err(Error::new(FsOperation::Allocate, path, source));
         }
-        Ok(Arc::new(RealFile {
-            file: Arc::new(file),
-            len,
-            path,
-        }))
+        Ok(self.handle(file, len, path))
     }
 
     fn open(&self, path: &Path) -> Result<Arc<dyn File>> {
@@ -106,11 +120,7 @@ impl Fs for RealFs {
             let len = file.metadata()?.len();
             Ok((file, len))
         })?;
-        Ok(Arc::new(RealFile {
-            file: Arc::new(file),
-            len,
-            path: self.full(path),
-        }))
+        Ok(self.handle(file, len, self.full(path)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -232,6 +242,8 @@ struct RealFile {
     file: Arc<fs::File>,
     len: u64,
     path: PathBuf,
+    unsynced: Unsynced,
+    write_back: WriteBack,
 }
 
 impl RealFile {
@@ -271,6 +283,9 @@ impl File for RealFile {
                 Err(error) => return Err(self.error(FsOperation::Write, error)),
             }
         }
+        if let Some(pieces) = self.unsynced.add(position - total as u64..position) {
+            self.write_back.request(&self.file, pieces);
+        }
         Ok(())
     }
 
@@ -282,6 +297,7 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> Result<()> {
+        self.unsynced.clear();
         // A failed sync is never tried again here: the second would answer well for pages that the
         // first one lost.
         self.file
