@@ -98,9 +98,8 @@ def highwater_dev(folder: Path, size: int = 1) -> Iterator[str]:
         yield re.findall(r"bootstrap\.servers=([\d.:,]+\d)", dev.output())[0]
 
 
-@contextmanager
-def apache_kafka(folder: Path) -> Iterator[str]:
-    """Runs one broker of Apache Kafka and yields its address."""
+def format_apache_kafka(folder: Path) -> tuple[str, Path]:
+    """Prepares one broker of Apache Kafka. Returns its address and its configuration."""
     address, controller = free_address(), free_address()
     config = write_properties(
         folder / "kafka.properties",
@@ -122,6 +121,13 @@ def apache_kafka(folder: Path) -> Iterator[str]:
         },
     )
     run(*java("kafka.tools.StorageTool"), "format", "-t", "aGlnaHdhdGVyLXRlc3RzIQ", "-c", config)
+    return address, config
+
+
+@contextmanager
+def apache_kafka(folder: Path) -> Iterator[str]:
+    """Runs one broker of Apache Kafka and yields its address."""
+    address, config = format_apache_kafka(folder)
     with Process(folder / "kafka.log", *java("kafka.Kafka", log_level="info"), config) as kafka:
         kafka.wait_for_output("Kafka Server started")
         yield address

@@ -99,6 +99,10 @@ class Process:
         if failure:
             print(f"The end of {self._log}:\n{self.output()[-3000:]}")
 
+    @property
+    def pid(self) -> int:
+        return self._child.pid
+
     def output(self) -> str:
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
 

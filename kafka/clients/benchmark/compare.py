@@ -1,0 +1,175 @@
+"""Measures Highwater and Apache Kafka in turn with the same clients: see docs/benchmarks.md."""
+
+import json
+import os
+import re
+import resource
+import socket
+import statistics
+import struct
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from confluent_kafka.admin import AdminClient, NewTopic
+from kafka.record.default_records import DefaultRecordBatchBuilder
+
+from harness.brokers import binary, format_apache_kafka
+from harness.processes import INSTALLED, Process, free_address, run
+
+RECORDS = 500_000
+RECORD_BYTES = 1024
+MEGABYTES = RECORDS * RECORD_BYTES / 1e6
+IDLE_CONNECTIONS = 5000
+IN_FLIGHT = 64
+JAVA = ["java", "-Dorg.slf4j.simpleLogger.logFile=System.out", "-cp", f"{INSTALLED}/kafka/jars/*"]
+# Those of Kafka's start script.
+SERVER_OPTIONS = ["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
+
+
+@dataclass
+class Broker:
+    address: str
+    process: Process
+
+    def cpu_seconds(self) -> float:
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().split()
+        return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+    def memory_kib(self) -> int:
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(re.findall(r"RssAnon:\s*(\d+)", status)[0])
+
+    def connect(self) -> socket.socket:
+        host, port = self.address.split(":")
+        return socket.create_connection((host, int(port)))
+
+
+# Takes an address and a topic, and returns MB/s.
+Workload = Callable[[str, str], float]
+
+
+def java_tool(name: str, address: str, topic: str, arguments: str) -> str:
+    arguments += f" --bootstrap-server {address} --topic {topic} --num-records {RECORDS}"
+    return run(*JAVA, "-Xmx512m", f"org.apache.kafka.tools.{name}", *arguments.split())
+
+
+def java_producer(address: str, topic: str) -> float:
+    arguments = f"--record-size {RECORD_BYTES} --throughput -1 --command-property acks=all"
+    output = java_tool("ProducerPerformance", address, topic, arguments)
+    return float(re.findall(r"([\d.]+) records/sec", output)[-1]) * RECORD_BYTES / 1e6
+
+
+def java_consumer(address: str, topic: str) -> float:
+    output = java_tool("ConsumerPerformance", address, topic, f"--group {topic}")
+    # The last column has the records a second without the time to join.
+    return float(re.findall(r"(?m)^\d{4}-.*, ([\d.]+)$", output)[-1]) * RECORD_BYTES / 1e6
+
+
+def librdkafka(verb: str) -> Workload:
+    program = INSTALLED / "throughput"
+    return lambda address, topic: MEGABYTES / float(run(program, verb, address, topic, RECORDS))
+
+
+def spread(values: list[float]) -> str:
+    return f"{statistics.median(values):.2f} ({min(values):.2f}-{max(values):.2f})"
+
+
+def report(name: str, ours: list[float], theirs: list[float]) -> None:
+    ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
+    print(f"| {name} | {spread(ours)} | {spread(theirs)} | {spread(ratios)} |", flush=True)
+
+
+def compare(brokers: list[Broker], pairs: int, workloads: dict[str, Workload]) -> None:
+    figures: dict[str, list[list[float]]] = defaultdict(lambda: [[], []])
+    for _ in range(1 + pairs):
+        for side, broker in enumerate(brokers):
+            admin, topic = AdminClient({"bootstrap.servers": broker.address}), f"t{time.time_ns()}"
+            config = {"file.delete.delay.ms": "0"}
+            admin.create_topics([NewTopic(topic, 1, config=config)])[topic].result()
+            for name, workload in workloads.items():
+                cpu_seconds = broker.cpu_seconds()
+                figures[f"{name}, MB/s"][side].append(workload(broker.address, topic))
+                used = broker.cpu_seconds() - cpu_seconds
+                figures[f"{name}, broker s/GB"][side].append(used / MEGABYTES * 1000)
+                # What one run left in the page cache must not slow the next one down.
+                os.sync()
+            admin.delete_topics([topic])[topic].result()
+    for name, (ours, theirs) in figures.items():
+        # The first pair warms up.
+        report(name, ours[1:], theirs[1:])
+
+
+def frame(api: int, version: int, body: bytes) -> bytes:
+    return struct.pack(">ihhih", 10 + len(body), api, version, 0, -1) + body
+
+
+def idle_kib(broker: Broker) -> float:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    without = broker.memory_kib()
+    with ExitStack() as open_connections:
+        for _ in range(IDLE_CONNECTIONS):
+            connection = open_connections.enter_context(broker.connect())
+            connection.sendall(frame(18, 0, b""))
+            assert connection.recv(4096)
+        return (broker.memory_kib() - without) / IDLE_CONNECTIONS
+
+
+def raw_producer(broker: Broker, seconds: int) -> float:
+    """Sends the same batch of 64 KiB to the topic `raw`, as `bench produce --raw` does."""
+    builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 20)
+    records = 63
+    for offset in range(records):
+        builder.append(offset, None, None, os.urandom(RECORD_BYTES), [])
+    batch = bytes(builder.build())
+    one_batch = struct.pack(">hhiih3siii", -1, -1, 30_000, 1, 3, b"raw", 1, 0, len(batch))
+    request = frame(0, 3, one_batch + batch)
+    with broker.connect() as connection, connection.makefile("rb") as responses:
+        acknowledged, end = 0, time.monotonic() + seconds
+        connection.sendall(request * IN_FLIGHT)
+        while time.monotonic() < end:
+            assert responses.read(47)[25:27] == b"\0\0", "a batch was refused"
+            acknowledged += 1
+            connection.sendall(request)
+    return acknowledged * records * RECORD_BYTES / 1e6 / seconds
+
+
+def compare_protocols(broker: Broker, grpc: str, pairs: int) -> None:
+    def cli(arguments: str) -> str:
+        return run(binary("highwater"), "--brokers", grpc, *arguments.split())
+
+    cli("topic create raw -c retention.bytes=512MiB -c segment.bytes=64MiB")
+    by_kafka, by_grpc = [], []
+    for _ in range(1 + pairs):
+        by_kafka.append(raw_producer(broker, 2))
+        figures = cli("bench produce --raw --topic raw --duration 2s --warmup 0s --format json")
+        by_grpc.append(json.loads(figures)["megabytes_per_second"])
+    report("Kafka's protocol against gRPC, MB/s", by_kafka[1:], by_grpc[1:])
+
+
+def main(folder: Path, pairs: int) -> None:
+    grpc, address = free_address(), free_address()
+    dev = f"dev --data-dir {folder}/data --listen {grpc} --kafka-listen {address}"
+    with Process(folder / "highwater.log", binary("highwater"), *dev.split()) as process:
+        process.wait_for_output("ready 127.0.0.1:")
+        ours = Broker(address, process)
+        print(f"{IDLE_CONNECTIONS} idle connections: {idle_kib(ours):.1f} KiB each")
+        compare_protocols(ours, grpc, pairs)
+        address, config = format_apache_kafka(folder)
+        with Process(folder / "kafka.log", *JAVA, *SERVER_OPTIONS, "kafka.Kafka", config) as kafka:
+            kafka.wait_for_output("Kafka Server started")
+            both = [ours, Broker(address, kafka)]
+            compare(both, pairs, {"Java, produce": java_producer, "Java, consume": java_consumer})
+            verbs = ("produce", "consume")
+            compare(both, pairs, {f"librdkafka, {verb}": librdkafka(verb) for verb in verbs})
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(dir=INSTALLED) as scratch:
+        main(Path(scratch), int(sys.argv[1]))
