@@ -65,8 +65,11 @@ class Client:
             "reconnect.backoff.max.ms": 500,
             **(settings or {}),
         }
-        # The admin client can outlive the brokers, and would fill the output with complaints.
-        self.admin = AdminClient({**self.settings, "log_level": 0})
+        self.admin = self._new_admin()
+
+    def _new_admin(self) -> AdminClient:
+        # An admin client can outlive the brokers, and would fill the output with complaints.
+        return AdminClient({**self.settings, "log_level": 0})
 
     def wait_for_brokers(self, count: int) -> None:
         wait_for(
@@ -84,7 +87,7 @@ class Client:
 
         def serves() -> bool:
             # A new client each time, because librdkafka caches that a topic is unknown.
-            admin = AdminClient(self.settings)
+            admin = self._new_admin()
             errors = [end.exception() for end in admin.list_offsets(ends).values()]
             return not any(errors)
 
