@@ -222,12 +222,12 @@ impl Connection {
 /// The most memory that a request takes when it is decoded. Lists of short names grow most.
 /// Requests that wait hold their memory for long, so they are charged closer to their need.
 fn decoded_bytes(head: Head) -> usize {
-    let factor = match head.api {
-        ApiKey::JoinGroup | ApiKey::SyncGroup => 3,
-        ApiKey::Fetch => 8,
-        _ => 32,
-    };
-    1024 + head.size * factor
+    let most = 32 * head.size;
+    match head.api {
+        ApiKey::JoinGroup | ApiKey::SyncGroup => most.min((16 << 10) + 3 * head.size),
+        ApiKey::Fetch => 1024 + 8 * head.size,
+        _ => most,
+    }
 }
 
 /// The responses in order; those that are ready at the same time come together.
