@@ -79,8 +79,8 @@ settings! {
         /// Connections at once at each of these listeners; further ones are closed. As many again
         /// may be waiting for their first request.
         pub max_connections: usize = 10_000, in 1..=1 << 20;
-        /// A connection without requests is closed after this time. Longer than the 9 minutes after
-        /// which Java's clients close it themselves.
+        /// A connection without requests is closed after this time, at most twice it. Longer than
+        /// the 9 minutes after which Java's clients close it themselves.
         pub idle_timeout_ms: u32 = 600_000, in 100..=86_400_000;
         /// Creates a missing topic, with the default partitions and replicas, when a client asks
         /// for its metadata and allows that.

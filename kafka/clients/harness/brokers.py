@@ -57,6 +57,9 @@ class Highwater:
         for broker in brokers:
             self._processes[broker].wait_for_output("ready 127.0.0.1:")
 
+    def stop(self, broker: int) -> None:
+        self._processes[broker].stop()
+
     def kill(self, broker: int) -> None:
         self._processes[broker].assert_running()
         self._processes[broker].kill()

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.brokers import highwater_dev
-from harness.processes import TIMEOUT_S, require, run, wait_for
+from harness.brokers import Highwater, binary, highwater_dev
+from harness.processes import TIMEOUT_S, Process, require, run, wait_for
 from harness.rdkafka import Client
 
 
@@ -51,3 +51,31 @@ def test_dev_creates_a_topic_at_its_first_record(tmp_path: Path, size: int) -> N
         kcat(bootstrap, "-P -t events -X enable.idempotence=true", "hello\n")
         assert kcat(bootstrap, "-C -t events -c 1") == "hello\n"
         wait_for("all brokers", lambda: f" {size} brokers:" in kcat(bootstrap, "-L"))
+
+
+def test_reading_ends_behind_records_that_a_repair_gave_up(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        for line in ("kept\n", "given up\n"):
+            broker.cli("produce t", line)
+        broker.stop(1)
+        for segment in tmp_path.rglob("*.segment"):
+            segment.write_bytes(segment.read_bytes().replace(b"given up", b"damaged!"))
+        data = tmp_path / "data-1"
+        run(binary("highwater-broker"), "repair", "--data-dir", data, "--accept-loss", "--yes")
+        broker.start(1)
+        assert kcat(broker.bootstrap, "-C -t t -e") == "kept\n"
+
+
+def test_a_consumer_is_listed_without_its_control_characters(
+    highwater: Highwater, topic: str, tmp_path: Path
+) -> None:
+    require("kcat")
+    consume = f"kcat -b {highwater.bootstrap} -C -t {topic} -X client.id=red\x1b[31m"
+
+    def row() -> list[str]:
+        rows = highwater.cli("cluster clients").splitlines()
+        return next((row.split() for row in rows if row.endswith(topic)), [])
+
+    with Process(tmp_path / "kcat.log", *consume.split()):
+        assert wait_for("the consumer's row", row)[2:4] == ["kafka", "red\ufffd[31m"]
