@@ -46,6 +46,8 @@ pub enum Problem {
         /// How many bytes remain.
         remaining: usize,
     },
+    /// A string of more than 32,767 bytes, or more elements in all lists than are allowed.
+    TooLong,
     /// Null where this version has no null.
     Null,
     /// Text that is not UTF-8.
@@ -99,6 +101,7 @@ impl fmt::Display for DecodeError {
             Problem::Length { claimed, remaining } => {
                 write!(f, "{field}: a length of {claimed} in {remaining} bytes")
             }
+            Problem::TooLong => write!(f, "{field} is longer than allowed"),
             Problem::Null => write!(f, "{field} cannot be null in this version"),
             Problem::NotUtf8 => write!(f, "{field} is not UTF-8"),
             Problem::Varint => write!(f, "{field}: a number has more than 32 bits"),
@@ -145,6 +148,8 @@ pub struct Reader {
     may_be_null: bool,
     /// How much memory the message may still take.
     budget: usize,
+    /// Elements that lists may still have.
+    pub(crate) elements: usize,
 }
 
 impl Reader {
@@ -157,6 +162,7 @@ impl Reader {
             is_flexible,
             may_be_null: false,
             budget,
+            elements: usize::MAX,
         }
     }
 
@@ -317,6 +323,7 @@ impl DecodeNullable for String {
         let Some(length) = reader.length(true, 1)? else {
             return Ok(None);
         };
+        i16::try_from(length).map_err(|_| Problem::TooLong)?;
         reader.charge(length)?;
         match std::str::from_utf8(reader.take(length)?) {
             Ok(text) => Ok(Some(text.to_owned())),
@@ -341,6 +348,10 @@ impl<T: Decode> DecodeNullable for Vec<T> {
         let Some(length) = reader.length(false, T::SMALLEST)? else {
             return Ok(None);
         };
+        reader.elements = reader
+            .elements
+            .checked_sub(length)
+            .ok_or(Problem::TooLong)?;
         reader.charge(length.saturating_mul(size_of::<T>()))?;
         let mut elements = Self::with_capacity(length);
         for _ in 0..length {

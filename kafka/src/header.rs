@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::api::{ApiKey, Request, Response};
-use crate::decode::{Decode, DecodeError, Problem, Reader};
+use crate::decode::{DecodeError, Problem, Reader};
 use crate::encode::{Encode, EncodeError, TaggedFields, Writer};
 use crate::schema::Field;
 
@@ -69,7 +69,8 @@ impl RequestHeader {
     }
 
     /// The request behind this header. It may take `budget` bytes of memory beside the frame; a
-    /// well-formed one takes a few times the size of its body, without the records.
+    /// well-formed one takes a few times the size of its body, without the records. Bytes behind it
+    /// are ignored, as by Kafka: librdkafka sends some when it asks for all topics.
     ///
     /// # Errors
     /// If the version is not supported, or if the body is malformed.
@@ -77,11 +78,32 @@ impl RequestHeader {
     /// # Panics
     /// If `R` belongs to another API.
     pub fn request<R: Request>(&self, body: Bytes, budget: usize) -> Result<R, DecodeError> {
+        self.request_within(body, budget, usize::MAX)
+    }
+
+    /// As [`request`](Self::request), with at most so many `elements` in all lists together. Each
+    /// may take one byte to send, and far more to answer.
+    ///
+    /// # Errors
+    /// Those of [`request`](Self::request); [`Problem::TooLong`].
+    pub fn request_within<R: Request>(
+        &self,
+        body: Bytes,
+        budget: usize,
+        elements: usize,
+    ) -> Result<R, DecodeError> {
         assert_eq!(R::API, self.api, "the type must be the header's");
         if !self.is_supported() {
             return Err(Problem::UnsupportedVersion(self.api, self.version).into());
         }
-        decode_body(self.api, self.version, body, budget)
+        let mut reader = Reader::new(
+            body,
+            self.version,
+            self.api.is_flexible(self.version),
+            budget,
+        );
+        reader.elements = elements;
+        R::decode(&mut reader).map_err(|error| error.within(self.api.name()))
     }
 
     /// The frame that answers this request, with its size before it, as slices to write one after
@@ -112,9 +134,9 @@ impl RequestHeader {
     }
 }
 
-/// The message at the start of `body`. Kafka ignores bytes behind it, and librdkafka sends some
-/// when it asks for all topics.
-pub(crate) fn decode_body<T: Decode>(
+/// The message at the start of `body`.
+#[cfg(any(test, feature = "client"))]
+pub(crate) fn decode_body<T: crate::decode::Decode>(
     api: ApiKey,
     version: i16,
     body: Bytes,

@@ -12,7 +12,7 @@
 //! still on its way or was refused. Taking the later batch first would store the two in the wrong
 //! order. The same rule makes "stored before" provable: everything from the start of the epoch to
 //! the last sequence is in the log. Kafka's clients cannot begin again at 0, so their connection
-//! vouches for the order instead ([`FirstSequence::Any`](crate::FirstSequence::Any)).
+//! keeps its own batches in order instead ([`FirstSequence::Any`](crate::FirstSequence::Any)).
 //!
 //! How long a producer was silent is measured by times that leaders note in the log
 //! ([`ProducerTable::note_time`]), not by its records' timestamps: a producer may replay events

@@ -147,7 +147,9 @@ impl Connection {
         let served = SERVED.iter().position(|api| *api == head.api);
         let method = self.first_method + served.ok_or(Disconnect::NotServed(head.api as i16))?;
         let is_produce = head.api == ApiKey::Produce;
-        let share = u32::try_from(head.size).ok().filter(|_| is_produce);
+        // Producers that are ahead of the disk must leave memory for consumers and metadata.
+        let overlaps = is_produce && budget.free_bytes() > budget.total_bytes() / 2;
+        let share = u32::try_from(head.size).ok().filter(|_| overlaps);
         let turn = self
             .window
             .acquire_many(share.unwrap_or(self.window_bytes))
@@ -162,6 +164,7 @@ impl Connection {
             header,
             body,
             decoded_bytes,
+            max_elements: limits.max_elements as usize,
             call,
         };
         let (answering, memory) = if is_produce {

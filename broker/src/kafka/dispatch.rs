@@ -33,12 +33,15 @@ pub(super) struct Request {
     pub(super) body: Bytes,
     /// Memory that it may take when it is decoded.
     pub(super) decoded_bytes: usize,
+    pub(super) max_elements: usize,
     pub(super) call: Call,
 }
 
 impl Request {
     pub(super) fn decode<R: highwater_kafka::Request>(&self) -> Result<R, Disconnect> {
-        Ok(self.header.request(self.body.clone(), self.decoded_bytes)?)
+        Ok(self
+            .header
+            .request_within(self.body.clone(), self.decoded_bytes, self.max_elements)?)
     }
 }
 
@@ -121,7 +124,13 @@ pub(super) fn answer(operations: &Operations, request: Request) -> Answering<'_>
             let versions = api_versions::response(ErrorCode::UnsupportedVersion);
             Response::of(&request.header, &versions, &operations.budget)
         }),
-        _ => by_table(operations, request),
+        // These wait for the other members of their group.
+        ApiKey::JoinGroup | ApiKey::SyncGroup => by_table(operations, request),
+        _ => Box::pin(async move {
+            let longest = operations.config.requests.timeout();
+            let answered = tokio::time::timeout(longest, by_table(operations, request)).await;
+            answered.map_err(|_| Disconnect::TimedOut)?
+        }),
     }
 }
 

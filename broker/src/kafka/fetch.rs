@@ -2,6 +2,7 @@
 //!
 //! Fetch sessions (KIP-227) are declined with session id 0, so each request names its partitions.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use highwater_kafka::messages::{
@@ -15,8 +16,8 @@ use tokio::time::Instant;
 use super::call::Call;
 use super::dispatch::{Operations, Request};
 use super::frames::{Disconnect, Response};
-use super::ids;
 use super::metadata::LeaderHints;
+use super::{ids, items};
 use crate::budget::Charge;
 use crate::ops::{
     Form, Found, PartitionName, PartitionReader, PollLimits, Polled, ReadFrom, Reader,
@@ -76,8 +77,14 @@ async fn poll(
     request: &FetchRequest,
 ) -> (Vec<Polled>, Option<Charge>) {
     let mut readers = Vec::new();
+    let mut seen = HashSet::new();
+    let mut once = |opened: PartitionReader| {
+        seen.insert(opened.partition())
+            .then_some(opened)
+            .ok_or_else(items::repeated)
+    };
     for topic in &request.topics {
-        let open = |wanted| open(reader, call, &request.rack_id, topic, wanted);
+        let open = |wanted| open(reader, call, &request.rack_id, topic, wanted).and_then(&mut once);
         readers.extend(topic.partitions.iter().map(open));
     }
     let config = &reader.config.fetch;

@@ -40,6 +40,8 @@ pub(super) enum Disconnect {
     NoMemory,
     #[error("the client stopped in the middle of a frame for server.stall_timeout_ms")]
     Stalled,
+    #[error("the request took longer than requests.timeout_ms; it may have been carried out")]
+    TimedOut,
     #[error("a batch with acks=0 was refused: {0}")]
     Unacknowledged(String),
 }

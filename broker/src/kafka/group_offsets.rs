@@ -1,6 +1,6 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
@@ -146,12 +146,17 @@ async fn fetch_group(
 }
 
 fn distinct_partitions(topics: &[OffsetFetchRequestTopics]) -> Vec<(&str, i32)> {
-    let partitions = topics.iter().flat_map(|topic| {
-        let indexes = topic.partition_indexes.iter();
-        indexes.map(|index| (topic.name.as_str(), *index))
-    });
-    let mut seen = HashSet::new();
-    partitions.filter(|one| seen.insert(*one)).collect()
+    let mut seen = HashMap::<&str, HashSet<i32>>::new();
+    let mut partitions = Vec::new();
+    for topic in topics {
+        let seen = seen.entry(&topic.name).or_default();
+        let new = topic
+            .partition_indexes
+            .iter()
+            .filter(|index| seen.insert(**index));
+        partitions.extend(new.map(|index| (topic.name.as_str(), *index)));
+    }
+    partitions
 }
 
 async fn named_offsets(

@@ -60,7 +60,7 @@ fn screen<K: Clone + Eq + Hash, T>(
                 format!("the request has more than {most} items (admin.max_items): split it"),
             )),
             1 => Ok(item),
-            _ => Err(invalid_request("the request names it more than once")),
+            _ => Err(repeated()),
         };
         Some((key, item))
     };
@@ -106,6 +106,10 @@ pub(super) fn status<R>(call: &Call, outcome: &Result<R, ApiError>) -> (ErrorCod
         Ok(_) => (ErrorCode::None, None),
         Err(error) => (call.code(error), Some(error.message.clone())),
     }
+}
+
+pub(super) fn repeated() -> ApiError {
+    invalid_request("the request names it more than once")
 }
 
 pub(super) fn invalid_request(problem: impl Into<String>) -> ApiError {

@@ -1,5 +1,7 @@
 //! ListOffsets and OffsetForLeaderEpoch.
 
+use std::collections::HashSet;
+
 use futures::future::join_all;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
@@ -9,7 +11,7 @@ use highwater_kafka::messages::{
 };
 
 use super::call::Call;
-use super::ids;
+use super::{ids, items};
 use crate::ops::{FoundOffset, OffsetAt, PartitionName, Reader, within};
 
 const LATEST: i64 = -1;
@@ -110,8 +112,19 @@ async fn find(
         return vec![nothing(call.code(&error)); queries.len()];
     }
     let mut found = Vec::with_capacity(queries.len());
+    let mut seen = HashSet::new();
     for some in queries.chunks(AT_ONCE) {
-        found.extend(join_all(some.iter().map(|query| find_one(reader, call, *query))).await);
+        let mut round = Vec::new();
+        for &query in some {
+            let is_new = seen.insert((query.0.topic, query.0.partition));
+            round.push(async move {
+                match is_new {
+                    true => find_one(reader, call, query).await,
+                    false => nothing(call.code(&items::repeated())),
+                }
+            });
+        }
+        found.extend(join_all(round).await);
     }
     found
 }

@@ -27,7 +27,8 @@ pub(super) async fn describe(
 ) -> MetadataResponse {
     let named = request
         .topics
-        .filter(|named| call.version > 0 || !named.is_empty());
+        .filter(|named| call.version > 0 || !named.is_empty())
+        .map(distinct);
     let may_create =
         request.allow_auto_topic_creation && cluster.config.server.kafka.auto_create_topics;
     if may_create && let Some(named) = &named {
@@ -49,19 +50,18 @@ pub(super) async fn describe(
         name: Some(topic.name),
         ..Default::default()
     };
-    let mut seen = HashSet::new();
     let describe_named = |named: MetadataRequestTopic| match find(cluster, call, &named) {
-        Ok(topic) => seen.insert(topic.id).then(|| describe(topic)),
-        Err(error) => Some(MetadataResponseTopic {
+        Ok(topic) => describe(topic),
+        Err(error) => MetadataResponseTopic {
             error_code: call.code(&error),
             name: named.name,
             topic_id: named.topic_id,
             ..Default::default()
-        }),
+        },
     };
     MetadataResponse {
         topics: match named {
-            Some(named) => named.into_iter().filter_map(describe_named).collect(),
+            Some(named) => named.into_iter().map(describe_named).collect(),
             None => cluster
                 .all_topics(&call.caller)
                 .into_iter()
@@ -120,6 +120,15 @@ pub(super) fn partition(
             .map(ids::node_id)
             .collect(),
     }
+}
+
+/// Each id and each name once, so that a small request cannot multiply a large topic.
+fn distinct(mut named: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
+    let mut seen = HashSet::new();
+    named.retain(|topic| {
+        seen.insert(ids::topic_id(topic.topic_id).ok_or_else(|| topic.name.clone()))
+    });
+    named
 }
 
 fn broker(broker: BrokerMetadata) -> MetadataResponseBroker {

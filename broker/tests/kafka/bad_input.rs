@@ -1,6 +1,8 @@
 //! Broken and hostile frames cost their connection and nothing else.
 
 use highwater_broker::{Broker, BrokerBuilder};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::*;
 use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 use tokio::io::AsyncWriteExt as _;
@@ -141,4 +143,55 @@ async fn the_listener_has_its_own_limit_and_a_stop_answers_waiting_fetches() {
             .is_empty()
     );
     assert_eq!(client.frame().await, None);
+}
+
+#[tokio::test]
+async fn a_small_request_cannot_multiply_its_work() {
+    let few = builder().configure(|config| config.requests.max_elements = 100);
+    let (broker, mut client) = start(few, &[]).await;
+    let mut twice = fetch(0);
+    twice.topics.push(twice.topics[0].clone());
+    let response = client.ask(12, twice).await;
+    assert_eq!(
+        response.responses[1].partitions[0].error_code,
+        ErrorCode::InvalidRequest
+    );
+
+    let partitions = vec![ListOffsetsPartition::default(); 2];
+    let topics = vec![ListOffsetsTopic {
+        name: "t".to_owned(),
+        partitions,
+    }];
+    let response = client
+        .ask(
+            9,
+            ListOffsetsRequest {
+                topics,
+                ..Default::default()
+            },
+        )
+        .await;
+    assert_eq!(
+        response.topics[0].partitions[1].error_code,
+        ErrorCode::InvalidRequest
+    );
+
+    let topic = MetadataRequestTopic {
+        name: Some("t".to_owned()),
+        ..Default::default()
+    };
+    let times = |count| MetadataRequest {
+        topics: Some(vec![topic.clone(); count]),
+        ..Default::default()
+    };
+    assert_eq!(client.ask(12, times(100)).await.topics.len(), 1);
+    client.send(12, times(101)).await;
+    assert_eq!(client.frame().await, None);
+
+    // FindCoordinator with a key of 32,768 bytes.
+    let long = [&b"\0\x81\x80\x02"[..], &[b'g'; 32_768], b"\0\0"].concat();
+    assert_eq!(
+        sending(&broker, &frame(10, 3, &long)).await.frame().await,
+        None
+    );
 }
