@@ -18,6 +18,9 @@ use crate::ops::{BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMeta
 
 /// How long a request waits for the topics that it creates. The client asks again for the rest.
 const CREATION_WAIT: Duration = Duration::from_secs(3);
+/// A silent broker stays listed this long, as in Kafka. Clients drop their connections to a broker
+/// that is not listed, and a broker that has just started has not heard the others yet.
+const LISTED_WHILE_SILENT: Duration = Duration::from_secs(9);
 
 pub(super) async fn describe(
     cluster: &Cluster,
@@ -35,6 +38,10 @@ pub(super) async fn describe(
         create_missing(cluster, topics, call, named).await;
     }
     let mut metadata = cluster.overview(&call.caller);
+    let mut listed = metadata.brokers.clone();
+    listed.retain(|broker| {
+        broker.port != 0 && (broker.is_up || cluster.silence(broker.id) < LISTED_WHILE_SILENT)
+    });
     metadata.brokers.retain(is_reachable);
     let brokers = &metadata.brokers;
     let describe = |topic: TopicMetadata| MetadataResponseTopic {
@@ -70,7 +77,7 @@ pub(super) async fn describe(
         },
         cluster_id: metadata.cluster_id.map(ids::cluster_id),
         controller_id: controller_id(brokers, metadata.controller),
-        brokers: metadata.brokers.into_iter().map(broker).collect(),
+        brokers: listed.into_iter().map(broker).collect(),
         cluster_authorized_operations: call.authorized_operations(
             request.include_cluster_authorized_operations,
             Resource::Cluster,
@@ -79,7 +86,7 @@ pub(super) async fn describe(
     }
 }
 
-/// Whether Kafka's clients are told of a broker: it is up and has a listener for them.
+/// Whether Kafka's clients are sent to a broker: it is up and has a listener for them.
 pub(super) fn is_reachable(broker: &BrokerMetadata) -> bool {
     broker.is_up && broker.port != 0
 }

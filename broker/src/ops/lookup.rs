@@ -1,6 +1,8 @@
 //! Metadata piece by piece, for protocols that answer each topic with an error of its own.
 
-use highwater_proto::{ApiError, Reason, TopicId};
+use std::time::Duration;
+
+use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
 use super::cluster::Cluster;
 use super::metadata::{ClusterMetadata, TopicMetadata, with_sources};
@@ -12,6 +14,11 @@ impl Cluster {
     /// The cluster without its topics.
     pub(crate) fn overview(&self, caller: &Caller) -> ClusterMetadata {
         with_sources(&self.partitions, |sources| sources.overview(caller))
+    }
+
+    /// How long no broker has heard `broker`, counted from the start of this one at the earliest.
+    pub(crate) fn silence(&self, broker: BrokerId) -> Duration {
+        self.peers.silence(broker)
     }
 
     /// The topics that the caller may see, by name.

@@ -28,7 +28,7 @@ pub(crate) async fn cluster() -> Vec<Broker> {
     let brokers = try_join_all(starting).await.unwrap();
     for broker in &brokers {
         let mut client = Connection::to(broker).await;
-        eventually(async || (client.all_metadata().await.brokers.len() == 3).then_some(())).await;
+        until_up(&mut client, 3).await;
     }
     create(&brokers[0], &[]).await;
     brokers
@@ -67,6 +67,26 @@ async fn followers_send_clients_to_the_leader_and_the_leader_to_the_replica_in_t
             && !read.records.0.concat().is_empty()
             && without_rack.error_code == ErrorCode::NotLeaderOrFollower)
             .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_is_down_stays_listed_for_a_while() {
+    let mut brokers = cluster().await;
+    let mut client = Connection::to(&brokers[0]).await;
+    let stopping = tokio::spawn(brokers.remove(2).shutdown());
+    until_up(&mut client, 2).await;
+    let metadata = client.all_metadata().await;
+    assert_eq!(metadata.brokers.len(), 3);
+    eventually(async || (client.all_metadata().await.brokers.len() == 2).then_some(())).await;
+    stopping.await.unwrap();
+}
+
+async fn until_up(client: &mut Connection, count: usize) {
+    eventually(async || {
+        let cluster = client.ask(0, DescribeClusterRequest::default()).await;
+        (cluster.brokers.len() == count).then_some(())
     })
     .await;
 }

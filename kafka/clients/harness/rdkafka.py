@@ -141,9 +141,9 @@ class Client:
 
     def committed(self, group: str) -> int:
         """The sum of the group's committed offsets."""
-        found = result(
-            self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
-        )
+        # A new client, because librdkafka can wait in vain for a cached coordinator that is gone.
+        admin = self._new_admin()
+        found = result(admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)]))
         return sum(partition.offset for partition in found.topic_partitions)
 
     def describe_group(self, group: str) -> Any:
