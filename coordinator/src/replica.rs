@@ -105,6 +105,17 @@ impl CoordinatorReplica {
         sessions
     }
 
+    /// Gives a session to each member whose removal was retracted after its session was forgotten.
+    fn resume_sessions(&mut self) {
+        for (group, member, session_timeout_ms) in self.machine.sessions() {
+            if self.sessions.clock(&group, &member, self.time).is_none() {
+                let session = Duration::from_millis(u64::from(session_timeout_ms));
+                self.sessions
+                    .heard(&group, &member, self.time, session, None);
+            }
+        }
+    }
+
     /// Notes when a command came. The clocks begin again with it, if that is due.
     fn note_time(&self, at: Duration, heard: &mut Heard) {
         heard.note(News::Time(at));
@@ -419,6 +430,7 @@ impl Machine for CoordinatorReplica {
     fn retract(&mut self, from: RaftIndex) {
         self.machine.retract(from);
         if !self.must_restart {
+            self.resume_sessions();
             self.follow_rebalances();
         }
     }

@@ -311,6 +311,15 @@ fn a_full_coordinator_refuses_growth_and_still_rebalances() {
     assert_eq!(stage.state(), "Stable 2 [a]");
 }
 
+#[test]
+fn an_id_whose_removal_was_retracted_still_expires() {
+    let mut stage = ClassicStage::default();
+    stage.run("Join a new ; Join b offered ; hold ; Leave b ; tick 30 ; tick 70 ; retract");
+    stage.parked.clear();
+    stage.run("tick 2000 ; tick 2000 ; expire-offsets 0");
+    assert_eq!(stage.state(), "Dead");
+}
+
 /// `N` stands for a new member id and `M` for one of the last few.
 const RANDOM_COMMANDS: &[&str] = &[
     "Join N new",
