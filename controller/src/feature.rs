@@ -15,7 +15,7 @@ use highwater_topic::config_keys::{Overrides, suits_first_feature_level};
 /// The level of a new cluster, which every version understands.
 pub const FIRST_FEATURE_LEVEL: u32 = 1;
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 2;
+pub const LATEST_FEATURE_LEVEL: u32 = 3;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +25,14 @@ pub enum Feature {
     KafkaTopics,
     /// Groups of Kafka's classic protocol.
     KafkaGroups,
+    /// Transactions, in coordinators and in partitions.
+    Transactions,
+    /// Logs from which compaction has removed records.
+    Compaction,
+    /// Topics with an owner, and groups that use the assignor `task`.
+    Streams,
+    /// Users, access rules and quotas.
+    Security,
 }
 
 impl Feature {
@@ -40,6 +48,7 @@ impl Feature {
     pub fn level(self) -> u32 {
         match self {
             Self::KafkaTopics | Self::KafkaGroups => 2,
+            Self::Transactions | Self::Compaction | Self::Streams | Self::Security => 3,
         }
     }
 }
@@ -49,6 +58,10 @@ impl fmt::Display for Feature {
         f.write_str(match self {
             Self::KafkaTopics => "a topic with this name or these settings",
             Self::KafkaGroups => "a group of Kafka's classic protocol",
+            Self::Transactions => "a transaction",
+            Self::Compaction => "compaction",
+            Self::Streams => "a stream processing app",
+            Self::Security => "a user, an access rule or a quota",
         })
     }
 }
