@@ -27,6 +27,7 @@ pub struct Options {
 struct Report {
     limits: Limits,
     overwrite_sync: Vec<SyncReport>,
+    steady_sync_us: Option<Percentiles>,
     loopback_rtt_us: Option<Percentiles>,
     data_dir: PathBuf,
     probe_time: Time,
@@ -64,6 +65,7 @@ impl Report {
         Self {
             limits: measured.limits(),
             overwrite_sync: overwrite_sync.collect(),
+            steady_sync_us: measured.steady_syncs.percentiles(),
             loopback_rtt_us: measured.round_trips.percentiles(),
             data_dir: options.data_dir,
             probe_time: options.probe.probe_time,
@@ -91,6 +93,15 @@ fn text(report: &Report) -> String {
     let size = human_bytes(report.probe_size.0);
     let [p50, p99, _] = columns(report.loopback_rtt_us);
     let mut others = Summary::default();
+    if let Some(steady) = report.steady_sync_us {
+        let [p50, p99, p999, max] =
+            [steady.p50, steady.p99, steady.p999, steady.max].map(human_microseconds);
+        let tail = format!("p50 {p50}, p99 {p99}, p99.9 {p999}, max {max}");
+        others.line(
+            "STEADY SYNCS",
+            format!("{tail} (16 KiB each ms, open loop)"),
+        );
+    }
     others
         .line(
             "SEQUENTIAL WRITE",

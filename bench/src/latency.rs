@@ -24,6 +24,7 @@ use crate::report::{Bound, Parameters, Report};
 use crate::schedule::Schedule;
 use crate::tally::Tally;
 use crate::target::{self, Target};
+use crate::timeline::{self, SlowLogs, Spike};
 use crate::timer::Timer;
 use crate::topic::{self, Topic};
 use crate::window::Window;
@@ -47,6 +48,10 @@ pub struct Options {
         help_heading = "Load"
     )]
     rate: u64,
+
+    /// List the slowest records of the end-to-end part, with what the brokers did meanwhile
+    #[arg(long, help_heading = "Load")]
+    timeline: bool,
 
     #[command(flatten)]
     #[serde(flatten)]
@@ -73,6 +78,8 @@ struct EndToEnd {
     broker_cpu_seconds_per_gb: Option<f64>,
     errors: u64,
     unsent: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spikes: Option<Vec<Spike>>,
 }
 
 /// Measures.
@@ -83,14 +90,21 @@ pub(crate) async fn run(
 ) -> Result<Answer, Error> {
     let end_to_end_title = format!("End to end at {} records/s", options.rate);
     let alone = measure_alone(options, target, topic).await?;
-    let end_to_end = measure_end_to_end(options, target, topic).await?;
-    let text = format!(
+    let (end_to_end, spikes) = measure_end_to_end(options, target, topic).await?;
+    let mut text = format!(
         "{}\n{}\n{}\n{}",
         section("One record in flight, until it is acknowledged"),
         alone.text(),
         section(&end_to_end_title),
         end_to_end.text(),
     );
+    if let Some(spikes) = &spikes {
+        text += &format!(
+            "\n{}\n{}",
+            section("Slowest records"),
+            timeline::text(spikes)
+        );
+    }
     let checked = alone.check().and_then(|()| end_to_end.check());
     let report = alone.with(WithEndToEnd {
         end_to_end: EndToEnd {
@@ -99,6 +113,7 @@ pub(crate) async fn run(
             broker_cpu_seconds_per_gb: end_to_end.broker_cpu_seconds_per_gb,
             errors: end_to_end.errors,
             unsent: end_to_end.unsent,
+            spikes,
         },
         parameters: Parameters::new("latency", topic, options),
     });
@@ -189,7 +204,7 @@ async fn measure_end_to_end(
     options: &Options,
     target: &Target,
     topic: &Topic,
-) -> Result<Report<()>, Error> {
+) -> Result<(Report<()>, Option<Vec<Spike>>), Error> {
     let consumer = consumer(&target.client, topic).await?;
     let counter = Arc::new(Counter::default());
     let window = options.records.window();
@@ -211,8 +226,19 @@ async fn measure_end_to_end(
         let sending = tokio::spawn(generator.run());
         receive(consumer, schedule, window, sending, &acknowledged).await
     });
-    let (tally, observed) = observe(window, &target.meter, &counter, generators).await?;
-    Ok(Report::new(window, tally, observed, None, Bound::None, ()))
+    let run = observe(window, &target.meter, &counter, generators);
+    let (measured, slow_logs) = if options.timeline {
+        let (measured, slow_logs) = SlowLogs::during(&target.client.admin(), run).await?;
+        (measured, Some(slow_logs))
+    } else {
+        (run.await, None)
+    };
+    let (tally, observed) = measured?;
+    let spikes = slow_logs.map(|logs| logs.explain(&tally.spikes, window.from));
+    Ok((
+        Report::new(window, tally, observed, None, Bound::None, ()),
+        spikes,
+    ))
 }
 
 /// A consumer that reads what comes from now on. Its ends are looked up before, so that it misses

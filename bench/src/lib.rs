@@ -27,6 +27,7 @@ mod report;
 mod schedule;
 mod tally;
 mod target;
+mod timeline;
 mod timer;
 mod topic;
 mod usage;

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use crate::latencies::Latencies;
+use crate::timeline::Spikes;
 use crate::window::Window;
 
 /// Counts of a run.
@@ -15,6 +16,8 @@ pub(crate) struct Tally {
     pub(crate) bytes: u64,
     /// Latencies of records that were due, or sent, within the window.
     pub(crate) latencies: Latencies,
+    /// The slowest of them.
+    pub(crate) spikes: Spikes,
     /// Records that failed, at any time, or operations where there is no record to name.
     pub(crate) errors: u64,
     /// What the first of them said.
@@ -31,6 +34,7 @@ impl Tally {
             records: 0,
             bytes: 0,
             latencies: Latencies::new(),
+            spikes: Spikes::default(),
             errors: 0,
             first_error: None,
             unsent: 0,
@@ -50,6 +54,7 @@ impl Tally {
         if self.window.contains(from) {
             let latency = to.saturating_duration_since(from);
             self.latencies.record(latency, records);
+            self.spikes.record(from..to);
         }
     }
 
@@ -73,6 +78,7 @@ impl Tally {
         self.records += other.records;
         self.bytes += other.bytes;
         self.latencies.add(&other.latencies);
+        self.spikes.add(&other.spikes);
         self.unsent += other.unsent;
         self.add_failures(&other);
     }

@@ -109,6 +109,7 @@ fn disk_answers_with_the_limits_and_leaves_no_file() {
     let path = directory.path().to_str().unwrap();
     let answer = json(bench(&["disk", "--data-dir", path]).args(SHORT_PROBE));
     assert_eq!(names(&answer["limits"]), LIMITS);
+    assert_eq!(names(&answer["steady_sync_us"]), PERCENTILES);
     assert_eq!(names(&answer["loopback_rtt_us"]), PERCENTILES);
     let sizes = answer["overwrite_sync"].as_array().unwrap();
     let sizes: Vec<_> = sizes
@@ -222,12 +223,14 @@ fn consume_reads_a_topic_it_filled_or_one_that_is_there() {
 fn latency_has_one_record_in_flight_and_then_a_rate() {
     let broker = DevBroker::ephemeral();
     let arguments = ["latency", "--brokers", broker.address(), "--rate", "1000"];
-    let answer = measured(|| bench(&[&arguments[..], &["--partitions", "2"]].concat()));
+    let answer =
+        measured(|| bench(&[&arguments[..], &["--partitions", "2", "--timeline"]].concat()));
     assert_eq!(names(&answer)[..FIGURES.len()], FIGURES);
     assert_eq!(names(&answer["latency_us"]), PERCENTILES);
     let end_to_end = &answer["end_to_end"];
     assert_eq!(names(&end_to_end["latency_us"]), PERCENTILES);
     assert_eq!(end_to_end["errors"], 0);
+    assert!(end_to_end["spikes"].is_array());
 }
 
 #[test]

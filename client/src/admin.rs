@@ -191,6 +191,7 @@ mod group;
 mod moves;
 mod reassignment;
 mod recovery;
+mod slow_log;
 mod topic;
 mod topology;
 
@@ -199,6 +200,7 @@ pub use connections::ClientConnection;
 pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};
 pub use moves::Moves;
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
+pub use slow_log::SlowOperation;
 pub use topic::{PartitionDescription, TopicDescription, TopicSummary};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
 

@@ -68,7 +68,8 @@ pub use admin::{
     Admin, BrokerDescription, BrokerStatus, ClientConnection, ClusterDescription, ConfigChanges,
     CopyProgress, CreatedTopic, Finding, GroupDescription, GroupState, GroupSummary,
     MemberDescription, Moves, NewTopic, OngoingMove, PartitionDescription, PartitionPlacement,
-    PlannedMove, Reassignment, TopicDescription, TopicPlacement, TopicSummary, Topology,
+    PlannedMove, Reassignment, SlowOperation, TopicDescription, TopicPlacement, TopicSummary,
+    Topology,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{

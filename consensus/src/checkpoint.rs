@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use highwater_storage::{LogId, Store};
+use highwater_storage::{LogId, SlowKind, Store};
 use tokio::sync::{oneshot, watch};
 
 use super::checkpoint_throttle::CheckpointThrottle;
@@ -160,7 +160,8 @@ impl<M: Machine> Checkpointer<M> {
         let (last_began, last_written) = self.last.get();
         let bytes = written.saturating_sub(last_written);
         let throttle = CheckpointThrottle::after(began.duration_since(last_began), bytes);
-        let done = self.checkpoint(&throttle);
+        let (slow_log, detail) = (self.store.slow_log(), || format!("{bytes} bytes"));
+        let done = slow_log.time(SlowKind::Checkpoint, detail, || self.checkpoint(&throttle));
         self.report_failures();
         match done {
             Ok(()) => {

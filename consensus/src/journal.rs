@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use highwater_storage::{Error as StorageError, Store};
+use highwater_storage::{Error as StorageError, SlowKind, Store};
 
 use super::instruments::Instruments;
 
@@ -254,8 +254,12 @@ impl Journal {
         if turns > 0 {
             let written = self.store.written_bytes();
             let measured = self.measured_bytes.swap(written, Ordering::Relaxed);
-            self.instruments
-                .synced(took, turns, written.saturating_sub(measured));
+            let bytes = written.saturating_sub(measured);
+            self.instruments.synced(took, turns, bytes);
+            let detail = || format!("{bytes} bytes");
+            self.store
+                .slow_log()
+                .record(SlowKind::Journal, took, detail);
         }
         Ok(())
     }

@@ -18,6 +18,8 @@ pub struct Inbox<M: Machine> {
     pub messages: Vec<PeerMessage>,
     /// Commands.
     pub requests: Vec<Request<M>>,
+    /// When the first of the commands was sent.
+    pub(super) queued_at: Option<Instant>,
 }
 
 impl<M: Machine> Default for Inbox<M> {
@@ -27,6 +29,7 @@ impl<M: Machine> Default for Inbox<M> {
             ticks: 0,
             messages: Vec::new(),
             requests: Vec::new(),
+            queued_at: None,
         }
     }
 }
@@ -116,6 +119,7 @@ impl<M: Machine> Mailbox<M> {
                 limit: "the limit of requests that wait for a shard",
             }
         } else {
+            state.waiting.queued_at.get_or_insert_with(Instant::now);
             state.waiting.requests.push(request);
             self.notify(state);
             return;
@@ -222,6 +226,7 @@ impl<M: Machine> Mailbox<M> {
         if !take.operations_only || state.is_closed {
             std::mem::swap(&mut inbox.messages, &mut state.waiting.messages);
             std::mem::swap(&mut inbox.requests, &mut state.waiting.requests);
+            inbox.queued_at = state.waiting.queued_at.take();
         }
         !state.is_closed || !inbox.is_empty()
     }

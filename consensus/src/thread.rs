@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use highwater_storage::{Pressure, Store};
+use highwater_storage::{Pressure, SlowKind, Store};
 
 use super::checkpoint::CheckpointSignal;
 use super::disk_read::DiskReadPool;
@@ -92,6 +92,12 @@ impl<M: Machine> ShardThread<M> {
             }
             let began = Instant::now();
             let commands = inbox.requests.len();
+            let others = inbox.messages.len() + inbox.operations.len();
+            let work = || format!("{commands} requests, {others} other messages");
+            let slow_log = self.store.slow_log();
+            if let Some(queued_at) = inbox.queued_at.take() {
+                slow_log.record(SlowKind::Queue, began - queued_at, work);
+            }
             inbox.ticks = ticks.passed(began);
             if let Some(reason) = self.journal.failure() {
                 self.shard.fail(reason);
@@ -100,7 +106,9 @@ impl<M: Machine> ShardThread<M> {
             // its end.
             self.port.awaits_sync.store(true, Ordering::Release);
             let report = self.shard.turn(&mut inbox, Timestamp(self.clock.now_ms()));
-            self.instruments.turned(began.elapsed(), commands);
+            let took = began.elapsed();
+            self.instruments.turned(took, commands);
+            slow_log.record(SlowKind::Turn, took, work);
             wait = self.after_turn(report, &mut ticks);
         }
     }

@@ -17,6 +17,7 @@ use crate::poison::Poison;
 use crate::pool::Pool;
 use crate::run_mark::RunMark;
 use crate::segment::{ActiveSegment, SealedSegment, SegmentFiles, SegmentSpec};
+use crate::slow_log::SlowLog;
 use crate::space::{Gauge, Space};
 
 /// Journal files to set aside, whatever their size.
@@ -33,6 +34,7 @@ pub(crate) struct Directory {
     pub(crate) random: Random,
     pub(crate) frontiers: Frontiers,
     pub(crate) gauge: Gauge,
+    pub(crate) slow_log: SlowLog,
     pub(crate) run_mark: RunMark,
     pub(crate) registry: Mutex<Registry>,
     /// Whether a log lets go of something that no checkpoint has taken from it yet.

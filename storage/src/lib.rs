@@ -27,6 +27,7 @@ mod recovery;
 mod repair;
 mod run_mark;
 mod segment;
+mod slow_log;
 mod space;
 mod starts;
 mod store;
@@ -46,6 +47,7 @@ pub use log::{
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;
 pub use repair::{Finding, Repair};
+pub use slow_log::{SlowKind, SlowLog, SlowOperation};
 pub use space::Space;
 pub use starts::Starts;
 pub use store::{Health, Opened, Pressure, RecoveredLog, Store};

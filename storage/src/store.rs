@@ -470,6 +470,11 @@ impl Store {
         self.directory.space()
     }
 
+    /// The slow operations on this directory's files, and of those who use it.
+    pub fn slow_log(&self) -> &crate::SlowLog {
+        &self.directory.slow_log
+    }
+
     /// Gives the disk what is kept for reuse, as long as it is below its floor, and looks whether
     /// space that was refused can be had again. To be called from time to time. Blocks.
     ///

@@ -25,6 +25,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) probe_time: Time,
 
+    /// How long a write is synced each millisecond, for the disk's own tail [default: --probe-time]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) probe_tail_time: Option<Time>,
+
     /// How much is written and read in one go
     #[arg(long, value_name = "BYTES", default_value = "1GiB")]
     pub(crate) probe_size: Size,
@@ -38,6 +42,8 @@ const SYNC_SIZES: [usize; 3] = [4 << 10, 64 << 10, 1 << 20];
 pub(crate) struct Measured {
     /// Overwrites of recycled files, one for each of 4 KiB, 64 KiB and 1 MiB.
     pub(crate) syncs: [SyncRate; 3],
+    /// 16 KiB overwritten and synced each millisecond.
+    pub(crate) steady_syncs: Latencies,
     /// A growing file written and then synced, in MB (10^6 bytes) per second.
     pub(crate) sequential_write_mb_s: f64,
     /// The same file read from the disk.
@@ -93,11 +99,15 @@ pub(crate) async fn run(directory: &Path, options: &Options) -> Result<Measured,
 fn measure(directory: &Path, options: &Options) -> io::Result<Measured> {
     let time = options.probe_time.0;
     // Files without a name: nothing stays behind, even of a process that is killed.
-    let syncs = sync::measure(&tempfile::tempfile_in(directory)?, SYNC_SIZES, time)?;
+    let journal = tempfile::tempfile_in(directory)?;
+    let syncs = sync::measure(&journal, SYNC_SIZES, time)?;
+    let tail_time = options.probe_tail_time.unwrap_or(options.probe_time);
+    let steady_syncs = sync::measure_steady(&journal, tail_time.0)?;
     let sequential = tempfile::tempfile_in(directory)?;
     let (write, read) = sequential::measure(&sequential, options.probe_size)?;
     Ok(Measured {
         syncs,
+        steady_syncs,
         sequential_write_mb_s: write,
         sequential_read_mb_s: read,
         round_trips: loopback::measure(time)?,
@@ -121,6 +131,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let options = Options {
             probe_time: Time(Duration::from_millis(20)),
+            probe_tail_time: None,
             probe_size: Size(3 << 20),
         };
         let limits = measure(directory.path(), &options).unwrap().limits();

@@ -12,9 +12,13 @@ use std::time::{Duration, Instant};
 use super::megabytes_per_second;
 use crate::latencies::Latencies;
 use crate::payload::random_bytes;
+use crate::schedule::Schedule;
 
 /// Bytes of the file. What is overwritten stays in the page cache, as the files of a journal do.
 const FILE_BYTES: usize = 64 << 20;
+/// Bytes and rate of the writes of the open loop: about those of 10,000 records of 1 KiB a second.
+const STEADY_BYTES: usize = 16 << 10;
+const STEADY_PER_SECOND: u64 = 1_000;
 
 /// Writes of one size, each followed by a sync.
 #[derive(Debug, Clone)]
@@ -83,4 +87,28 @@ fn overwrite(file: &File, content: &[u8], bytes: usize, time: Duration) -> io::R
         elapsed: start.elapsed(),
         latencies,
     })
+}
+
+/// The disk's own tail: an open loop over the file that [`measure`] has filled. Each latency counts
+/// from when the write was due. As in a journal, one sync covers all writes that are due.
+pub(super) fn measure_steady(file: &File, time: Duration) -> io::Result<Latencies> {
+    let content = random_bytes(STEADY_BYTES);
+    let schedule = Schedule::new(STEADY_PER_SECOND, 0, 1);
+    let mut positions = (0..FILE_BYTES as u64).step_by(STEADY_BYTES).cycle();
+    let mut latencies = Latencies::new();
+    let (start, mut next, end) = (Instant::now(), 0, schedule.due_by(time));
+    while next < end {
+        std::thread::sleep(schedule.due_at(next).saturating_sub(start.elapsed()));
+        let due = next..schedule.due_by(start.elapsed()).min(end);
+        for (_, position) in due.clone().zip(&mut positions) {
+            file.write_all_at(&content, position)?;
+        }
+        file.sync_data()?;
+        let synced = start.elapsed();
+        next = due.end;
+        for write in due {
+            latencies.record(synced - schedule.due_at(write), 1);
+        }
+    }
+    Ok(latencies)
 }

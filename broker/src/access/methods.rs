@@ -111,6 +111,10 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
         "/highwater.v1.RecoveryService/RecoverPartition",
         Cluster(Alter),
     ),
+    (
+        "/highwater.v1.SlowLogService/ListSlowOperations",
+        Cluster(Describe),
+    ),
 ];
 
 /// What the method at a path needs; `None`: there is no such method.

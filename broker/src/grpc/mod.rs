@@ -17,6 +17,7 @@ mod placement;
 mod produce;
 mod produce_stream;
 mod recovery;
+mod slow_log;
 mod subscribe;
 
 pub(crate) use admin::Admin;
@@ -29,3 +30,4 @@ pub(crate) use offsets::Offsets;
 pub(crate) use placement::Placement;
 pub(crate) use produce::Produce;
 pub(crate) use recovery::Recovery;
+pub(crate) use slow_log::SlowLog;

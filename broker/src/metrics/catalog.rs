@@ -2,8 +2,8 @@
 
 use prometheus::core::Collector;
 use prometheus::{
-    Counter, Gauge, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec,
-    IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
+    Counter, CounterVec, Gauge, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter,
+    IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
 };
 
 /// What a metric's numbers mean.
@@ -72,6 +72,16 @@ impl Catalog {
     pub(crate) fn real_counter(&mut self, name: &'static str, help: &'static str) -> Counter {
         let counter = Counter::new(name, help).expect(VALID);
         self.add(Kind::Counter, name, help, &[], counter)
+    }
+
+    pub(crate) fn real_counters(
+        &mut self,
+        name: &'static str,
+        help: &'static str,
+        labels: &'static [&'static str],
+    ) -> CounterVec {
+        let counters = CounterVec::new(Opts::new(name, help), labels).expect(VALID);
+        self.add(Kind::Counter, name, help, labels, counters)
     }
 
     pub(crate) fn counters(

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_storage::SlowLog;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -154,6 +155,15 @@ impl Cluster {
     pub(crate) fn clients(&self, caller: &Caller) -> Result<&Clients, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         Ok(&self.clients)
+    }
+
+    /// The operations of this broker that were slow.
+    ///
+    /// # Errors
+    /// What the caller may not do.
+    pub(crate) fn slow_log(&self, caller: &Caller) -> Result<&SlowLog, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        Ok(self.health.store().slow_log())
     }
 
     /// Trusts the clock of this broker although it was in doubt. Answers its time in milliseconds

@@ -141,6 +141,7 @@ impl Services<'_> {
         use v1::placement_service_server::PlacementServiceServer;
         use v1::produce_service_server::ProduceServiceServer;
         use v1::recovery_service_server::RecoveryServiceServer;
+        use v1::slow_log_service_server::SlowLogServiceServer;
         const ANY: usize = usize::MAX;
         let (reader, cluster) = (Arc::clone(&shared.reader), shared.cluster.clone());
         let produce = grpc::Produce(Arc::clone(&shared.appender));
@@ -156,6 +157,7 @@ impl Services<'_> {
         };
         let placement = grpc::Placement(shared.placement.clone());
         let recovery = grpc::Recovery(self.recovery());
+        let slow_log = grpc::SlowLog(cluster.clone());
         let clock = grpc::Clock(cluster.clone());
         let connections = grpc::Connections(cluster.clone());
         let cluster = grpc::Cluster(cluster);
@@ -166,6 +168,7 @@ impl Services<'_> {
             .add_service(AdminServiceServer::new(admin).max_decoding_message_size(ANY))
             .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY))
             .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))
+            .add_service(SlowLogServiceServer::new(slow_log).max_decoding_message_size(ANY))
             .add_service(RecoveryServiceServer::new(recovery).max_decoding_message_size(ANY))
             .add_service(ConnectionsServiceServer::new(connections).max_decoding_message_size(ANY))
             .add_service(ClockServiceServer::new(clock).max_decoding_message_size(ANY))

@@ -248,6 +248,10 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             .encode_to_vec(),
         ),
         (
+            "/highwater.v1.SlowLogService/ListSlowOperations",
+            v1::ListSlowOperationsRequest { after_id: 1 }.encode_to_vec(),
+        ),
+        (
             "/highwater.v1.ConnectionsService/ListConnections",
             v1::ListConnectionsRequest { after_id: 1 }.encode_to_vec(),
         ),

@@ -36,6 +36,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::SlowLog;
+
 #[doc(hidden)] // Its name in the first release.
 pub use error::FsOperation as Operation;
 pub use error::{Error, FsOperation, Shortage};
@@ -103,6 +105,11 @@ pub trait Fs: Debug + Send + Sync {
 
     /// What names the file system below the root, as far as the system gives one.
     fn filesystem_id(&self) -> Result<u64>;
+
+    /// Where slow operations on files are recorded, if they are.
+    fn slow_log(&self) -> Option<SlowLog> {
+        None
+    }
 }
 
 /// An open file. Its size is fixed. Handles are shared: all methods take `&self`, and concurrent

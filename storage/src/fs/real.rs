@@ -14,6 +14,7 @@ use super::mmap::FileMap;
 use super::spares::Spares;
 use super::write_back::{Unsynced, WriteBack};
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
+use crate::{SlowKind, SlowLog};
 
 /// Slices per `pwritev`; the kernel's own limit.
 const MAX_SLICES_PER_WRITE: usize = 1024;
@@ -27,6 +28,7 @@ pub struct RealFs {
     root: PathBuf,
     spares: Spares,
     write_back: WriteBack,
+    slow_log: SlowLog,
 }
 
 impl RealFs {
@@ -49,20 +51,24 @@ impl RealFs {
         }
         let spares =
             Spares::new(&root).map_err(|source| Error::new(FsOperation::Open, &root, source))?;
-        let write_back =
-            WriteBack::spawn().map_err(|source| Error::new(FsOperation::Open, &root, source))?;
+        let slow_log = SlowLog::default();
+        let write_back = WriteBack::spawn(slow_log.clone())
+            .map_err(|source| Error::new(FsOperation::Open, &root, source))?;
         Ok(Self {
             root,
             spares,
             write_back,
+            slow_log,
         })
     }
 
-    fn handle(&self, file: fs::File, len: u64, path: PathBuf) -> Arc<dyn File> {
+    fn handle(&self, file: fs::File, len: u64, path: &Path) -> Arc<dyn File> {
         Arc::new(RealFile {
             file: Arc::new(file),
             len,
-            path,
+            path: self.full(path),
+            name: path.display().to_string(),
+            slow_log: self.slow_log.clone(),
             unsynced: Unsynced::default(),
             write_back: self.write_back.clone(),
         })
@@ -83,7 +89,17 @@ impl RealFs {
         body: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T> {
         let full = self.full(path);
-        body(&full).map_err(|source| Error::new(operation, full, source))
+        let path = path.display();
+        let body = || body(&full);
+        let result = match operation {
+            FsOperation::SyncDir => self
+                .slow_log
+                .time(SlowKind::Sync, || format!("{path}/"), body),
+            _ => self
+                .slow_log
+                .time(SlowKind::File, || format!("{operation} {path}"), body),
+        };
+        result.map_err(|source| Error::new(operation, full, source))
     }
 }
 
@@ -98,8 +114,8 @@ impl Fs for RealFs {
                     .open(full)
             })
         })?;
-        let path = self.full(path);
-        if let Err(source) = allocate(&file, len) {
+        if let Err(refused) = self.run(FsOperation::Allocate, path, |_| allocate(&file, len)) {
+            let path = self.full(path);
             // The name is ours and holds nothing: that it goes away is all that is left to do.
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!(
@@ -108,7 +124,7 @@ impl Fs for RealFs {
                     "cannot remove a file for which there is no space"
                 );
             }
-            return Err(Error::new(FsOperation::Allocate, path, source));
+            return Err(refused);
         }
         Ok(self.handle(file, len, path))
     }
@@ -120,7 +136,7 @@ impl Fs for RealFs {
             let len = file.metadata()?.len();
             Ok((file, len))
         })?;
-        Ok(self.handle(file, len, self.full(path)))
+        Ok(self.handle(file, len, path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -204,6 +220,10 @@ impl Fs for RealFs {
             Ok(rustix::fs::statvfs(full)?.f_fsid)
         })
     }
+
+    fn slow_log(&self) -> Option<SlowLog> {
+        Some(self.slow_log.clone())
+    }
 }
 
 /// Allocates the space of a new file, so that no later write into it meets a full disk. File
@@ -242,11 +262,18 @@ struct RealFile {
     file: Arc<fs::File>,
     len: u64,
     path: PathBuf,
+    /// The path below the root.
+    name: String,
     unsynced: Unsynced,
     write_back: WriteBack,
+    slow_log: SlowLog,
 }
 
 impl RealFile {
+    fn timed<T>(&self, kind: SlowKind, operation: impl FnOnce() -> T) -> T {
+        self.slow_log.time(kind, || self.name.clone(), operation)
+    }
+
     fn error(&self, operation: FsOperation, source: impl Into<io::Error>) -> Error {
         Error::new(operation, &self.path, source)
     }
@@ -273,7 +300,8 @@ impl File for RealFile {
         IoSlice::advance_slices(&mut buffers, 0);
         while !buffers.is_empty() {
             let count = buffers.len().min(MAX_SLICES_PER_WRITE);
-            match rustix::io::pwritev(&self.file, &buffers[..count], position) {
+            let write = || rustix::io::pwritev(&self.file, &buffers[..count], position);
+            match self.timed(SlowKind::Write, write) {
                 Ok(0) => return Err(self.error(FsOperation::Write, io::ErrorKind::WriteZero)),
                 Ok(written) => {
                     position += written as u64;
@@ -300,8 +328,7 @@ impl File for RealFile {
         self.unsynced.clear();
         // A failed sync is never tried again here: the second would answer well for pages that the
         // first one lost.
-        self.file
-            .sync_data()
+        self.timed(SlowKind::Sync, || self.file.sync_data())
             .map_err(|source| self.error(FsOperation::SyncData, source))
     }
 

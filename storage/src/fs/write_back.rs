@@ -15,6 +15,8 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
 use std::{fs, io, thread};
 
+use crate::{SlowKind, SlowLog};
+
 /// Bytes that are sent to the disk together.
 const PIECE_BYTES: u64 = 1 << 20;
 /// Requests that wait for a busy disk. Further ones are left to the kernel.
@@ -25,14 +27,16 @@ const QUEUED: usize = 256;
 pub(super) struct WriteBack(SyncSender<(Weak<fs::File>, Range<u64>)>);
 
 impl WriteBack {
-    pub(super) fn spawn() -> io::Result<Self> {
-        let (requests, queue) = sync_channel::<(Weak<fs::File>, _)>(QUEUED);
+    pub(super) fn spawn(slow_log: SlowLog) -> io::Result<Self> {
+        let (requests, queue) = sync_channel::<(Weak<fs::File>, Range<u64>)>(QUEUED);
         thread::Builder::new()
             .name("write-back".to_owned())
             .spawn(move || {
                 for (file, range) in queue {
                     if let Some(file) = file.upgrade() {
-                        start(&file, range);
+                        let bytes = range.end - range.start;
+                        let detail = || format!("{bytes} bytes");
+                        slow_log.time(SlowKind::WriteBack, detail, || start(&file, range));
                     }
                 }
             })?;

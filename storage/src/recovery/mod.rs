@@ -379,6 +379,7 @@ impl Restored {
         let directory = Arc::new(Directory {
             gauge: Gauge::new(Arc::clone(&fs), config.min_free_bytes),
             frontiers: Frontiers::new(Arc::clone(&fs)),
+            slow_log: fs.slow_log().unwrap_or_default(),
             fs,
             config,
             files,

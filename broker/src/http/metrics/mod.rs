@@ -11,6 +11,7 @@ mod levels;
 mod process;
 #[cfg(test)]
 mod reference;
+mod slow_log;
 pub(super) mod topics;
 
 use std::sync::{Mutex, PoisonError};
@@ -18,6 +19,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::metrics::Catalog;
 use levels::Levels;
 use process::Process;
+use slow_log::SlowTime;
 
 pub(crate) use levels::Sources;
 
@@ -34,16 +36,22 @@ pub(super) struct MainPage {
 struct OnScrape {
     levels: Levels,
     process: Process,
+    slow_time: SlowTime,
 }
 
 impl MainPage {
     /// `catalog` holds what is counted.
     pub(super) fn new(mut catalog: Catalog) -> Self {
         let levels = Levels::new(&mut catalog);
+        let slow_time = SlowTime::new(&mut catalog);
         let process = Process::new(&mut catalog);
         Self {
             catalog,
-            on_scrape: Mutex::new(OnScrape { levels, process }),
+            on_scrape: Mutex::new(OnScrape {
+                levels,
+                process,
+                slow_time,
+            }),
         }
     }
 
@@ -60,6 +68,7 @@ impl MainPage {
             .set_ready(sources.is_some_and(Sources::is_ready));
         if let Some(sources) = sources {
             on_scrape.levels.read(sources);
+            on_scrape.slow_time.read(sources.health.store().slow_log());
         }
         self.catalog.render()
     }

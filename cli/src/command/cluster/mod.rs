@@ -1,5 +1,5 @@
-//! `highwater cluster`: info, health, brokers, clients, move, moves, cancel, transfer-leader,
-//! decommission, replace, recover, trust-clock.
+//! `highwater cluster`: info, health, brokers, clients, slowlog, move, moves, cancel,
+//! transfer-leader, decommission, replace, recover, trust-clock.
 
 mod brokers;
 mod cancel;
@@ -10,6 +10,7 @@ mod info;
 pub(crate) mod moves;
 mod recover;
 mod replace;
+pub(crate) mod slowlog;
 mod survey;
 mod transfer_leader;
 mod trust_clock;
@@ -31,6 +32,8 @@ pub(crate) enum Command {
     Brokers,
     /// List the connected clients with their traffic during one second, busiest first
     Clients,
+    /// List the slowest recent syncs, writes and waits of the brokers
+    Slowlog(slowlog::Options),
     /// Give a partition its replicas on other brokers
     Move(moves::Options),
     /// Show the changes of replicas that are under way
@@ -57,6 +60,7 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Health => health::run(context).await,
         Command::Brokers => brokers::run(context).await,
         Command::Clients => clients::run(context).await,
+        Command::Slowlog(options) => slowlog::run(options, context).await,
         Command::Move(options) => moves::run(options, context).await,
         Command::Moves => moves::list(context).await,
         Command::Cancel(options) => cancel::run(options, context).await,

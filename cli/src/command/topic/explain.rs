@@ -1,9 +1,12 @@
 //! `highwater topic explain`
 
+use std::io::{self, IsTerminal};
+
 use clap::Args;
 use highwater_diagnosis::Brokers;
 
 use super::selection::Selection;
+use crate::command::cluster::slowlog::recent_stall;
 use crate::context::{CommandContext, no_such_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -33,5 +36,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             }
         }
     }
-    context.answer(|| verdict_table(&lines).to_string(), || &lines)
+    context.answer(|| verdict_table(&lines).to_string(), || &lines)?;
+    if io::stderr().is_terminal()
+        && let Some(stall) = recent_stall(&admin).await
+    {
+        context.note(&stall);
+    }
+    Ok(())
 }

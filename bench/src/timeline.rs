@@ -1,0 +1,243 @@
+//! `highwater bench latency --timeline`: the slowest records, and what the brokers did meanwhile.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use highwater_client::Admin;
+use highwater_terminal::Table;
+use serde::Serialize;
+
+use crate::error::Error;
+
+/// Records that take less are no spike. Brokers record operations of half this length.
+const SPIKE: Duration = Duration::from_millis(10);
+/// Spikes in the table for people. JSON has all.
+const SHOWN_SPIKES: usize = 10;
+/// Operations that are named for one spike.
+const SHOWN_OPERATIONS: usize = 5;
+/// Time between two readings of the slow logs, which forget.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The slowest record of each stall, from when it was due until it arrived.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Spikes(Vec<Range<Instant>>);
+
+impl Spikes {
+    /// Takes the records in the order of their arrival.
+    pub(crate) fn record(&mut self, took: Range<Instant>) {
+        if length(&took) < SPIKE {
+            return;
+        }
+        match self.0.last_mut() {
+            Some(last) if took.start < last.end => {
+                if length(&took) > length(last) {
+                    *last = took;
+                }
+            }
+            _ => self.0.push(took),
+        }
+    }
+
+    /// Adds those of another generator.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.0.extend_from_slice(&other.0);
+    }
+}
+
+/// A slow operation of a broker.
+#[derive(Debug, Clone, Serialize)]
+struct Operation {
+    broker: u32,
+    kind: String,
+    detail: String,
+    duration_us: u128,
+    #[serde(skip)]
+    took: Range<Instant>,
+}
+
+/// What the slow logs of all brokers held during a run.
+#[derive(Debug, Default)]
+pub(crate) struct SlowLogs {
+    last_ids: BTreeMap<u32, u64>,
+    operations: Vec<Operation>,
+}
+
+impl SlowLogs {
+    /// Reads the logs until `run` has ended.
+    pub(crate) async fn during<T>(
+        admin: &Admin,
+        run: impl Future<Output = T>,
+    ) -> Result<(T, Self), Error> {
+        let failure = |error| Error::broker("cannot read the brokers' slow logs", error);
+        let mut logs = Self::default();
+        let poll = async {
+            loop {
+                if let Err(error) = logs.read(admin).await {
+                    return error;
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        let result = tokio::select! {
+            result = run => result,
+            error = poll => return Err(failure(error)),
+        };
+        logs.read(admin).await.map_err(failure)?;
+        Ok((result, logs))
+    }
+
+    async fn read(&mut self, admin: &Admin) -> Result<(), highwater_client::Error> {
+        let brokers = admin.metadata(&[]).await?.brokers;
+        for broker in brokers.iter().filter(|broker| broker.alive) {
+            let last_id = self.last_ids.entry(broker.broker_id).or_default();
+            for operation in admin.slow_operations(broker.broker_id, *last_id).await? {
+                *last_id = operation.id;
+                let age = operation.started.elapsed().unwrap_or_default();
+                let started = Instant::now().checked_sub(age);
+                self.operations.extend(started.map(|started| Operation {
+                    broker: broker.broker_id,
+                    kind: operation.kind,
+                    detail: operation.detail,
+                    duration_us: operation.duration.as_micros(),
+                    took: started..started + operation.duration,
+                }));
+            }
+        }
+        Ok(())
+    }
+
+    /// The spikes of a run that was measured from `start` on, slowest first.
+    pub(crate) fn explain(&self, spikes: &Spikes, start: Instant) -> Vec<Spike> {
+        let explain = |spike: &Range<Instant>| {
+            let shared = |operation: &Operation| overlap(&operation.took, spike);
+            let during = (self.operations.iter()).filter(|operation| !shared(operation).is_empty());
+            let mut operations: Vec<_> = during.cloned().collect();
+            let syncs = operations.iter().filter(|operation| {
+                operation.kind == "sync" && operation.detail.starts_with("journal")
+            });
+            let syncing = covered(syncs.map(shared).collect());
+            operations.sort_by_key(|operation| Reverse(length(&shared(operation))));
+            operations.truncate(SHOWN_OPERATIONS);
+            Spike {
+                at_seconds: (spike.start - start).as_secs_f64(),
+                latency_us: length(spike).as_micros(),
+                outside_syncs_us: (length(spike) - syncing).as_micros(),
+                operations,
+            }
+        };
+        let mut explained: Vec<_> = spikes.0.iter().map(explain).collect();
+        explained.sort_by_key(|spike| Reverse(spike.latency_us));
+        explained
+    }
+}
+
+/// The slowest record of a stall, as JSON.
+#[derive(Debug, Serialize)]
+pub(crate) struct Spike {
+    at_seconds: f64,
+    latency_us: u128,
+    /// The part of the latency during which no broker waited for a slow sync of its journal.
+    outside_syncs_us: u128,
+    operations: Vec<Operation>,
+}
+
+/// The slowest spikes, for people.
+pub(crate) fn text(spikes: &[Spike]) -> String {
+    if spikes.is_empty() {
+        return format!("no record took {} ms or longer\n", SPIKE.as_millis());
+    }
+    let millis = |micros: u128| format!("{} ms", micros / 1000);
+    let mut table = Table::new(["AT", "LATENCY", "OUTSIDE SYNCS", "MEANWHILE"]);
+    for spike in spikes.iter().take(SHOWN_SPIKES) {
+        let mut lines = spike.operations.iter().map(|operation| {
+            let Operation {
+                broker,
+                kind,
+                detail,
+                ..
+            } = operation;
+            format!(
+                "broker {broker}: {kind} {} ({detail})",
+                millis(operation.duration_us)
+            )
+        });
+        let first = lines.next();
+        table.row([
+            &format!("{:.3} s", spike.at_seconds),
+            &millis(spike.latency_us),
+            &millis(spike.outside_syncs_us),
+            &first
+                .as_deref()
+                .unwrap_or("nothing slow in shards or on disk"),
+        ]);
+        for line in lines {
+            table.row([&"", &"", &"", &line]);
+        }
+    }
+    table.to_string()
+}
+
+fn length(span: &Range<Instant>) -> Duration {
+    span.end.saturating_duration_since(span.start)
+}
+
+fn overlap(one: &Range<Instant>, other: &Range<Instant>) -> Range<Instant> {
+    one.start.max(other.start)..one.end.min(other.end)
+}
+
+/// The time that lies in at least one of the spans.
+fn covered(mut spans: Vec<Range<Instant>>) -> Duration {
+    spans.sort_by_key(|span| span.start);
+    spans.dedup_by(|later, earlier| {
+        let overlaps = later.start <= earlier.end;
+        if overlaps {
+            earlier.end = earlier.end.max(later.end);
+        }
+        overlaps
+    });
+    spans.iter().map(length).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_is_one_spike_and_only_syncs_of_a_journal_explain_it() {
+        let start = Instant::now();
+        let span =
+            |from, to| start + Duration::from_millis(from)..start + Duration::from_millis(to);
+        let mut spikes = Spikes::default();
+        for (due, arrived) in [(0, 1), (10, 30), (11, 111), (50, 111), (200, 220)] {
+            spikes.record(span(due, arrived));
+        }
+        let sync = |broker, detail: &str, took| Operation {
+            broker,
+            kind: "sync".to_owned(),
+            detail: detail.to_owned(),
+            duration_us: length(&took).as_micros(),
+            took,
+        };
+        let logs = SlowLogs {
+            operations: vec![
+                sync(1, "journal/1", span(0, 61)),
+                sync(2, "journal/1", span(50, 81)),
+                sync(1, "topics/1", span(20, 150)),
+            ],
+            ..SlowLogs::default()
+        };
+        let explained = logs.explain(&spikes, start);
+        let brief = |spike: &Spike| {
+            (
+                spike.latency_us,
+                spike.outside_syncs_us,
+                spike.operations.len(),
+            )
+        };
+        let brief: Vec<_> = explained.iter().map(brief).collect();
+        assert_eq!(brief, [(100_000, 30_000, 3), (20_000, 20_000, 0)]);
+        assert!(text(&explained).contains("broker 1: sync 130 ms (topics/1)"));
+    }
+}

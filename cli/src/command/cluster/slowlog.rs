@@ -1,0 +1,114 @@
+//! `highwater cluster slowlog`
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use clap::Args;
+use futures::future::join_all;
+use highwater_client::protocol::Broker;
+use highwater_client::{Admin, SlowOperation};
+use highwater_diagnosis::question::{self, Silence};
+use highwater_terminal::{Table, Time};
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::context::CommandContext;
+use crate::failure::Failure;
+
+/// How far back `topic explain` looks for a stall.
+const RECENT: Duration = Duration::from_mins(5);
+/// The shortest stall that it mentions.
+const STALL_MS: u128 = 100;
+
+/// Options of `highwater cluster slowlog`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Look back so far
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    last: Time,
+
+    /// Show the slowest so many
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 30)]
+    count: usize,
+}
+
+/// A slow operation, as JSON.
+#[derive(Debug, Serialize)]
+struct Entry {
+    broker: u32,
+    started: String,
+    duration_ms: u128,
+    kind: String,
+    detail: String,
+}
+
+/// Lists the slowest operations of all brokers in the order in which they began.
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let what = "cannot list slow operations";
+    let admin = context.connect_soon(what).await?.admin();
+    let brokers = context.overview(&admin, what).await?.brokers;
+    let asked = brokers.iter().map(|one| ask(&admin, one, options.last.0));
+    let mut entries = Vec::new();
+    for (broker, answer) in brokers.iter().zip(join_all(asked).await) {
+        match answer {
+            Ok(found) => entries.extend(found),
+            Err(silence) => context.note(&format!("broker {} {silence}", broker.broker_id)),
+        }
+    }
+    entries.sort_by_key(|entry| Reverse(entry.duration_ms));
+    entries.truncate(options.count);
+    entries.sort_by(|one, other| one.started.cmp(&other.started));
+    context.answer(|| text(&entries), || &entries)
+}
+
+/// A sentence on the longest recent stall of any broker that answers, if there was one.
+pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
+    let brokers = admin.metadata(&[]).await.ok()?.brokers;
+    let alive = brokers.iter().filter(|broker| broker.alive);
+    let answers = join_all(alive.map(|broker| ask(admin, broker, RECENT))).await;
+    let holds_up_requests = |entry: &Entry| ["queue", "turn", "journal"].contains(&&*entry.kind);
+    let entries = answers.into_iter().flatten().flatten();
+    let longest = entries
+        .filter(holds_up_requests)
+        .max_by_key(|entry| entry.duration_ms)?;
+    (longest.duration_ms >= STALL_MS).then(|| {
+        format!(
+            "broker {} held up requests for {} ms at {} ({}); see `highwater cluster slowlog`",
+            longest.broker, longest.duration_ms, longest.started, longest.kind
+        )
+    })
+}
+
+async fn ask(admin: &Admin, broker: &Broker, last: Duration) -> Result<Vec<Entry>, Silence> {
+    let mut found = question::ask(broker, admin.slow_operations(broker.broker_id, 0)).await?;
+    found.retain(|operation| operation.started.elapsed().unwrap_or_default() <= last);
+    let entry = |operation: SlowOperation| Entry {
+        broker: broker.broker_id,
+        started: format!(
+            "{:.3}",
+            Timestamp::try_from(operation.started).unwrap_or_default()
+        ),
+        duration_ms: operation.duration.as_millis(),
+        kind: operation.kind,
+        detail: operation.detail,
+    };
+    Ok(found.into_iter().map(entry).collect())
+}
+
+fn text(entries: &[Entry]) -> String {
+    if entries.is_empty() {
+        return "no operation took 5 ms or longer\n".to_owned();
+    }
+    let mut table = Table::new(["STARTED", "BROKER", "TOOK", "KIND", "DETAIL"]);
+    for entry in entries {
+        let took = format!("{} ms", entry.duration_ms);
+        table.row([
+            &entry.started,
+            &entry.broker,
+            &took,
+            &entry.kind,
+            &entry.detail,
+        ]);
+    }
+    table.to_string()
+}

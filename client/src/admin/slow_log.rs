@@ -1,0 +1,53 @@
+//! The operations of a broker that were slow.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use highwater_proto::v1;
+use v1::slow_log_service_client::SlowLogServiceClient;
+
+use super::Admin;
+use crate::Error;
+
+/// An operation that took 5 ms or longer, from [`Admin::slow_operations`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SlowOperation {
+    /// Rises with each operation until the broker restarts.
+    pub id: u64,
+    /// `queue`, `turn`, `journal`, `checkpoint`, `sync`, `write`, `file` or `write_back`.
+    pub kind: String,
+    /// The file, or the amount of work.
+    pub detail: String,
+    /// When it began, by the clock of this machine.
+    pub started: SystemTime,
+    /// How long it took.
+    pub duration: Duration,
+}
+
+impl Admin {
+    /// Lists the slow operations that one broker remembers, of those with an id above `after_id`.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    pub async fn slow_operations(
+        &self,
+        broker: u32,
+        after_id: u64,
+    ) -> Result<Vec<SlowOperation>, Error> {
+        let mut service = SlowLogServiceClient::new(self.channel_to(broker).await?);
+        let request = v1::ListSlowOperationsRequest { after_id };
+        let answer = service.list_slow_operations(self.cluster.request(request));
+        let operations = answer.await?.into_inner().operations;
+        let now = SystemTime::now();
+        let decode = |operation: v1::SlowOperation| SlowOperation {
+            id: operation.id,
+            kind: operation.kind,
+            detail: operation.detail,
+            started: now
+                .checked_sub(Duration::from_micros(operation.age_us))
+                .unwrap_or(UNIX_EPOCH),
+            duration: Duration::from_micros(operation.duration_us),
+        };
+        Ok(operations.into_iter().map(decode).collect())
+    }
+}

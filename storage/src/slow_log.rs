@@ -1,0 +1,196 @@
+//! The recent operations that were slow, so that a latency spike can be explained afterwards.
+//!
+//! It is always on. A fast operation costs two readings of the clock and a comparison.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Shorter operations are not recorded.
+const SLOW: Duration = Duration::from_millis(5);
+/// Longer operations have a ring of their own. On a disk where every sync is slow they would
+/// otherwise be forgotten within seconds.
+const VERY_SLOW: Duration = Duration::from_millis(100);
+/// Operations in each ring.
+const CAPACITY: usize = 2048;
+/// The least time between two lines in the broker's log.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What took long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlowKind {
+    /// A request waited for its shard.
+    Queue,
+    /// A shard decided, appended and applied.
+    Turn,
+    /// The journal wrote a group and synced it.
+    Journal,
+    /// A checkpoint, which runs beside the requests.
+    Checkpoint,
+    /// A file or directory was synced.
+    Sync,
+    /// A write into the page cache.
+    Write,
+    /// A file was created, allocated, opened, renamed or removed, as when a segment rolls.
+    File,
+    /// Dirty pages were handed to the disk.
+    WriteBack,
+}
+
+impl SlowKind {
+    /// Every kind.
+    pub const ALL: [Self; 8] = [
+        Self::Queue,
+        Self::Turn,
+        Self::Journal,
+        Self::Checkpoint,
+        Self::Sync,
+        Self::Write,
+        Self::File,
+        Self::WriteBack,
+    ];
+
+    /// Its name in metrics and in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Queue => "queue",
+            Self::Turn => "turn",
+            Self::Journal => "journal",
+            Self::Checkpoint => "checkpoint",
+            Self::Sync => "sync",
+            Self::Write => "write",
+            Self::File => "file",
+            Self::WriteBack => "write_back",
+        }
+    }
+}
+
+/// An entry of the [`SlowLog`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlowOperation {
+    /// Counts the entries from 1, in the order in which the operations ended.
+    pub id: u64,
+    /// What took long.
+    pub kind: SlowKind,
+    /// The file, or the amount of work.
+    pub detail: String,
+    /// When it began.
+    pub started: Instant,
+    /// How long it took.
+    pub duration: Duration,
+}
+
+/// The slow operations of one data directory. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct SlowLog(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    slow: VecDeque<SlowOperation>,
+    very_slow: VecDeque<SlowOperation>,
+    totals: [Duration; SlowKind::ALL.len()],
+    last_id: u64,
+    logged_at: Option<Instant>,
+}
+
+impl SlowLog {
+    /// Runs `operation`, and records it if it is slow.
+    pub fn time<T>(
+        &self,
+        kind: SlowKind,
+        detail: impl FnOnce() -> String,
+        operation: impl FnOnce() -> T,
+    ) -> T {
+        let began = Instant::now();
+        let result = operation();
+        self.record(kind, began.elapsed(), detail);
+        result
+    }
+
+    /// Records an operation that has just ended, if it was slow.
+    pub fn record(&self, kind: SlowKind, duration: Duration, detail: impl FnOnce() -> String) {
+        if duration >= SLOW {
+            self.push(kind, duration, &detail());
+        }
+    }
+
+    /// The remembered operations with an id above `after_id`, in the order of their ids.
+    pub fn after(&self, after_id: u64) -> Vec<SlowOperation> {
+        let state = self.state();
+        let all = state.slow.iter().chain(&state.very_slow);
+        let mut later: Vec<_> = all.filter(|entry| entry.id > after_id).cloned().collect();
+        drop(state);
+        later.sort_by_key(|entry| entry.id);
+        later
+    }
+
+    /// The time spent in slow operations of a kind, forgotten ones included.
+    pub fn total(&self, kind: SlowKind) -> Duration {
+        self.state().totals[kind as usize]
+    }
+
+    #[cold]
+    fn push(&self, kind: SlowKind, duration: Duration, detail: &str) {
+        let now = Instant::now();
+        let mut state = self.state();
+        state.totals[kind as usize] += duration;
+        state.last_id += 1;
+        let entry = SlowOperation {
+            id: state.last_id,
+            kind,
+            detail: detail.to_owned(),
+            started: now.checked_sub(duration).unwrap_or(now),
+            duration,
+        };
+        // A checkpoint takes its time on purpose.
+        let is_very_slow = duration >= VERY_SLOW && kind != SlowKind::Checkpoint;
+        let ring = if is_very_slow {
+            &mut state.very_slow
+        } else {
+            &mut state.slow
+        };
+        if ring.len() == CAPACITY {
+            ring.pop_front();
+        }
+        ring.push_back(entry);
+        if is_very_slow && (state.logged_at).is_none_or(|at| now - at >= LOG_INTERVAL) {
+            state.logged_at = Some(now);
+            drop(state);
+            tracing::info!(
+                kind = kind.name(),
+                detail,
+                ?duration,
+                "an operation was slow; `highwater cluster slowlog` lists all"
+            );
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fast_operation_is_not_even_described() {
+        let log = SlowLog::default();
+        log.record(SlowKind::Turn, SLOW / 2, || unreachable!());
+        assert_eq!(log.after(0), []);
+    }
+
+    #[test]
+    fn a_long_stall_outlives_many_short_ones() {
+        let log = SlowLog::default();
+        log.record(SlowKind::Turn, VERY_SLOW, || "stall".to_owned());
+        for _ in 0..5_000 {
+            log.record(SlowKind::Sync, SLOW, String::new);
+        }
+        let kept = log.after(0);
+        assert_eq!((kept.len(), &*kept[0].detail), (CAPACITY + 1, "stall"));
+        assert_eq!(log.after(4_999).len(), 2);
+        assert_eq!(log.total(SlowKind::Sync), SLOW * 5_000);
+    }
+}
