@@ -20,7 +20,7 @@ use crate::raft::{GroupId, Shards};
 
 pub(crate) use hosted::{
     Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic, PartitionName,
-    is_topic_name, no_topic, unknown_topic, unknown_topic_id,
+    no_topic, unknown_topic, unknown_topic_id,
 };
 
 /// A replica of some group.

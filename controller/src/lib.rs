@@ -47,6 +47,7 @@ pub use logs::{ControllerLogs, DIRECTORY, is_controller_log};
 pub use machine::{
     AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK, default_replication_factor,
 };
+pub use name::is_topic_name;
 pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAssignment};
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};

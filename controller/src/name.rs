@@ -22,15 +22,8 @@ const SHOWN_CHARS: usize = 64;
 /// # Errors
 /// [`Error::InvalidName`] with the rule that it breaks.
 pub(super) fn check(name: &str) -> Result<(), Error> {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let problem = if name.is_empty() {
-        "it is empty"
-    } else if name == "." || name == ".." {
-        "`.` and `..` are not allowed"
-    } else if name.len() > MAX_NAME_BYTES {
-        "it is longer than 249 bytes"
-    } else if !name.bytes().all(is_legal) {
-        "only a-z, A-Z, 0-9, `.`, `_` and `-` are allowed"
+    let problem = if let Some(problem) = malformed(name) {
+        problem
     } else if RESERVED.contains(&name) {
         "the name is reserved"
     } else if folded(name) == COORDINATOR_TOPIC {
@@ -40,6 +33,23 @@ pub(super) fn check(name: &str) -> Result<(), Error> {
     };
     let name = name.chars().take(SHOWN_CHARS).collect();
     Err(Error::InvalidName { name, problem })
+}
+
+/// Whether a topic could have this name, reserved or not.
+#[must_use]
+pub fn is_topic_name(name: &str) -> bool {
+    malformed(name).is_none()
+}
+
+fn malformed(name: &str) -> Option<&'static str> {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    match name {
+        "" => Some("it is empty"),
+        "." | ".." => Some("`.` and `..` are not allowed"),
+        _ if name.len() > MAX_NAME_BYTES => Some("it is longer than 249 bytes"),
+        _ if name.bytes().all(is_legal) => None,
+        _ => Some("only a-z, A-Z, 0-9, `.`, `_` and `-` are allowed"),
+    }
 }
 
 /// The name with `.` as `_`. Metric names cannot tell the two apart, so no two topics may share

@@ -59,7 +59,7 @@ impl RequestHeader {
         let mut reader = Reader::new(frame, self.version, is_flexible, budget);
         let correlation_id = i32::decode(&mut reader)?;
         reader.tagged_fields(&mut |_, _| Ok(false))?;
-        let response = decode_body(self.api, self.version, reader.rest(), budget)?;
+        let response = decode_body(self.api, self.version, reader.rest(), budget, usize::MAX)?;
         Ok((correlation_id, response))
     }
 }

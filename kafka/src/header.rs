@@ -96,14 +96,7 @@ impl RequestHeader {
         if !self.is_supported() {
             return Err(Problem::UnsupportedVersion(self.api, self.version).into());
         }
-        let mut reader = Reader::new(
-            body,
-            self.version,
-            self.api.is_flexible(self.version),
-            budget,
-        );
-        reader.elements = elements;
-        R::decode(&mut reader).map_err(|error| error.within(self.api.name()))
+        decode_body(self.api, self.version, body, budget, elements)
     }
 
     /// The frame that answers this request, with its size before it, as slices to write one after
@@ -135,13 +128,14 @@ impl RequestHeader {
 }
 
 /// The message at the start of `body`.
-#[cfg(any(test, feature = "client"))]
 pub(crate) fn decode_body<T: crate::decode::Decode>(
     api: ApiKey,
     version: i16,
     body: Bytes,
     budget: usize,
+    elements: usize,
 ) -> Result<T, DecodeError> {
     let mut reader = Reader::new(body, version, api.is_flexible(version), budget);
+    reader.elements = elements;
     T::decode(&mut reader).map_err(|error| error.within(api.name()))
 }

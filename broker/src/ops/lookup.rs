@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use highwater_controller::is_topic_name;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
 use super::cluster::Cluster;
 use super::metadata::{ClusterMetadata, TopicMetadata, with_sources};
 use crate::access::{Caller, Permission, Resource};
 use crate::controller::Topic;
-use crate::replica::{is_topic_name, unknown_topic, unknown_topic_id};
+use crate::replica::{unknown_topic, unknown_topic_id};
 
 impl Cluster {
     /// The cluster without its topics.

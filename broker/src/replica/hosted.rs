@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use highwater_controller::is_topic_name;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
 use highwater_storage::LogReader;
 use tokio::time::Instant;
@@ -363,10 +364,4 @@ pub(crate) fn unknown_topic(name: &str) -> ApiError {
         "invalid topic name: use 1 to 249 letters, digits, `.`, `_` and `-`".to_owned()
     };
     ApiError::new(Reason::UnknownTopicOrPartition, message)
-}
-
-/// Whether a topic could have this name.
-pub(crate) fn is_topic_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    name.len() <= 249 && !["", ".", ".."].contains(&name) && name.bytes().all(is_allowed)
 }

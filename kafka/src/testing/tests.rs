@@ -3,6 +3,7 @@ use crate::header::decode_body;
 use crate::{ApiKey, RequestHeader};
 
 const BUDGET: usize = 1 << 20;
+const ELEMENTS: usize = 10_000;
 
 fn header(api: ApiKey, version: i16) -> RequestHeader {
     RequestHeader {
@@ -30,7 +31,7 @@ impl Visitor for ThereAndBack {
                 let sent: R = self.0.message(version);
                 let frame = header.encode_request(&sent).expect("a request");
                 let body = body_behind(&header, frame);
-                let read = decode_body::<R>(R::API, version, body, BUDGET);
+                let read = decode_body::<R>(R::API, version, body, BUDGET, ELEMENTS);
                 assert_eq!(read, Ok(sent), "version {version}");
             }
         }
@@ -88,7 +89,7 @@ impl Visitor for Damage {
                     }
                 }
                 // Whatever it says, it says it without a panic and within the budget.
-                let _ = decode_body::<R>(R::API, version, body.into(), BUDGET);
+                let _ = decode_body::<R>(R::API, version, body.into(), BUDGET, ELEMENTS);
             }
         }
     }
@@ -123,12 +124,15 @@ impl Visitor for Truncation {
             let frame = header.encode_request(&request).expect("a request");
             let body = body_behind(&header, frame);
             for end in 0..body.len() {
-                let cut = decode_body::<R>(R::API, version, body.slice(..end), BUDGET);
+                let cut = decode_body::<R>(R::API, version, body.slice(..end), BUDGET, ELEMENTS);
                 assert!(cut.is_err(), "{:?} {version} cut at {end}", R::API);
             }
             let longer = [&body[..], b"\0"].concat();
-            let decoded = decode_body::<R>(R::API, version, longer.into(), BUDGET);
-            assert_eq!(decoded, decode_body(R::API, version, body, BUDGET));
+            let decoded = decode_body::<R>(R::API, version, longer.into(), BUDGET, ELEMENTS);
+            assert_eq!(
+                decoded,
+                decode_body(R::API, version, body, BUDGET, ELEMENTS)
+            );
         }
     }
 }
