@@ -239,6 +239,7 @@ impl Stream {
                     payload: Some(v1::produce_item::Payload::RecordBatch(batch)),
                 }),
             }],
+            ..Default::default()
         }
     }
 

@@ -447,6 +447,7 @@ impl Admin {
         let request = v1::DeleteTopicRequest {
             name: name.to_owned(),
             topic_id: id_bytes(id),
+            ..Default::default()
         };
         let deleted = ask!(
             self,
@@ -519,6 +520,7 @@ impl Admin {
                 }),
                 before_offset: before.map(u64::from),
             }],
+            ..Default::default()
         };
         let trim = |channel| {
             let request = self.cluster.request(request.clone());

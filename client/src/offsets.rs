@@ -174,6 +174,7 @@ async fn ask(
             }),
             spec: Some(v1::OffsetSpec { spec: Some(spec) }),
         }],
+        ..Default::default()
     });
     let answer = OffsetsServiceClient::new(channel)
         .list_offsets(request)

@@ -176,6 +176,7 @@ pub(super) fn encode_member(member: &Member) -> wire::CoordinatedMember {
             .assignor
             .map(|assignor| assignor.name().to_owned())
             .unwrap_or_default(),
+        tasks: None,
         topic_ids: member.topics.iter().map(|id| encode_topic(*id)).collect(),
     }
 }

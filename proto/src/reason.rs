@@ -195,7 +195,7 @@ reasons! {
     UnreleasedInstanceId "UNRELEASED_INSTANCE_ID" FailedPrecondition Yes None
         "The member that used this instance id has not left yet."
     UnsupportedAssignor "UNSUPPORTED_ASSIGNOR" InvalidArgument No None
-        "No such server-side assignor; use uniform or range."
+        "No such server-side assignor; use uniform, range or task."
     InvalidSessionTimeout "INVALID_SESSION_TIMEOUT" InvalidArgument No None
         "The session timeout is outside the bounds of the broker."
     OffsetMetadataTooLarge "OFFSET_METADATA_TOO_LARGE" ResourceExhausted No None
@@ -206,6 +206,31 @@ reasons! {
         "The classic group is in another generation than the member; join again."
     RebalanceInProgress "REBALANCE_IN_PROGRESS" FailedPrecondition No None
         "The classic group is rebalancing; join again."
+
+    // Transactions.
+    ConcurrentTransactions "CONCURRENT_TRANSACTIONS" Unavailable Yes None
+        "The producer's previous transaction is still being completed; try again."
+    ProducerFenced "PRODUCER_FENCED" FailedPrecondition No None
+        "The producer's epoch is over: a newer producer took over, or the coordinator aborted its \
+         transaction."
+    TransactionAbortable "TRANSACTION_ABORTABLE" Aborted No None
+        "The transaction cannot commit; abort it and run it again."
+    InvalidTxnState "INVALID_TXN_STATE" FailedPrecondition No None
+        "The request does not fit the state of the transaction; the message says why."
+    InvalidProducerIdMapping "INVALID_PRODUCER_ID_MAPPING" FailedPrecondition No None
+        "The producer id does not belong to this transactional id, or has expired; initialize the \
+         producer again."
+    InvalidTransactionTimeout "INVALID_TRANSACTION_TIMEOUT" InvalidArgument No None
+        "The transaction timeout is outside the bounds of the broker."
+    TransactionalIdNotFound "TRANSACTIONAL_ID_NOT_FOUND" NotFound No None
+        "The coordinator knows no such transactional id or member."
+    TransactionalIdAuthorizationFailed "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"
+        PermissionDenied No None
+        "The principal may not use the transactional id."
+    TransactionCoordinatorFenced "TRANSACTION_COORDINATOR_FENCED" FailedPrecondition No None
+        "A newer coordinator has taken over the transaction."
+    UnstableOffsetCommit "UNSTABLE_OFFSET_COMMIT" Unavailable Yes None
+        "A transaction that commits this offset is not complete yet; try again."
 }
 
 impl Reason {

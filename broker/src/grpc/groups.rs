@@ -103,6 +103,7 @@ impl GroupsService for Groups {
             heartbeat_interval_ms: membership.heartbeat_interval_ms,
             assignment,
             session_timeout_ms: membership.session_timeout_ms,
+            ..Default::default()
         }))
     }
 

@@ -367,6 +367,7 @@ mod tests {
                     records: vec![record.clone(), record],
                 })),
             }],
+            ..Default::default()
         }
     }
 

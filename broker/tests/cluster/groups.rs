@@ -113,6 +113,7 @@ async fn members_and_commits_outlive_any_one_broker() {
         subscription: Some(v1::Subscription {
             topics: vec!["t".to_owned()],
             topic_regex: String::new(),
+            ..Default::default()
         }),
         session_timeout_ms: 600_000,
         ..Default::default()

@@ -158,6 +158,7 @@ async fn refuse_all(rows: Vec<Row>) {
             partition: Some(named("t", 0)),
             before_offset: Some(1),
         }],
+        ..Default::default()
     };
     broker.admin().trim_partitions(trim).await.unwrap();
     let good = GoodTraffic::start(&broker).await;
@@ -436,6 +437,7 @@ async fn produce_refuses_requests_that_make_no_sense() {
             correlation_id: 1,
             item: good_items(1).pop(),
         }],
+        ..Default::default()
     };
     let slow = v1::ProduceRequest {
         timeout_ms: u32::MAX,
@@ -456,6 +458,7 @@ async fn produce_refuses_requests_that_make_no_sense() {
     };
     let transactional = v1::InitProducerIdRequest {
         transactional_id: "x".to_owned(),
+        ..Default::default()
     };
     let no_records = Payload::Records(v1::Records::default());
     let unknown = Reason::UnknownTopicOrPartition;
@@ -677,11 +680,13 @@ async fn offset_and_metadata_requests_are_limited() {
                 partition,
                 spec: Some(v1::OffsetSpec { spec }),
             }],
+            ..Default::default()
         })
     };
     let t = || Some(named("t", 0));
     let many_items = v1::ListOffsetsRequest {
         items: vec![v1::ListOffsetsItem::default(); 11],
+        ..Default::default()
     };
     let latest = || Some(Spec::Latest(v1::LatestOffset {}));
     let names = vec!["t".to_owned(); 11];
@@ -845,12 +850,14 @@ async fn topics_are_not_changed_by_requests_that_do_not_fit_them() {
                 .collect(),
             unset: unset.iter().map(|key| (*key).to_owned()).collect(),
             validate_only: false,
+            ..Default::default()
         })
     };
     let delete = |name: &str, id: &[u8]| {
         Ask::DeleteTopic(v1::DeleteTopicRequest {
             name: name.to_owned(),
             topic_id: Bytes::copy_from_slice(id),
+            ..Default::default()
         })
     };
     let add = |name: &str, total_partitions| {
@@ -1150,6 +1157,7 @@ async fn trims_stay_within_the_log() {
                     before_offset,
                 })
                 .collect(),
+            ..Default::default()
         })
     };
     let t = || Some(named("t", 0));

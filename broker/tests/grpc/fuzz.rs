@@ -74,6 +74,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
                         partitions: vec![fetch_from("fuzzed", 0, 0)],
                         format: 0,
                         allow_follower: false,
+                        ..Default::default()
                     },
                 )),
             }
@@ -88,6 +89,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
                         spec: Some(v1::offset_spec::Spec::TimestampMs(1_500)),
                     }),
                 }],
+                ..Default::default()
             }
             .encode_to_vec(),
         ),
@@ -124,6 +126,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             v1::DeleteTopicRequest {
                 name: "absent".to_owned(),
                 topic_id: vec![7; 16].into(),
+                ..Default::default()
             }
             .encode_to_vec(),
         ),
@@ -144,6 +147,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
                     partition: Some(named("fuzzed", 0)),
                     before_offset: Some(0),
                 }],
+                ..Default::default()
             }
             .encode_to_vec(),
         ),
@@ -155,6 +159,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
                 subscription: Some(v1::Subscription {
                     topics: vec![fuzzed()],
                     topic_regex: "f.*".to_owned(),
+                    ..Default::default()
                 }),
                 session_timeout_ms: 5_000,
                 ..Default::default()

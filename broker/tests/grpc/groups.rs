@@ -51,6 +51,7 @@ impl<'a> Member<'a> {
             subscription: joins.then(|| v1::Subscription {
                 topics: vec!["t".to_owned()],
                 topic_regex: String::new(),
+                ..Default::default()
             }),
             ..Default::default()
         }
@@ -365,6 +366,7 @@ fn bad_heartbeats() -> Vec<(&'static str, Reason, v1::HeartbeatRequest)> {
         subscription: Some(v1::Subscription {
             topics: vec!["t".to_owned()],
             topic_regex: String::new(),
+            ..Default::default()
         }),
         ..Default::default()
     };

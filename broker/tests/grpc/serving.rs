@@ -113,6 +113,7 @@ async fn a_waiting_fetch_wakes_up_when_records_come() {
         max_wait_ms: 30_000,
         format: v1::RecordFormat::Records.into(),
         allow_follower: false,
+        ..Default::default()
     };
     let began = Instant::now();
     let (fetched, _) = tokio::join!(broker.fetch(request), async {
@@ -135,6 +136,7 @@ async fn a_fetch_without_records_answers_when_its_time_is_up() {
         max_wait_ms: 50,
         format: v1::RecordFormat::Records.into(),
         allow_follower: false,
+        ..Default::default()
     };
     let began = Instant::now();
     let fetched = broker.fetch(request(1, 1)).await.unwrap();
@@ -252,6 +254,7 @@ async fn topics_live_from_create_to_delete() {
     let delete = v1::DeleteTopicRequest {
         name: "t".to_owned(),
         topic_id: first_id.clone(),
+        ..Default::default()
     };
     let deleted = admin.delete_topic(delete).await.unwrap().into_inner();
     assert_eq!(deleted.topic_id, first_id);
@@ -278,6 +281,7 @@ async fn trimmed_records_are_gone_also_after_a_restart() {
             partition: Some(named("t", 0)),
             before_offset: Some(2),
         }],
+        ..Default::default()
     };
     let trimmed = broker
         .admin()

@@ -50,6 +50,7 @@ fn assign(assignment_id: u64, partitions: Vec<v1::FetchPartition>) -> Asked {
         partitions,
         format: v1::RecordFormat::Records.into(),
         allow_follower: false,
+        ..Default::default()
     })
 }
 
@@ -166,6 +167,7 @@ async fn messages_that_make_no_sense_end_the_subscription() {
         partitions: Vec::new(),
         format: v1::RecordFormat::Batches.into(),
         allow_follower: false,
+        ..Default::default()
     });
     let cases = [
         ("credit first", vec![credit(1)], Reason::InvalidRequest),

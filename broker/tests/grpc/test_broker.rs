@@ -228,6 +228,7 @@ impl TestBroker {
                 partition: Some(named(topic, partition)),
                 spec: Some(v1::OffsetSpec { spec: Some(spec) }),
             }],
+            ..Default::default()
         };
         let response = self
             .offsets()

@@ -123,6 +123,7 @@ fn request(ask: Ask) -> v1::SubscribeRequest {
             partitions: reads.iter().map(fetch_partition).collect(),
             format: v1::RecordFormat::Batches.into(),
             allow_follower,
+            ..Default::default()
         }),
         Ask::Credit { bytes } => Asked::Credit(v1::SubscribeCredit { bytes }),
     };

@@ -167,11 +167,13 @@ impl Membership {
             subscription: joins.then(|| v1::Subscription {
                 topics: settings.topics.iter().cloned().collect(),
                 topic_regex: settings.topic_regex.clone(),
+                ..Default::default()
             }),
             assignor: settings.assignor.clone(),
             owned: by_topic(self.owned.values()),
             paused: by_topic(self.paused.iter().filter_map(|key| self.owned.get(key))),
             max_wait_ms: if waits { millis(self.interval) } else { 0 },
+            ..Default::default()
         }
     }
 
@@ -319,6 +321,7 @@ mod tests {
                     partitions: partitions.to_vec(),
                 }],
             }),
+            ..Default::default()
         }
     }
 

@@ -408,6 +408,7 @@ impl Requests {
                 acks: self.acks.into(),
                 timeout_ms: self.timeout_ms,
                 items: Vec::new(),
+                ..Default::default()
             };
             (request, 0)
         };

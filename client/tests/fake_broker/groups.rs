@@ -57,6 +57,7 @@ impl GroupsService for Service {
                 partitions: group.assigned.clone(),
             }),
             session_timeout_ms: INTERVAL_MS,
+            ..Default::default()
         }))
     }
 

@@ -175,6 +175,27 @@ impl BatchBuilder {
         compressor: &mut Compressor,
         producer: Option<ProducerStamp>,
     ) -> Result<Bytes, Error> {
+        self.encode(compressor, producer, false)
+    }
+
+    /// The same, as a part of the transaction of `producer`.
+    ///
+    /// # Errors
+    /// As [`BatchBuilder::finish`].
+    pub fn finish_transactional(
+        &mut self,
+        compressor: &mut Compressor,
+        producer: ProducerStamp,
+    ) -> Result<Bytes, Error> {
+        self.encode(compressor, Some(producer), true)
+    }
+
+    fn encode(
+        &mut self,
+        compressor: &mut Compressor,
+        producer: Option<ProducerStamp>,
+        transactional: bool,
+    ) -> Result<Bytes, Error> {
         let record_count = std::mem::take(&mut self.record_count);
         if record_count == 0 {
             return Err(Error::Empty { found: 0 });
@@ -197,7 +218,7 @@ impl BatchBuilder {
             crc: 0,
             compression: compressor.codec(),
             timestamp_type: TimestampType::CreateTime,
-            transactional: false,
+            transactional,
             control: false,
             delete_horizon: false,
             base_timestamp_ms: self.base_timestamp_ms,

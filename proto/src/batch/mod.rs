@@ -40,7 +40,7 @@ pub use header::{
 };
 pub use iterate::{BadBatch, Headers, Record, Records};
 pub use normalize::normalize;
-pub use patch::{set_log_append_time, set_position, set_producer};
+pub use patch::{set_log_append_time, set_position, set_producer, set_transactional};
 pub use readable::{check_max_timestamp, check_readable};
 pub use record::{Header, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem};
 pub use validate::{Limits, validate};

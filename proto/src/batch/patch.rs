@@ -42,6 +42,17 @@ pub fn set_producer(batch: &mut [u8], producer: Option<ProducerStamp>) -> Result
     rewrite(batch, |header| header.producer = producer)
 }
 
+/// Makes a whole batch part of the transaction of `producer`, and recomputes the checksum.
+///
+/// # Errors
+/// The header's error; the batch is then unchanged.
+pub fn set_transactional(batch: &mut [u8], producer: ProducerStamp) -> Result<(), Error> {
+    rewrite(batch, |header| {
+        header.producer = Some(producer);
+        header.transactional = true;
+    })
+}
+
 pub(super) fn rewrite(
     batch: &mut [u8],
     change: impl FnOnce(&mut BatchHeader),

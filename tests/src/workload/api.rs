@@ -148,6 +148,7 @@ impl Api {
             acks: v1::Acks::Quorum.into(),
             timeout_ms: 0,
             items,
+            ..Default::default()
         };
         let answer = self.call(client.produce(request)).await?;
         assert_eq!(answer.outcomes.len(), sent, "one outcome per item");
@@ -218,6 +219,7 @@ impl Api {
                 partition: Some(named(place)),
                 spec: Some(v1::OffsetSpec { spec: Some(spec) }),
             }],
+            ..Default::default()
         };
         let answer = self.call(client.list_offsets(request)).await?;
         let listed = answer.offsets.into_iter().next().expect("one answer");
@@ -329,6 +331,7 @@ impl Api {
                 partition: Some(named(place)),
                 before_offset: Some(before.0),
             }],
+            ..Default::default()
         };
         let answer = self.call(client.trim_partitions(request)).await?;
         let outcome = answer.outcomes.into_iter().next().expect("one outcome");

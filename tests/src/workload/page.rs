@@ -29,6 +29,7 @@ pub(super) async fn read_page(
         max_wait_ms,
         format: format.into(),
         allow_follower: false,
+        ..Default::default()
     };
     let outcome = match api.fetch(request).await {
         Ok(mut answer) => match answer.partitions.pop() {

@@ -133,6 +133,7 @@ impl Reader {
                 .collect(),
             format: v1::RecordFormat::Batches.into(),
             allow_follower: false,
+            ..Default::default()
         };
         let began = self.shared.history.note(|ledger| ledger.now());
         for request in [

@@ -302,5 +302,6 @@ fn request(items: Vec<v1::ProduceStreamItem>) -> v1::ProduceStreamRequest {
         acks: v1::Acks::Quorum.into(),
         timeout_ms: 0,
         items,
+        ..Default::default()
     }
 }

@@ -60,6 +60,7 @@ fn served(scene: &Scene, broker: u32, place: Place, upto: Offset) -> Result<Vec<
             max_wait_ms: 0,
             format: v1::RecordFormat::Batches.into(),
             allow_follower: true,
+            ..Default::default()
         };
         let answer = scene.runtime.block_on(api.fetch(request))?;
         let fetched = answer.partitions.into_iter().next().unwrap();

@@ -149,6 +149,7 @@ impl Groups {
             subscription: Some(v1::Subscription {
                 topics: member.subscription.names.into_iter().collect(),
                 topic_regex: member.subscription.regex.unwrap_or_default(),
+                ..Default::default()
             }),
             assigned: self.name_partitions(&member.assigned),
             revoking: self.name_partitions(&member.revoking),
