@@ -56,6 +56,7 @@
 
 mod access;
 mod api_error;
+mod audit;
 mod budget;
 mod clients;
 mod cluster;

@@ -92,6 +92,8 @@ reasons! {
         "A rule of the cluster forbids this."
     AuthenticationFailed "AUTHENTICATION_FAILED" Unauthenticated No None
         "The client is not authenticated; check the credentials."
+    SessionExpired "SESSION_EXPIRED" Unavailable Yes Unknown
+        "The login has ended, or the broker no longer knows it; log in again and repeat the call."
     TopicAuthorizationFailed "TOPIC_AUTHORIZATION_FAILED" PermissionDenied No None
         "The principal may not do this with the topic."
     GroupAuthorizationFailed "GROUP_AUTHORIZATION_FAILED" PermissionDenied No None
@@ -359,6 +361,7 @@ mod tests {
                 "UNKNOWN_SERVER_ERROR",
                 "NETWORK_EXCEPTION",
                 "REQUEST_TIMED_OUT",
+                "SESSION_EXPIRED",
                 "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
                 "DUPLICATE_SEQUENCE_NUMBER",
                 "STORAGE_ERROR",

@@ -11,6 +11,7 @@ use serde_json::Value;
 const CRATE_EDGES: &[(&str, &[&str])] = &[
     ("highwater-proto", &[]),
     ("highwater-storage", &[]),
+    ("highwater-auth", &[]),
     ("highwater-kafka", &[]),
     ("highwater-testscript", &[]),
     (
@@ -53,6 +54,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-broker",
         &[
+            "highwater-auth",
             "highwater-kafka",
             "highwater-topic",
             "highwater-partition",
@@ -64,7 +66,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-testscript",
         ],
     ),
-    ("highwater-client", &["highwater-proto"]),
+    ("highwater-client", &["highwater-auth", "highwater-proto"]),
     ("highwater-diagnosis", &["highwater-client"]),
     ("highwater-terminal", &[]),
     (
@@ -73,11 +75,17 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "highwater-mirror",
-        &["highwater-client", "highwater-kafka", "highwater-proto"],
+        &[
+            "highwater-auth",
+            "highwater-client",
+            "highwater-kafka",
+            "highwater-proto",
+        ],
     ),
     (
         "highwater-cli",
         &[
+            "highwater-auth",
             "highwater-bench",
             "highwater-broker",
             "highwater-client",
@@ -102,6 +110,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
 /// [`EVERYBODYS`]. With `HIGHWATER_UPDATE_DOCS=1` the table in ARCHITECTURE.md is written from
 /// here.
 const MODULES: &[(&str, &[&str])] = &[
+    ("audit", &[]),
     ("clients", &[]),
     ("access", &[]),
     ("budget", &[]),
@@ -218,12 +227,16 @@ const MODULES: &[(&str, &[&str])] = &[
 const MACHINES: &[&str] = &["controller", "coordinator", "partition"];
 
 /// Small modules that all may use.
-const EVERYBODYS: &[&str] = &["access", "budget", "clients", "open_files"];
+const EVERYBODYS: &[&str] = &["access", "audit", "budget", "clients", "open_files"];
 
 /// Files and folders that hold rules only.
 const PURE: &[&str] = &[
     "proto/src",
     "kafka/src",
+    "auth/src/certificate.rs",
+    "auth/src/jwt/",
+    "auth/src/sasl.rs",
+    "auth/src/scram/",
     "storage/src/frame.rs",
     "storage/src/ids.rs",
     "consensus/src/catch_up_scheduler.rs",
@@ -317,7 +330,6 @@ const PURE: &[&str] = &[
     "bench/src/window.rs",
     "mirror/src/checkpoint.rs",
     "mirror/src/kafka/committed.rs",
-    "mirror/src/kafka/scram.rs",
     "mirror/src/offset_map.rs",
     "mirror/src/repack.rs",
     "cli/src/command/consume_group/reader.rs",

@@ -44,6 +44,8 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
     ("/highwater.v1.AdminService/DeleteTopic", Topic(Delete)),
     ("/highwater.v1.AdminService/DescribeTopic", Topic(Describe)),
     ("/highwater.v1.AdminService/TrimPartitions", Topic(Delete)),
+    ("/highwater.v1.AuthService/Login", Open),
+    ("/highwater.v1.AuthService/WhoAmI", Open),
     ("/highwater.v1.ClockService/TrustClock", Cluster(Alter)),
     (
         "/highwater.v1.ClusterService/DescribeCluster",

@@ -7,6 +7,7 @@
 //!
 //! `docs/configuration.md` is generated from the declarations in here.
 
+mod auth;
 mod check;
 mod cluster;
 mod effective;
@@ -25,6 +26,8 @@ mod upkeep;
 
 use std::path::PathBuf;
 
+pub(crate) use auth::AuthMethod;
+pub use auth::{AuditConfig, AuthConfig, TokenConfig};
 pub use cluster::{ClusterConfig, Seed};
 pub use effective::Effective;
 pub use error::{Error, Problem, Source};
@@ -67,6 +70,10 @@ settings! {
         pub otlp: OtlpConfig = OtlpConfig::default();
         /// Where and how it listens.
         pub server: ServerConfig = ServerConfig::default();
+        /// How clients log in, on every listener for clients.
+        pub auth: AuthConfig = AuthConfig::default();
+        /// The record of logins, refusals and changes.
+        pub audit: AuditConfig = AuditConfig::default();
         /// Limits that all requests share.
         pub requests: RequestsConfig = RequestsConfig::default();
         /// Limits of produce requests and streams.
@@ -119,6 +126,7 @@ impl Config {
             let reason = "Kafka's clients know ids up to 2147483647: unset server.kafka.address";
             check.wrong("broker_id", self.broker_id, reason.to_owned());
         }
+        self.auth.check(check, &self.server);
         self.requests.check(check);
         self.produce.check(check, &self.requests);
         self.fetch.check(check, &self.requests);

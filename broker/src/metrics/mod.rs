@@ -6,6 +6,7 @@
 
 mod buckets;
 mod catalog;
+mod logins;
 mod peers;
 mod records;
 mod requests;
@@ -15,6 +16,7 @@ use crate::raft::Instruments;
 pub(crate) use catalog::Catalog;
 #[cfg(test)]
 pub(crate) use catalog::Entry;
+pub(crate) use logins::Logins;
 pub(crate) use peers::Peers;
 pub(crate) use records::Records;
 pub(crate) use requests::{OpenStream, Requests};
@@ -30,6 +32,8 @@ pub(crate) struct Metrics {
     pub(crate) raft: Instruments,
     /// The other brokers.
     pub(crate) peers: Peers,
+    /// Logins and the audit log.
+    pub(crate) logins: Logins,
 }
 
 impl Metrics {
@@ -44,6 +48,7 @@ impl Metrics {
             records,
             raft,
             peers,
+            logins: Logins::new(catalog),
         }
     }
 }

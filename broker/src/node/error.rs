@@ -15,6 +15,16 @@ pub enum Error {
     /// Certificates or keys cannot be used.
     #[error(transparent)]
     Tls(#[from] tls::Error),
+    /// A file that the configuration names cannot be used.
+    #[error("cannot use {path} ({key}): {source}")]
+    File {
+        /// The key that names it.
+        key: &'static str,
+        /// Its path.
+        path: String,
+        /// What is wrong with it.
+        source: std::io::Error,
+    },
     /// A listener cannot be bound.
     #[error(transparent)]
     Listen(std::io::Error),
@@ -91,6 +101,11 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn file(key: &'static str, path: &std::path::Path, source: std::io::Error) -> Self {
+        let path = path.display().to_string();
+        Self::File { key, path, source }
+    }
+
     /// The cluster has removed the broker with this configuration.
     pub(crate) fn removed(config: &Config) -> Self {
         let data_dir = config.data_dir.display().to_string();

@@ -19,6 +19,7 @@ use super::builder::{BrokerBuilder, Ports};
 use super::connector::Connector;
 use super::listeners::{self, ClientListeners, Listeners};
 use super::services::Services;
+use crate::audit::Audit;
 use crate::budget::Budget;
 use crate::cluster::Partitions;
 use crate::config::Config;
@@ -108,6 +109,7 @@ impl Broker {
         let addresses = listeners.addresses;
         let mut catalog = Catalog::default();
         let (schema, metrics) = methods(&mut catalog);
+        let audit = open_audit(&config, &clock, &metrics)?;
         let readiness = Readiness::default();
         let pages = Arc::new(Pages::new(readiness.clone(), catalog));
         let mut servers =
@@ -138,6 +140,7 @@ impl Broker {
             config: &config,
             node: &node,
             metrics,
+            audit,
             schema,
             clock,
             readiness: &readiness,
@@ -258,6 +261,12 @@ fn methods(catalog: &mut Catalog) -> (Schema, Arc<Metrics>) {
     (schema, Arc::new(Metrics::new(catalog, &names)))
 }
 
+fn open_audit(config: &Config, clock: &Clock, metrics: &Metrics) -> Result<Audit, Error> {
+    let (file, dropped) = (&config.audit.file, metrics.logins.audit_dropped.clone());
+    Audit::open(file, config.audit.allowed, clock.clone(), dropped)
+        .map_err(|error| Error::file("audit.file", file, error))
+}
+
 /// This broker's entry in the cluster.
 fn entry(
     config: &Config,
@@ -309,6 +318,7 @@ struct Opening<'a> {
     config: &'a Arc<Config>,
     node: &'a Node,
     metrics: Arc<Metrics>,
+    audit: Audit,
     schema: Schema,
     clock: Clock,
     readiness: &'a Readiness,
@@ -349,6 +359,7 @@ impl Opening<'_> {
             budget: &budget,
             clients: listeners.connected,
             metrics: &self.metrics,
+            audit: self.audit.clone(),
             clock: self.clock,
             stop: self.stop,
         };
@@ -369,7 +380,11 @@ impl Opening<'_> {
         };
         self.pages.complete(sources, lags);
         let stall_timeout = Duration::from_millis(u64::from(config.server.stall_timeout_ms));
-        let watching = tokio::spawn(stalls.clone().run(stall_timeout, self.abort.clone()));
+        let watching = stalls.clone().run(stall_timeout, self.abort.clone());
+        let auditing = self.audit.run(self.abort.clone());
+        let watching = tokio::spawn(async move {
+            tokio::join!(watching, auditing);
+        });
         let gate = GateLayer::new(
             self.schema,
             budget,

@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
+use crate::audit::Audit;
 use crate::budget::Budget;
 use crate::clients::Clients;
 use crate::cluster::{Partitions, ProducerIds};
@@ -26,6 +27,7 @@ pub(super) struct Services<'a> {
     pub(super) budget: &'a Budget,
     pub(super) clients: Clients,
     pub(super) metrics: &'a Arc<Metrics>,
+    pub(super) audit: Audit,
     pub(super) clock: Clock,
     /// Cancelled when the broker stops.
     pub(super) stop: &'a CancellationToken,

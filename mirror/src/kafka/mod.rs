@@ -7,7 +7,6 @@ mod groups;
 mod records;
 mod response;
 mod sasl;
-mod scram;
 mod tls;
 mod topics;
 

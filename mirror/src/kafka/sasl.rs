@@ -2,13 +2,13 @@
 
 use std::str::FromStr;
 
+use bytes::Bytes;
+use highwater_auth::{Malformed, Secret, sasl, scram};
 use highwater_kafka::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use highwater_kafka::{ApiKey, ErrorCode};
-use uuid::Uuid;
 
 use super::connection::Connection;
 use super::response::check;
-use super::scram::{self, Scram};
 use crate::{Error, Result};
 
 /// A login. It has no `Debug`, which would show the password.
@@ -56,23 +56,23 @@ impl FromStr for Mechanism {
 impl Sasl {
     pub(super) async fn log_in(&self, connection: &mut Connection) -> Result<()> {
         self.choose_mechanism(connection).await?;
+        let password = Secret::from(self.password.as_str());
         let hash = match self.mechanism {
             Mechanism::Plain => {
-                let message = format!("\0{}\0{}", self.user, self.password);
-                return authenticate(connection, message).await.map(drop);
+                let message = sasl::encode_plain(&self.user, &password);
+                return authenticate(connection, message.expose()).await.map(drop);
             }
-            Mechanism::ScramSha256 => &scram::SHA_256,
-            Mechanism::ScramSha512 => &scram::SHA_512,
+            Mechanism::ScramSha256 => scram::Hash::Sha256,
+            Mechanism::ScramSha512 => scram::Hash::Sha512,
         };
-        let scram = Scram::new(hash, &self.user, Uuid::new_v4().simple().to_string());
-        let challenge = authenticate(connection, scram.first_message()).await?;
-        let (proof, expected) = scram.respond(&challenge, &self.password)?;
-        let signature = authenticate(connection, proof).await?;
-        if signature.split(',').next() != Some(&expected) {
-            let problem = "the Kafka broker did not prove that it knows the password";
-            return Err(Error::permanent(problem));
-        }
-        Ok(())
+        let invalid = |Malformed(problem)| Error::permanent(problem);
+        let client = scram::Client::new(hash, &self.user, Secret::random().expose());
+        let challenge = authenticate(connection, &client.first_message()).await?;
+        let challenge = client.challenge(&challenge).map_err(invalid)?;
+        let salted = hash.salted_password(&password, &challenge.salt, challenge.iterations);
+        let (proof, expected) = client.respond(&challenge, &salted);
+        let signature = authenticate(connection, &proof).await?;
+        expected.check(&signature).map_err(invalid)
     }
 
     async fn choose_mechanism(&self, connection: &mut Connection) -> Result<()> {
@@ -93,12 +93,12 @@ impl Sasl {
     }
 }
 
-async fn authenticate(connection: &mut Connection, message: String) -> Result<String> {
+async fn authenticate(connection: &mut Connection, message: &str) -> Result<Bytes> {
     let request = SaslAuthenticateRequest {
-        auth_bytes: message.into(),
+        auth_bytes: message.to_owned().into(),
     };
     let response = connection.ask(0..=2, &request).await?;
     check(response.error_code, response.error_message.as_deref())
         .map_err(|error| error.remedy("check the user and the password"))?;
-    Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
+    Ok(response.auth_bytes)
 }

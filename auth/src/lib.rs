@@ -1,0 +1,20 @@
+//! How a client proves who it is: the SASL mechanisms, tokens, and names from certificates.
+//!
+//! Brokers and clients share this code. Times, nonces and keys are arguments; only [`Secret`] reads
+//! files and draws random numbers.
+//!
+//! Left out: channel binding, which Kafka's clients do not offer, and Kerberos.
+
+#[cfg(feature = "server")]
+pub mod certificate;
+#[cfg(feature = "server")]
+pub mod jwt;
+pub mod sasl;
+pub mod scram;
+mod secret;
+
+pub use sasl::{Malformed, Mechanism};
+pub use secret::Secret;
+
+/// The socket in a broker's data directory, at which the broker's own user is an administrator.
+pub const LOCAL_SOCKET: &str = "admin.sock";
