@@ -82,6 +82,11 @@ impl Caller {
         Self { client, ..self }
     }
 
+    /// A reference to its connection that dangles once that is closed.
+    pub(crate) fn connection(&self) -> Option<std::sync::Weak<Client>> {
+        self.client.as_ref().map(Arc::downgrade)
+    }
+
     /// Its connection.
     pub(crate) fn client(&self) -> Option<&Client> {
         self.client.as_deref()

@@ -112,6 +112,8 @@ causes! {
     OpaqueProtocol = "opaque_protocol", Moving;
     /// Its static member left and may be back.
     StaticMemberAway = "static_member_away", Waiting;
+    /// Several processes read it under one member id.
+    MemberIdShared = "member_id_shared", Stuck;
     /// Its member is not heard.
     MemberSilent = "member_silent", Waiting;
     /// Its member has paused it.

@@ -103,6 +103,8 @@ pub(crate) struct MemberFacts {
     pub(crate) regex: Option<String>,
     /// It left and may be back.
     pub(crate) is_away: bool,
+    /// Several connections use its id.
+    pub(crate) id_is_shared: bool,
     pub(crate) assigned: BTreeSet<Place>,
     pub(crate) revoking: BTreeSet<Place>,
     pub(crate) target: BTreeSet<Place>,

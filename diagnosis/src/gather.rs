@@ -374,6 +374,7 @@ impl From<GroupMember> for MemberFacts {
             topics: subscription.topics.into_iter().collect(),
             regex: some(subscription.topic_regex),
             is_away,
+            id_is_shared: member.id_is_shared,
             assigned: places(&member.assigned),
             revoking: places(&member.revoking),
             target: places(&member.target),

@@ -278,6 +278,14 @@ impl<'a> Case<'a> {
         if owner.is_away {
             return self.explain_away(owner);
         }
+        if owner.id_is_shared {
+            let why = format!(
+                "{} owns it, and several connections use that member id, so each of them \
+                 processes every record; draw a random UUID as the member id of each process",
+                owner.name()
+            );
+            return Verdict::new(Cause::MemberIdShared, why);
+        }
         let silent_ms = owner.heard_ms_ago.unwrap_or(0);
         if silent_ms > owner.session_timeout_ms / SILENT_PART_OF_SESSION {
             let left = owner.session_ends_in_ms.unwrap_or(0);

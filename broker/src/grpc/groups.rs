@@ -14,6 +14,10 @@ use super::encode::item_error;
 use crate::metrics::Metrics;
 use crate::ops::{self, Asker, Dialect, Heartbeat, OffsetToCommit, Subscription, within};
 
+/// What each connection is told that shares its member id with another one.
+const SHARED_ID: &str = "another connection uses this member id, so both read the same partitions \
+    and records are processed twice; draw a random UUID as the member id of each process";
+
 /// The groups service.
 #[derive(Clone)]
 pub(crate) struct Groups {
@@ -98,7 +102,10 @@ impl GroupsService for Groups {
         let assignment = membership.assignment.map(|partitions| v1::Assignment {
             partitions: self.name_partitions(&partitions),
         });
+        let (group, member) = (request.group_id.into(), request.member_id.into());
+        let warning = self.groups.is_id_shared(&group, &member).then_some(SHARED_ID);
         Ok(Response::new(v1::HeartbeatResponse {
+            warning: warning.unwrap_or_default().to_owned(),
             member_epoch: membership.epoch,
             heartbeat_interval_ms: membership.heartbeat_interval_ms,
             assignment,

@@ -6,6 +6,8 @@
 //! than one that was committed.
 
 mod classic;
+mod connections;
+mod identity;
 mod intake;
 mod unchecked_commit;
 
@@ -30,6 +32,7 @@ use crate::coordinator::{
     HeartbeatKind, Subscription,
 };
 
+use connections::MemberConnections;
 pub(crate) use intake::{client_host, is_about_regex};
 pub(crate) use unchecked_commit::OffsetChange;
 
@@ -41,6 +44,7 @@ const ANSWER_TIME: Duration = Duration::from_millis(100);
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
     pub(crate) coordination: Arc<Coordination>,
+    pub(crate) connections: MemberConnections,
     pub(crate) stop: CancellationToken,
 }
 
@@ -170,10 +174,7 @@ impl Groups {
         for topic in topics {
             caller.may(Permission::Read, Resource::Topic(topic))?;
         }
-        let heartbeat_interval_ms = config
-            .heartbeat_interval_ms
-            .min(heartbeat.session_timeout_ms / 3)
-            .max(1);
+        let heartbeat_interval_ms = self.heartbeat_interval_ms(heartbeat.session_timeout_ms);
         let wait = beat.max_wait_ms.min(heartbeat_interval_ms);
         let mut answer_by = Instant::now() + Duration::from_millis(u64::from(wait));
         if let Some(deadline) = caller.deadline() {
@@ -181,11 +182,8 @@ impl Groups {
         }
         let place = coordinators.place_of(&group).await?;
         let watch = place.coordinator.view.watch(&group);
+        let mut response = self.admit(caller, &place, &heartbeat, beat.bytes).await?;
         loop {
-            heartbeat.catalog = self.coordination.catalog();
-            heartbeat.at = self.coordination.now();
-            let command = Command::Heartbeat(Box::new(heartbeat.clone()));
-            let response = coordinators.ask(&place, command, beat.bytes).await?;
             let coordinator::Response::Member {
                 epoch,
                 assignment,
@@ -222,7 +220,26 @@ impl Groups {
                     is_settled,
                 });
             }
+            response = self.pass_on(&place, heartbeat.clone(), beat.bytes).await?;
         }
+    }
+
+    fn heartbeat_interval_ms(&self, session_timeout_ms: u32) -> u32 {
+        let configured = self.config().heartbeat_interval_ms;
+        configured.min(session_timeout_ms / 3).max(1)
+    }
+
+    /// Hands a heartbeat to the coordinator, with the present time and topics.
+    async fn pass_on(
+        &self,
+        place: &LocalCoordinator,
+        mut heartbeat: coordinator::Heartbeat,
+        bytes: usize,
+    ) -> Result<coordinator::Response, ApiError> {
+        heartbeat.catalog = self.coordination.catalog();
+        heartbeat.at = self.coordination.now();
+        let command = Command::Heartbeat(Box::new(heartbeat));
+        self.coordinators.ask(place, command, bytes).await
     }
 
     /// Commits offsets. Answers for each, in order, whether it was kept.

@@ -68,6 +68,7 @@ impl Services<'_> {
 
     fn groups(&self) -> ops::Groups {
         ops::Groups {
+            connections: Default::default(),
             coordinators: self.coordinators(),
             coordination: Arc::clone(&self.node.coordination),
             stop: self.stop.clone(),

@@ -311,6 +311,7 @@ mod tests {
 
     fn answer(epoch: i64, partitions: Option<&[u32]>) -> v1::HeartbeatResponse {
         v1::HeartbeatResponse {
+            warning: String::new(),
             member_epoch: epoch,
             heartbeat_interval_ms: 3_000,
             session_timeout_ms: 30_000,

@@ -51,6 +51,7 @@ impl GroupsService for Service {
             return Err(removed());
         }
         Ok(Response::new(v1::HeartbeatResponse {
+            warning: String::new(),
             member_epoch: EPOCH,
             heartbeat_interval_ms: INTERVAL_MS,
             assignment: Some(v1::Assignment {

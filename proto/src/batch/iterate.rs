@@ -61,6 +61,12 @@ impl Headers {
         self.clone()
     }
 
+    /// The value of the last header with this key. `None` if there is none, or it has no value.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<Bytes> {
+        self.exact().filter(|(name, _)| name == key).last()?.1
+    }
+
     /// Keys and values as they were sent, also where a key is not UTF-8, leaving these untouched.
     pub fn exact(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + use<> {
         let mut headers = self.clone();
@@ -91,6 +97,15 @@ impl Iterator for Headers {
 }
 
 impl ExactSizeIterator for Headers {}
+
+impl IntoIterator for &Headers {
+    type Item = Header;
+    type IntoIter = Headers;
+
+    fn into_iter(self) -> Headers {
+        self.iter()
+    }
+}
 
 /// The records of one batch, in order. There may be fewer than the batch takes offsets, and none:
 /// whoever has read them goes on at [`BatchHeader::next_offset`]. What a control batch holds are no

@@ -35,6 +35,16 @@ pub struct Header {
     pub value: Option<Bytes>,
 }
 
+impl Header {
+    /// A header with a copy of `value`.
+    pub fn new(key: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
+        Self {
+            key: key.into(),
+            value: Some(Bytes::copy_from_slice(value.as_ref())),
+        }
+    }
+}
+
 /// A record to append to a batch, borrowed from the caller.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NewRecord<'a> {

@@ -1,5 +1,7 @@
 //! What is said of groups, in the messages of the API.
 
+use std::sync::Arc;
+
 use highwater_proto::{TopicIdPartition, v1};
 
 use super::Groups;
@@ -98,7 +100,7 @@ impl Groups {
             members: group
                 .members
                 .into_iter()
-                .map(|member| self.describe_member(member))
+                .map(|member| self.describe_member(&group.id, member))
                 .collect(),
             coordinator_broker_id: self.groups.coordinators.partitions.me().0,
             empty_since_ms: group.empty_since_ms,
@@ -128,7 +130,7 @@ impl Groups {
         }
     }
 
-    fn describe_member(&self, member: MemberView) -> v1::GroupMember {
+    fn describe_member(&self, group: &Arc<str>, member: MemberView) -> v1::GroupMember {
         let state = match member.state {
             MemberState::Stable => v1::MemberState::Stable,
             MemberState::Revoking => v1::MemberState::Revoking,
@@ -137,6 +139,7 @@ impl Groups {
         };
         let paused: Vec<_> = member.paused.iter().map(|one| one.partition).collect();
         v1::GroupMember {
+            id_is_shared: self.groups.is_id_shared(group, &member.id),
             member_id: member.id.to_string(),
             instance_id: member
                 .instance
