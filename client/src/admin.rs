@@ -233,6 +233,19 @@ impl Admin {
         })
     }
 
+    /// Creates a topic unless one of its name exists, and returns whether it did. An existing topic
+    /// keeps its partitions and configs.
+    ///
+    /// # Errors
+    /// As [`Admin::create_topic`], without `TOPIC_ALREADY_EXISTS`.
+    pub async fn ensure_topic(&self, topic: NewTopic) -> Result<bool, Error> {
+        match self.create_topic(topic).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Describes a topic as [`Admin::topic`] does, in the protocol's message. Use it for details
     /// that only the message has.
     ///

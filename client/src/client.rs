@@ -1,23 +1,28 @@
 //! The entry: a connection to a cluster, from which producers, consumers and admins are made.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures::Stream;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::BroadcastStream;
 use tonic::transport::Uri;
 use tower::Service;
 
-use crate::cluster::{Cluster, Settings};
+use crate::cluster::{Cluster, Settings, current_runtime};
 use crate::connector::Custom;
-use crate::{Admin, ConsumerBuilder, Error, ProducerBuilder, Tls};
+use crate::{
+    Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, Statistics, Tls, address,
+};
 
 /// A connection to a cluster, from which producers, consumers and admins are made. Clones share the
 /// connection.
 ///
-/// One client per process is enough. Everything made from it shares its metadata and one network
-/// connection to each broker, except that each producer has its own. A broker accepts 256
-/// concurrent requests on a connection by default (`server.http2.max_concurrent_streams`), and each
-/// consumer needs one or two all the time: with a hundred consumers or more in a process, make
-/// several clients.
+/// One client per process is enough. Everything made from it shares its metadata and its network
+/// connections, except that each producer has its own. It opens further connections as they fill.
+///
+/// A client can be used on any Tokio runtime, and can outlive them. Producers and consumers belong
+/// to the runtime that built them, and return [`Error::Closed`] once it has ended.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) cluster: Arc<Cluster>,
@@ -34,7 +39,8 @@ impl Client {
     /// separated by commas; the client finds the others through them.
     ///
     /// # Errors
-    /// [`Error::Connect`] if none of the addresses can be reached.
+    /// [`Error::Connect`] if none of the addresses can be reached, or [`Error::Config`] if one of
+    /// them is malformed as well. [`ClientBuilder::wait_up_to`] waits for a broker to start.
     pub async fn connect(addresses: &str) -> Result<Self, Error> {
         Self::builder().connect(addresses).await
     }
@@ -43,6 +49,7 @@ impl Client {
     pub fn builder() -> ClientBuilder {
         ClientBuilder {
             settings: Settings::default(),
+            wait: Duration::ZERO,
         }
     }
 
@@ -62,6 +69,39 @@ impl Client {
     pub fn admin(&self) -> Admin {
         Admin::new(Arc::clone(&self.cluster))
     }
+
+    /// What holds up this client's producers and consumers at the moment, for a health probe. It
+    /// makes no request, so a client that has nothing to do does not notice a lost broker.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.cluster.monitor.health()
+    }
+
+    /// Problems as they begin and end, from this call on. They are logged with `tracing` as well.
+    /// A reader that falls 256 events behind misses the oldest.
+    ///
+    /// ```no_run
+    /// # async fn example(client: highwater_client::Client) {
+    /// use futures::StreamExt;
+    ///
+    /// let mut events = client.events();
+    /// while let Some(event) = events.next().await {
+    ///     if let highwater_client::Event::Problem(problem) = event {
+    ///         eprintln!("{problem}");
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn events(&self) -> impl Stream<Item = Event> + Send + Unpin + use<> {
+        BroadcastStream::new(self.cluster.monitor.subscribe()).filter_map(Result::ok)
+    }
+
+    /// Counters for a metrics endpoint. For lag, see [`Consumer::lag`](crate::Consumer::lag) and
+    /// [`GroupConsumer::lag`](crate::GroupConsumer::lag).
+    #[must_use]
+    pub fn statistics(&self) -> Statistics {
+        self.cluster.monitor.statistics()
+    }
 }
 
 /// Settings of a [`Client`].
@@ -69,6 +109,7 @@ impl Client {
 #[must_use]
 pub struct ClientBuilder {
     settings: Settings,
+    wait: Duration,
 }
 
 impl ClientBuilder {
@@ -82,6 +123,13 @@ impl ClientBuilder {
     /// How long a request may take, with connecting and its repetitions; 30 s unless set.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = timeout;
+        self
+    }
+
+    /// Makes [`ClientBuilder::connect`] try again for this long while no broker can be reached, for
+    /// a program that may start before its broker. Unless set, it tries each address once.
+    pub fn wait_up_to(mut self, time: Duration) -> Self {
+        self.wait = time;
         self
     }
 
@@ -116,13 +164,22 @@ impl ClientBuilder {
         if let Some(tls) = &self.settings.tls {
             tls.check()?;
         }
-        let bootstrap: Vec<String> = addresses
-            .split(',')
-            .map(|address| address.trim().to_owned())
-            .filter(|address| !address.is_empty())
-            .collect();
-        let cluster = Cluster::new(bootstrap, self.settings);
-        cluster.refresh(&[]).await?;
+        current_runtime()?;
+        let bootstrap = address::split(addresses)?;
+        let cluster = Cluster::new(bootstrap.clone(), self.settings);
+        let (began_at, mut failures) = (Instant::now(), 0);
+        while let Err(error) = cluster.refresh(&[]).await {
+            if !cluster.monitor.health().is_ok() && !matches!(error, Error::Tls { .. }) {
+                bootstrap.iter().try_for_each(|one| address::check(one))?;
+            }
+            let left = self.wait.saturating_sub(began_at.elapsed());
+            if left.is_zero() || !error.is_retriable() {
+                return Err(error);
+            }
+            failures += 1;
+            let wait = cluster.settings.backoff.wait(failures, rand::random());
+            tokio::time::sleep(wait.min(left)).await;
+        }
         Ok(Client {
             cluster: Arc::new(cluster),
         })

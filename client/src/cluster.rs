@@ -2,25 +2,31 @@
 //! [`asking`].
 
 mod asking;
+mod connections;
+mod heartbeat_thread;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use highwater_proto::{ApiError, Reason, TopicId, is_unsent, v1};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use v1::cluster_service_client::ClusterServiceClient;
 
 use self::asking::is_stranger;
 pub(crate) use self::asking::{Repeat, within};
+use self::connections::Connections;
+pub(crate) use self::connections::{LASTING_CALLS, Slot, current_runtime};
+use self::heartbeat_thread::HeartbeatThread;
 use crate::Error;
 use crate::connector::{Connect, Tcp};
 use crate::coordinator::Coordinators;
 use crate::line::Line;
 use crate::metadata::{Leader, Metadata, Topic};
+use crate::monitor::Monitor;
 use crate::retry::Backoff;
 use crate::tls::{Tls, TlsProblem};
 
@@ -46,6 +52,8 @@ impl Default for Settings {
     }
 }
 
+/// The name under which brokers list this client.
+const USER_AGENT: &str = concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION"));
 /// The largest message taken from a broker, in bytes.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 128 << 20;
 /// What may be on its way to this side of one stream, in bytes: enough to keep a fast link busy.
@@ -80,7 +88,9 @@ pub(crate) struct Cluster {
     bootstrap: Vec<String>,
     pub(crate) settings: Settings,
     metadata: RwLock<Arc<Metadata>>,
-    lines: Mutex<HashMap<String, Line>>,
+    connections: Mutex<Connections>,
+    pub(crate) heartbeat_thread: HeartbeatThread,
+    pub(crate) monitor: Arc<Monitor>,
     /// Addresses where another cluster answered last.
     strangers: Mutex<HashSet<String>>,
     /// Since when others answer and nobody of this cluster does.
@@ -102,7 +112,9 @@ impl Cluster {
             bootstrap,
             settings,
             metadata: RwLock::default(),
-            lines: Mutex::default(),
+            connections: Mutex::default(),
+            heartbeat_thread: HeartbeatThread::default(),
+            monitor: Arc::default(),
             strangers: Mutex::default(),
             replaced_since: Mutex::default(),
             turn: AtomicUsize::new(0),
@@ -121,28 +133,57 @@ impl Cluster {
     pub(crate) async fn connect(&self, address: &str) -> Result<Line, Error> {
         let endpoint = self.endpoint(address)?;
         match self.settings.connector.connect(&endpoint).await {
-            Ok(channel) => Ok(Line::new(address, channel, self.settings.request_timeout)),
-            Err(error) => Err(Cause::of(&error).at(address.to_owned())),
+            Ok(channel) => Ok(self.line(address, channel)),
+            Err(error) => {
+                self.monitor.broker_failed(address, &root_cause(&error));
+                Err(Cause::of(&error).at(address.to_owned()))
+            }
         }
     }
 
     /// The shared connection to an address; established when first used, and again when lost.
     pub(crate) fn channel(&self, address: &str) -> Result<Line, Error> {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(line) = lines.get(address) {
-            return Ok(line.clone());
-        }
-        let endpoint = self.endpoint(address)?;
-        let channel = self.settings.connector.connect_lazy(&endpoint);
-        let line = Line::new(address, channel, self.settings.request_timeout);
-        lines.insert(address.to_owned(), line.clone());
-        Ok(line)
+        self.channel_for(address, &Slot::default())
+    }
+
+    /// The same for a call that lasts. The caller keeps the slot until the call has ended.
+    pub(crate) fn channel_for(&self, address: &str, slot: &Slot) -> Result<Line, Error> {
+        self.connections().line(address, slot, || {
+            let endpoint = self.endpoint(address)?;
+            Ok(self.line(address, self.settings.connector.connect_lazy(&endpoint)))
+        })
+    }
+
+    /// A slot for a stream to the broker at an address.
+    pub(crate) fn stream_slot(&self, address: &str) -> Slot {
+        self.connections()
+            .streams
+            .entry(address.to_owned())
+            .or_default()
+            .take()
+    }
+
+    /// A slot for all heartbeats of a member: brokers expect them on one connection.
+    pub(crate) fn member_slot(&self) -> Slot {
+        self.connections().members.take()
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Connections> {
+        self.connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn line(&self, address: &str, channel: Channel) -> Line {
+        let monitor = Arc::clone(&self.monitor);
+        Line::new(address, channel, self.settings.request_timeout, monitor)
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
         let tls = self.settings.tls.as_ref();
         let scheme = if tls.is_some() { "https" } else { "http" };
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
+            .and_then(|endpoint| endpoint.user_agent(USER_AGENT))
             .map_err(|error| Error::config("address", format!("{address:?}: {error}")))?;
         if let Some(tls) = tls {
             endpoint = endpoint
@@ -483,7 +524,7 @@ impl Cause {
 
 /// What the last error of a chain says, such as "Connection refused": those before it say only who
 /// met it.
-fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     match error.source() {
         Some(source) => root_cause(source),
         None if error.is::<tokio::time::error::Elapsed>() => "no connection in time".to_owned(),

@@ -9,7 +9,7 @@ use highwater_proto::{ApiError, BrokerId, Reason};
 use tonic::Code;
 
 use crate::Error;
-use crate::cluster::{Cluster, Repeat, within};
+use crate::cluster::{Cluster, Repeat, Slot, within};
 use crate::line::Line;
 
 /// The fact of a refusal that names the broker to ask.
@@ -55,7 +55,7 @@ impl Cluster {
         F: Future<Output = Result<T, ApiError>>,
     {
         let call = |line, _| call(line);
-        self.ask_waiting_coordinator(group, repeat, time, Duration::ZERO, call)
+        self.ask_waiting_coordinator(group, repeat, time, Duration::ZERO, &Slot::default(), call)
             .await
     }
 
@@ -67,6 +67,7 @@ impl Cluster {
         repeat: Repeat,
         time: Duration,
         wait: Duration,
+        slot: &Slot,
         call: impl Fn(Line, Duration) -> F,
     ) -> Result<T, Error>
     where
@@ -85,7 +86,7 @@ impl Cluster {
             let left = give_up_at.saturating_duration_since(Instant::now());
             let (wait, limit) = repeat.share_with_wait(left, wait);
             let asked = within(limit, &address, async {
-                Ok(call(self.channel(&address)?, wait).await?)
+                Ok(call(self.channel_for(&address, slot)?, wait).await?)
             });
             let error = match asked.await {
                 Ok(answer) => {

@@ -141,9 +141,48 @@ pub enum Error {
         partition: u32,
     },
 
-    /// The producer or consumer was closed.
-    #[error("it is closed")]
+    /// The producer or consumer was closed, or the Tokio runtime that built it has ended.
+    #[error(
+        "the producer or consumer was closed, or the Tokio runtime that built it has ended; build \
+         a new one"
+    )]
     Closed,
+
+    /// [`Producer::try_send`](crate::Producer::try_send) found no room in the buffer.
+    #[error("the producer's buffer is full, and the record was not sent; try again later")]
+    BufferFull,
+
+    /// A value cannot be turned into bytes.
+    #[error("the value cannot be encoded: {0}")]
+    Encode(#[source] Arc<dyn std::error::Error + Send + Sync>),
+
+    /// A record does not hold what the program expects.
+    #[error(
+        "the record at offset {offset} of partition {partition} of topic {topic} cannot be \
+         decoded: {source}"
+    )]
+    Decode {
+        /// Topic.
+        topic: Arc<str>,
+        /// Partition.
+        partition: u32,
+        /// The offset of the record.
+        offset: u64,
+        /// Why.
+        source: Arc<dyn std::error::Error + Send + Sync>,
+    },
+
+    /// The function given to [`start_at`](crate::GroupConsumerBuilder::start_at) failed. The next
+    /// `recv` calls it again.
+    #[error("cannot look up where to start in partition {partition} of topic {topic}: {source}")]
+    StartLookup {
+        /// Topic.
+        topic: Arc<str>,
+        /// Partition.
+        partition: u32,
+        /// The function's error.
+        source: Arc<dyn std::error::Error + Send + Sync>,
+    },
 }
 
 impl Error {
@@ -154,8 +193,16 @@ impl Error {
             Self::Api(error)
             | Self::Delivery { source: error, .. }
             | Self::Partition { source: error, .. } => error.is_retriable(),
-            Self::Connect { .. } | Self::Tls { .. } | Self::DeliveryTimeout { .. } => true,
-            Self::Record(_)
+            Self::Tls { problem, .. } => {
+                matches!(problem, TlsProblem::NotYetValid | TlsProblem::Other(_))
+            }
+            Self::Connect { .. }
+            | Self::DeliveryTimeout { .. }
+            | Self::BufferFull
+            | Self::StartLookup { .. } => true,
+            Self::Encode(_)
+            | Self::Decode { .. }
+            | Self::Record(_)
             | Self::BadBatch { .. }
             | Self::Config { .. }
             | Self::NotAssigned { .. }
@@ -178,6 +225,10 @@ impl Error {
             | Self::Record(_)
             | Self::BadBatch { .. }
             | Self::Config { .. }
+            | Self::BufferFull
+            | Self::Encode(_)
+            | Self::Decode { .. }
+            | Self::StartLookup { .. }
             | Self::NotAssigned { .. } => true,
         }
     }
@@ -197,6 +248,9 @@ impl Error {
             Self::Config { .. } => Reason::InvalidConfig,
             Self::NotAssigned { .. } => Reason::InvalidRequest,
             Self::Closed => Reason::ShuttingDown,
+            Self::BufferFull => Reason::Throttled,
+            Self::Encode(_) | Self::Decode { .. } => Reason::InvalidRecord,
+            Self::StartLookup { .. } => Reason::UnknownServerError,
         }
     }
 

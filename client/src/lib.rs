@@ -5,7 +5,7 @@
 //!
 //! # async fn quick_start() -> Result<(), highwater_client::Error> {
 //! let client = Client::connect("127.0.0.1:7410").await?;
-//! client.admin().create_topic(NewTopic::new("flights").partitions(8)).await?;
+//! client.admin().ensure_topic(NewTopic::new("flights").partitions(8)).await?;
 //!
 //! // `send` takes a record in; what it returns resolves when the record is safe on disk.
 //! let producer = client.producer().build()?;
@@ -36,6 +36,8 @@
 //!   [`GroupConsumer::process_by_key`]. See there what happens to failed records.
 //! - To react when partitions come and go, use [`GroupConsumerBuilder::on_rebalance`],
 //!   [`Rebalance`], [`Commits`]. See there how to commit before a partition moves.
+//! - To keep offsets in your own database, use [`GroupConsumerBuilder::start_at`].
+//! - To tell an idle client from one that is cut off, use [`Client::health`] or [`Client::events`].
 //! - To manage topics, groups and brokers, use [`Admin`]. See there which method does what.
 //!
 //! The client finds the leaders of partitions and follows them when they move. Every [`Error`] says
@@ -43,6 +45,7 @@
 //!
 //! Transactions are not supported.
 
+mod address;
 mod admin;
 mod client;
 mod cluster;
@@ -52,9 +55,13 @@ mod coordinator;
 mod error;
 mod group;
 mod groups;
+mod health;
+#[cfg(feature = "serde")]
+mod json;
 mod leader_probe;
 mod line;
 mod metadata;
+mod monitor;
 mod offset_commit;
 mod offsets;
 mod producer;
@@ -81,6 +88,7 @@ pub use group::{
     Commits, Committed, GroupByKey, GroupConsumer, GroupConsumerBuilder, GroupPartition,
     HandlerError, Rebalance, Worker,
 };
+pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{Compression, Header, Headers};
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
 pub use offsets::{FoundOffset, StartOffset};

@@ -7,6 +7,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -19,6 +20,9 @@ use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{Status, TimeoutExpired};
 use tower::{Service, ServiceExt as _};
+
+use crate::cluster::{LASTING_CALLS, root_cause};
+use crate::monitor::{Monitor, if_slow};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -34,14 +38,21 @@ pub(crate) struct Line {
     channel: Channel,
     /// How long opening a stream may take. Other calls name their limit.
     opening_limit: Duration,
+    monitor: Arc<Monitor>,
 }
 
 impl Line {
-    pub(crate) fn new(address: &str, channel: Channel, opening_limit: Duration) -> Self {
+    pub(crate) fn new(
+        address: &str,
+        channel: Channel,
+        opening_limit: Duration,
+        monitor: Arc<Monitor>,
+    ) -> Self {
         Self {
             address: address.to_owned(),
             channel,
             opening_limit,
+            monitor,
         }
     }
 
@@ -67,16 +78,27 @@ impl Service<Request<Body>> for Line {
         let over_at = Instant::now() + limit;
         let mut channel = self.channel.clone();
         let address = self.address.clone();
+        let monitor = Arc::clone(&self.monitor);
         Box::pin(async move {
             let answer = async { channel.ready().await?.call(request).await };
+            let answer = if_slow(answer, || {
+                // Brokers open a stream at once. Other calls may take their time.
+                if own_limit.is_none() {
+                    monitor.broker_failed(&address, &stream_is_not_opened());
+                }
+            });
             let answer = match tokio::time::timeout_at(over_at, answer).await {
                 Ok(Ok(answer)) => answer,
-                Ok(Err(error)) if is_over(&error) => {
+                Ok(Err(error)) if !is_over(&error) => {
+                    monitor.broker_failed(&address, &root_cause(&error));
+                    return Err(error.into());
+                }
+                _ => {
+                    monitor.broker_failed(&address, "it did not answer in time");
                     return Err(over(&address, limit).into_status().into());
                 }
-                Ok(Err(error)) => return Err(error.into()),
-                Err(_) => return Err(over(&address, limit).into_status().into()),
             };
+            monitor.broker_answered(&address);
             // A stream lasts as long as it lasts.
             if own_limit.is_none() {
                 return Ok(answer);
@@ -91,6 +113,13 @@ impl Service<Request<Body>> for Line {
             }))
         })
     }
+}
+
+fn stream_is_not_opened() -> String {
+    format!(
+        "it has not accepted a stream yet; it is busy or frozen, or its \
+         server.http2.max_concurrent_streams is not above {LASTING_CALLS}"
+    )
 }
 
 /// An answer that must have ended in time.

@@ -27,6 +27,13 @@ pub enum StartOffset {
     Timestamp(i64),
 }
 
+impl StartOffset {
+    /// This offset, given as a number or as an [`Offset`].
+    pub fn at(offset: impl Into<Offset>) -> Self {
+        Self::Offset(offset.into())
+    }
+}
+
 /// What [`Admin::find_offset`](crate::Admin::find_offset) and
 /// [`Admin::record_at`](crate::Admin::record_at) found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

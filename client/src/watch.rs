@@ -63,8 +63,9 @@ async fn listen(
     on_news: &impl Fn(),
     failures: &mut u32,
 ) -> Result<(), ApiError> {
+    let slot = cluster.stream_slot(address);
     let channel = cluster
-        .channel(address)
+        .channel_for(address, &slot)
         .map_err(|error| ApiError::new(Reason::BrokerNotAvailable, error.to_string()))?;
     let mut client =
         ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);

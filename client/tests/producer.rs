@@ -7,7 +7,7 @@ mod fake_broker;
 use std::time::Duration;
 
 use fake_broker::{FakeBroker, Fault};
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use highwater_client::{
     Client, Compression, Error, Header, NewTopic, Producer, ProducerBuilder, Reason, Record,
     StartOffset,
@@ -432,4 +432,69 @@ async fn connecting_to_nothing_says_what_to_do() {
     assert!(matches!(error, Error::Connect { .. }), "{error:?}");
     assert!(error.to_string().contains(&broker.address()));
     assert!(error.to_string().contains("highwater dev"));
+}
+
+#[tokio::test]
+async fn room_in_a_full_buffer_goes_to_the_sender_that_has_waited_longest() {
+    let (broker, client) = broker_and_client(1).await;
+    let producer = small(&client).buffer_bytes(1_000).build().unwrap();
+    let values = ["a".repeat(500), "b".repeat(900), "c".into(), "d".into()];
+    let [first, large, cancelled, last] = values.each_ref().map(|v| Record::to("t").value(v));
+    drop(producer.send(first).await.unwrap());
+    // The producer's task does not run before this test yields. The small records would fit.
+    let mut waiting = [large, cancelled, last].map(|record| Box::pin(producer.send(record)));
+    for send in &mut waiting {
+        assert!(send.now_or_never().is_none());
+    }
+    let refused = producer.try_send(last).now_or_never().unwrap();
+    assert!(matches!(refused, Err(Error::BufferFull)));
+    assert!(client.statistics().buffered_bytes > 500);
+    let [large, cancelled, last] = waiting;
+    drop(cancelled);
+    drop(tokio::try_join!(last, large).unwrap());
+    producer.flush().await.unwrap();
+    assert_eq!(stored(&broker, 0), [&*values[0], &values[1], &values[3]]);
+    drop(producer.try_send(first).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_full_disk_is_reported_and_so_is_its_end() {
+    let (broker, client) = broker_and_client(1).await;
+    broker.change(|state| state.faults = vec![Some(Fault::Refuse(Reason::DiskFull)); 999].into());
+    let (producer, mut events) = (small(&client).build().unwrap(), client.events());
+    let delivery = producer.send(Record::to("t").value("x")).await.unwrap();
+    let is_full = || {
+        client
+            .health()
+            .problems
+            .iter()
+            .any(|problem| problem.reason == Reason::DiskFull)
+    };
+    while !is_full() {
+        // The cause of a problem can change without an event.
+        drop(tokio::time::timeout(Duration::from_secs(1), events.next()).await);
+    }
+    assert!(!client.health().is_ok());
+    broker.change(|state| state.faults.clear());
+    delivery.await.unwrap();
+    while !client.health().is_ok() {
+        events.next().await;
+    }
+}
+
+#[tokio::test]
+async fn a_client_waits_for_a_broker_that_starts_later() {
+    let mut broker = FakeBroker::start().await;
+    let address = broker.address();
+    broker.stop().await;
+    let briefly = Client::builder().wait_up_to(Duration::from_millis(200));
+    let patiently = Client::builder().wait_up_to(Duration::MAX);
+    let (connected, ()) = tokio::join!(patiently.connect(&address), async {
+        let error = briefly.connect(&address).await.unwrap_err();
+        assert!(matches!(error, Error::Connect { .. }), "{error}");
+        broker.restart().await;
+    });
+    let client = connected.unwrap();
+    assert!(client.statistics().connection_errors > 0);
+    assert!(client.health().problems.is_empty());
 }

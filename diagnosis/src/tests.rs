@@ -426,7 +426,10 @@ fn what_is_paused_is_told_with_how_long_the_coordinator_has_known() {
 
 #[test]
 fn a_member_id_that_several_connections_use_is_told() {
-    let shared = MemberFacts { id_is_shared: true, ..owner() };
+    let shared = MemberFacts {
+        id_is_shared: true,
+        ..owner()
+    };
     let verdict = explain_partition(&group(shared, 15, 0), &replicated());
     assert_said(&verdict, Cause::MemberIdShared, &["random UUID"]);
 }

@@ -103,7 +103,10 @@ impl GroupsService for Groups {
             partitions: self.name_partitions(&partitions),
         });
         let (group, member) = (request.group_id.into(), request.member_id.into());
-        let warning = self.groups.is_id_shared(&group, &member).then_some(SHARED_ID);
+        let warning = self
+            .groups
+            .is_id_shared(&group, &member)
+            .then_some(SHARED_ID);
         Ok(Response::new(v1::HeartbeatResponse {
             warning: warning.unwrap_or_default().to_owned(),
             member_epoch: membership.epoch,

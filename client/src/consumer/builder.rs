@@ -9,7 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::core::{Core, OffsetReset, Rules};
 use super::task::Task;
 use super::{Assignment, Consumer, Shared, Skipped};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, current_runtime};
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::Topic;
 use crate::{Error, StartOffset};
@@ -17,6 +17,16 @@ use crate::{Error, StartOffset};
 /// Sets up a [`Consumer`], or with [`ConsumerBuilder::group`] a
 /// [`GroupConsumer`](crate::GroupConsumer). Made by
 /// [`Client::consumer`](crate::Client::consumer).
+///
+/// ```no_run
+/// # use highwater_client::{Client, Error, StartOffset};
+/// # async fn example(client: Client) -> Result<(), Error> {
+/// let new_orders = client.consumer().topic("orders", StartOffset::Latest).build().await?;
+/// let replay = client.consumer().assign("orders", 3, StartOffset::at(1_000)).build().await?;
+/// let member = client.consumer().group("billing").topics(["orders"]).build().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 #[must_use]
 pub struct ConsumerBuilder {
@@ -186,6 +196,7 @@ impl ConsumerBuilder {
             core: Mutex::new(core),
             wake: Notify::new(),
             arrived: AtomicWaker::new(),
+            is_closed: false.into(),
         });
         let task = Task::new(Arc::clone(&shared), Arc::clone(&self.cluster));
         let mut consumer = Consumer {
@@ -195,7 +206,9 @@ impl ConsumerBuilder {
             begun: Vec::new(),
             max_decompressed_bytes: self.max_decompressed_bytes,
             skipped: self.skipped,
-            _task: AbortOnDropHandle::new(tokio::spawn(task.run())),
+            ends: None,
+            warns_if_empty: true,
+            _task: AbortOnDropHandle::new(current_runtime()?.spawn(task.run())),
         };
         for (topic, start) in self.topics {
             let names = std::slice::from_ref(&topic);

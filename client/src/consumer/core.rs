@@ -22,6 +22,7 @@
 mod arriving;
 mod flow_control;
 mod following;
+mod stalls;
 
 use std::collections::HashMap;
 use std::sync::Arc;

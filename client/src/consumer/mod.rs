@@ -4,6 +4,7 @@ mod broker_subscription;
 mod builder;
 mod by_key;
 mod core;
+mod end;
 mod partition;
 mod partition_quota;
 mod plan;
@@ -12,6 +13,7 @@ mod subscription;
 mod task;
 
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
@@ -32,7 +34,7 @@ use self::plan::Cursor;
 use self::prefetched::{Content, Item};
 use crate::cluster::Cluster;
 use crate::metadata::Topic;
-use crate::{Error, StartOffset};
+use crate::{Error, Problem, ProblemKind, Reason, StartOffset};
 
 /// A record that a consumer received.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,8 @@ struct Shared {
     wake: Notify,
     /// There may be something to receive.
     arrived: AtomicWaker,
+    /// The task has ended, with its runtime.
+    is_closed: AtomicBool,
 }
 
 impl Shared {
@@ -144,6 +148,10 @@ pub struct Consumer {
     max_decompressed_bytes: usize,
     /// Steps over batches that cannot be read, and tells this of them.
     skipped: Option<Skipped>,
+    /// The ends that [`Consumer::next_until_end`] has not reached yet.
+    ends: Option<end::Ends>,
+    /// Whether to warn when the program waits for records of no partition.
+    pub(crate) warns_if_empty: bool,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -180,6 +188,7 @@ impl Consumer {
             resolved.push((topic, id, assignment.partition, assignment.start));
         }
         self.begun.clear();
+        self.ends = None;
         self.assigned = resolved
             .iter()
             .map(|(topic, _, partition, _)| Assigned {
@@ -363,7 +372,7 @@ impl Consumer {
         std::future::poll_fn(|context| self.poll_record(context, &wants)).await
     }
 
-    fn poll_record(
+    pub(crate) fn poll_record(
         &mut self,
         context: &mut Context<'_>,
         wants: &impl Fn(&Arc<str>, u32) -> bool,
@@ -391,7 +400,7 @@ impl Consumer {
                     // What arrived before the registration woke nobody.
                     match self.take(wants) {
                         Some(item) => item,
-                        None => return Poll::Pending,
+                        None => return self.wait(),
                     }
                 }
             };
@@ -399,6 +408,22 @@ impl Consumer {
                 return Poll::Ready(received);
             }
         }
+    }
+
+    /// Nothing is here: waits, if anything can come.
+    fn wait(&mut self) -> Poll<Received> {
+        if self.shared.is_closed.load(Ordering::Acquire) {
+            return Poll::Ready(Err(Error::Closed));
+        }
+        if self.assigned.is_empty() && std::mem::take(&mut self.warns_if_empty) {
+            self.cluster.monitor.report(Problem::new(
+                ProblemKind::NothingAssigned,
+                "consumer",
+                Reason::InvalidConfig,
+                "it has no partitions to read; build it with `topic`, `assign` or `group`",
+            ));
+        }
+        Poll::Pending
     }
 
     /// Takes what was fetched first of what is wanted, and lets the task know when that has made
@@ -503,6 +528,8 @@ impl Consumer {
         let header = BatchHeader::parse(&batch.bytes);
         let bad = match Records::open(batch.bytes, self.max_decompressed_bytes) {
             Ok(records) => {
+                let fetched = &self.cluster.monitor.records_fetched;
+                fetched.fetch_add(records.header().record_count.into(), Ordering::Relaxed);
                 self.begun.push(Begun {
                     cursor,
                     topic: batch.topic,

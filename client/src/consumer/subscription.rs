@@ -45,9 +45,10 @@ impl Subscription {
     }
 
     async fn receive(&self) -> Result<(), ApiError> {
+        let slot = self.cluster.stream_slot(&self.open.address);
         let channel = self
             .cluster
-            .channel(&self.open.address)
+            .channel_for(&self.open.address, &slot)
             .map_err(|error| ApiError::new(Reason::BrokerNotAvailable, error.to_string()))?;
         let mut client =
             FetchServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -17,8 +18,9 @@ use super::subscription::Subscription;
 use crate::cluster::Cluster;
 use crate::leader_probe::SUBSCRIPTION_PATIENCE;
 use crate::metadata::Metadata;
+use crate::monitor::{self, Alarm};
 use crate::watch::Watch;
-use crate::{Error, offsets};
+use crate::{Error, Problem, ProblemKind, Reason, offsets};
 
 /// Metadata is asked for at most this often.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -57,14 +59,33 @@ impl Task {
 
     /// Runs until it is dropped, with the consumer.
     pub(super) async fn run(mut self) {
+        let (mut alarm, mut checks) = (Alarm::new(&self.cluster.monitor), monitor::checks());
         loop {
             let wake_at = self.step();
             tokio::select! {
                 () = self.shared.wake.notified() => {}
+                _ = checks.tick() => alarm.observe(self.stall()),
                 () = sleep_until(wake_at) => {}
                 metadata = pending_or(&mut self.refresh) => self.refreshed(metadata),
             }
         }
+    }
+
+    fn stall(&self) -> Option<Problem> {
+        let (topic, partition) = self.shared.core().stall(Instant::now())?;
+        let (reason, cause) = match self.cluster.metadata().leader(&topic, partition) {
+            Some((_, address)) => (
+                Reason::BrokerNotAvailable,
+                format!("its leader at {address} does not serve it"),
+            ),
+            None => (Reason::LeaderNotAvailable, "it has no leader".to_owned()),
+        };
+        Some(Problem::new(
+            ProblemKind::ReadingStalled,
+            format!("partition {partition} of topic {topic}"),
+            reason,
+            format!("{cause}; the consumer keeps trying, and `highwater topic explain` says more"),
+        ))
     }
 
     /// Does all that can be done now; returns when to come back.
@@ -153,6 +174,14 @@ impl Task {
             Ok(_) => self.shared.learn(&self.cluster),
             Err(error) => tracing::debug!(%error, "cannot refresh metadata"),
         }
+    }
+}
+
+impl Drop for Task {
+    /// The task also ends with its runtime. Nobody may wait for it then.
+    fn drop(&mut self) {
+        self.shared.is_closed.store(true, Ordering::Release);
+        self.shared.arrived.wake();
     }
 }
 

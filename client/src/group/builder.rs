@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::commits::{Asking, Requested};
 use super::membership::{Membership, Settings};
 use super::processed::Processed;
+use super::start_lookup::StartLookup;
 use super::starts::Starts;
 use super::task::{Shared, Task};
-use super::{Commits, GroupConsumer, Listener, Rebalance};
+use super::{Commits, GroupConsumer, GroupPartition, Listener, Rebalance};
 use crate::cluster::Cluster;
-use crate::{ConsumerBuilder, Error, OffsetReset};
+use crate::{ConsumerBuilder, Error, OffsetReset, StartOffset};
 
 /// Sets up a [`GroupConsumer`]. Made by [`ConsumerBuilder::group`].
 #[must_use]
@@ -25,6 +27,7 @@ pub struct GroupConsumerBuilder {
     auto_commit: Option<Duration>,
     commits_done: bool,
     listener: Option<Listener>,
+    start_lookup: Option<StartLookup>,
 }
 
 impl std::fmt::Debug for GroupConsumerBuilder {
@@ -57,6 +60,7 @@ impl GroupConsumerBuilder {
             auto_commit: Some(Duration::from_secs(5)),
             commits_done: false,
             listener: None,
+            start_lookup: None,
         }
     }
 
@@ -80,6 +84,9 @@ impl GroupConsumerBuilder {
 
     /// Makes this a static member. If it restarts with the same id before its session times out, it
     /// keeps its partitions, and the group does not rebalance.
+    ///
+    /// While another process is alive with the same id, this member waits, and reports
+    /// [`ProblemKind::InstanceIdInUse`](crate::ProblemKind::InstanceIdInUse).
     pub fn instance_id(mut self, id: &str) -> Self {
         id.clone_into(&mut self.settings.instance_id);
         self
@@ -189,6 +196,41 @@ impl GroupConsumerBuilder {
         self
     }
 
+    /// Asks `lookup` where to start each time a partition is assigned, instead of starting at the
+    /// group's committed offset. This is for programs that store offsets with their results. The
+    /// member receives no records while a lookup runs. It still commits, so that its lag is shown.
+    ///
+    /// A member that was removed may handle a record at the same time as its successor. To store
+    /// each result once, compare the offset inside the database's transaction, as the example
+    /// `sqlite` does.
+    ///
+    /// ```no_run
+    /// # use highwater_client::{Client, Error, GroupPartition, StartOffset};
+    /// # async fn stored_offset(_: &GroupPartition) -> std::io::Result<Option<u64>> { Ok(None) }
+    /// # async fn example(client: Client) -> Result<(), Error> {
+    /// let group = client.consumer().group("ledger").topics(["payments"]);
+    /// let group = group.start_at(|partition| async move {
+    ///     let next = stored_offset(&partition).await;
+    ///     next.map(|next| next.map_or(StartOffset::Earliest, StartOffset::at))
+    /// });
+    /// let mut consumer = group.build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn start_at<F, E>(
+        mut self,
+        lookup: impl Fn(GroupPartition) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<StartOffset, E>> + Send + 'static,
+        E: Into<Box<dyn std::error::Error + Send + Sync>> + 'static,
+    {
+        self.start_lookup = Some(StartLookup::new(lookup, Arc::clone(&self.cluster.monitor)));
+        // A missing commit must neither fail nor be filled in.
+        self.reset = OffsetReset::Earliest;
+        self
+    }
+
     /// Makes the consumer, which starts to join the group. Must be called inside a Tokio runtime,
     /// which then runs it.
     ///
@@ -201,9 +243,11 @@ impl GroupConsumerBuilder {
                 "name at least one, or an expression",
             ));
         }
-        let consumer = self.consumer.build().await?;
+        let mut consumer = self.consumer.build().await?;
+        consumer.warns_if_empty = false;
         let shared = Arc::new(Shared::new(Membership::new(self.settings)));
         let task = Task {
+            slot: self.cluster.member_slot(),
             shared: Arc::clone(&shared),
             cluster: Arc::clone(&self.cluster),
             starts: Starts::new(
@@ -213,6 +257,17 @@ impl GroupConsumerBuilder {
                 self.auto_commit.is_some(),
             ),
         };
+        let stop = CancellationToken::new();
+        let heartbeats = self
+            .cluster
+            .heartbeat_thread
+            .runtime()?
+            .spawn(task.run(stop.clone()));
+        let stop = stop.drop_guard();
+        let presence = tokio::spawn(async move {
+            let _stop = stop;
+            std::future::pending().await
+        });
         Ok(GroupConsumer {
             consumer,
             cluster: self.cluster,
@@ -227,7 +282,10 @@ impl GroupConsumerBuilder {
             requested: Requested::default(),
             leaving: Vec::new(),
             departing: Vec::new(),
-            _task: AbortOnDropHandle::new(tokio::spawn(task.run())),
+            start_lookup: self.start_lookup,
+            commit_timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            heartbeats,
+            presence: AbortOnDropHandle::new(presence),
         })
     }
 }

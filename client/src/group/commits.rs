@@ -42,7 +42,7 @@ impl Commits<'_> {
     /// the last record may have been interrupted.
     #[must_use]
     pub fn position(&self, partition: &GroupPartition) -> Option<Offset> {
-        let owned = self.owned(partition)?;
+        let owned = find(self.owned, partition)?;
         self.consumer.position(&owned.topic, owned.partition)
     }
 
@@ -63,21 +63,29 @@ impl Commits<'_> {
         &mut self,
         offsets: impl IntoIterator<Item = (GroupPartition, Offset)>,
     ) -> Result<Committed, Error> {
-        let mut found = Offsets::new();
-        for (partition, offset) in offsets {
-            let owned = self.owned(&partition).ok_or(Error::NotAssigned {
-                topic: partition.topic,
-                partition: partition.partition,
-            })?;
-            found.push((owned.clone(), offset));
-        }
-        Ok(self.requested.add(found))
+        Ok(self.requested.add(of_owned(self.owned, offsets)?))
     }
+}
 
-    fn owned(&self, partition: &GroupPartition) -> Option<&Owned> {
-        let mut owned = self.owned.values().map(|progress| &progress.owned);
-        owned.find(|owned| owned.is(&partition.topic, partition.partition))
+/// Refuses offsets of partitions that the member does not own.
+pub(super) fn of_owned(
+    owned: &BTreeMap<Key, Progress>,
+    offsets: impl IntoIterator<Item = (GroupPartition, Offset)>,
+) -> Result<Offsets, Error> {
+    let mut found = Offsets::new();
+    for (partition, offset) in offsets {
+        let owned = find(owned, &partition).ok_or(Error::NotAssigned {
+            topic: partition.topic,
+            partition: partition.partition,
+        })?;
+        found.push((owned.clone(), offset));
     }
+    Ok(found)
+}
+
+fn find<'a>(owned: &'a BTreeMap<Key, Progress>, partition: &GroupPartition) -> Option<&'a Owned> {
+    let mut owned = owned.values().map(|progress| &progress.owned);
+    owned.find(|owned| owned.is(&partition.topic, partition.partition))
 }
 
 /// The outcome of [`Commits::commit`], as a future. Dropping it does not cancel the commit.

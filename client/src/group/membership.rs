@@ -105,6 +105,14 @@ impl Membership {
         }
     }
 
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub(crate) fn owns_nothing(&self) -> bool {
+        self.owned.is_empty()
+    }
+
     pub(crate) fn group(&self) -> &str {
         &self.settings.group
     }
@@ -423,7 +431,7 @@ mod tests {
         member.pause("t", 1, false);
         assert_eq!(paused(&member), [0]);
         member.let_go(&news.taken);
-        assert_eq!(paused(&member), []);
+        assert!(paused(&member).is_empty());
     }
 
     #[test]

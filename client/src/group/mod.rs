@@ -8,17 +8,23 @@ mod commits;
 mod membership;
 mod processed;
 mod rebalance;
+mod stalls;
+mod start_lookup;
 mod starts;
 mod task;
 mod turn;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, Stream};
 use highwater_proto::Offset;
+use tokio::task::JoinHandle;
+use tokio::time::Sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::builder::GroupConsumerBuilder;
@@ -29,15 +35,12 @@ pub use self::commits::{Commits, Committed};
 use self::membership::{Key, Owned};
 use self::processed::Processed;
 pub use self::rebalance::{GroupPartition, Rebalance};
+use self::start_lookup::StartLookup;
 use self::task::Shared;
 use self::turn::Turn;
 pub use self::worker::{HandlerError, Worker};
-use crate::cluster::{Cluster, Repeat};
-use crate::offsets;
+use crate::cluster::Cluster;
 use crate::{ConsumedRecord, Consumer, Error, StartOffset};
-
-/// How long leaving may take when a consumer is closed.
-const FAREWELL_TIME: Duration = Duration::from_secs(5);
 
 /// Offsets behind what was processed.
 type Offsets = Vec<(Owned, Offset)>;
@@ -103,16 +106,21 @@ struct Progress {
 /// record and call `recv` again: because of a timeout, a `select!`, or an error that it only logs.
 /// Plain `recv` would take the abandoned record for processed.
 ///
+/// The consumer is also a [`Stream`], where each poll counts as a call of `recv`. Adapters that
+/// read ahead, such as `buffered`, need `commit_done` too.
+///
 /// # Membership
 ///
-/// Heartbeats are sent in the background, so handling a record may take any length of time.
+/// Heartbeats are sent by a thread of the client, so handling a record may take any length of time,
+/// even if it blocks the runtime.
 /// Partitions are assigned and revoked only inside [`GroupConsumer::recv`], never while a record is
 /// being handled. If another member waits for a partition, the group allows
 /// [`GroupConsumerBuilder::rebalance_timeout`] for the next call. Reading of all other partitions
 /// continues during a rebalance.
 ///
-/// [`GroupConsumer::close`] leaves the group immediately. If a consumer is dropped instead, its
-/// partitions stay unread until its session times out.
+/// [`GroupConsumer::close`] leaves the group immediately. A consumer that is dropped leaves in the
+/// background, without a commit. If the process ends first, its partitions stay unread until its
+/// session times out.
 ///
 /// # Memory
 ///
@@ -140,7 +148,12 @@ pub struct GroupConsumer {
     leaving: Vec<Owned>,
     /// What is given away when the commit under way has ended.
     departing: Vec<Owned>,
-    _task: AbortOnDropHandle<()>,
+    start_lookup: Option<StartLookup>,
+    commit_timer: Pin<Box<Sleep>>,
+    /// The task on the heartbeat thread. It leaves the group when `presence` ends.
+    heartbeats: JoinHandle<()>,
+    /// A task that does nothing, and ends with the consumer or with the program's runtime.
+    presence: AbortOnDropHandle<()>,
 }
 
 impl std::fmt::Debug for GroupConsumer {
@@ -156,20 +169,25 @@ impl GroupConsumer {
     /// polled, unless the consumer was built with [`GroupConsumerBuilder::commit_done`].
     ///
     /// # Errors
-    /// As [`Consumer::recv`], after which other partitions can still be read. After any other error
-    /// the consumer is no longer a member of the group.
+    /// As [`Consumer::recv`], after which other partitions can still be read, and
+    /// [`Error::StartLookup`]. After any other error the consumer is no longer a member of the
+    /// group, and further calls return the error again.
     pub fn recv(&mut self) -> impl Future<Output = Result<ConsumedRecord, Error>> {
         self.processed.next_is_asked();
         self.next_record()
     }
 
     async fn next_record(&mut self) -> Result<ConsumedRecord, Error> {
+        std::future::poll_fn(|context| self.poll_record(context)).await
+    }
+
+    fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumedRecord, Error>> {
         loop {
             self.depart(|_| true, nothing_else);
-            match self.turn(|_, _| true).await? {
+            match ready!(self.poll_turn(context, &|_, _| true))? {
                 Turn::Received(record) => {
                     self.processed.give(&record);
-                    return Ok(record);
+                    return Poll::Ready(Ok(record));
                 }
                 Turn::CommitIsDue => self.commit_async_below(nothing_else),
                 Turn::CommitEnded | Turn::Revoked(_) | Turn::Lost(_) => {}
@@ -188,7 +206,7 @@ impl GroupConsumer {
     /// As [`Consumer::recv`].
     pub fn try_recv(&mut self) -> Result<Option<ConsumedRecord>, Error> {
         let is_commit_due = self.next_commit().is_some_and(|due| due <= Instant::now());
-        if is_commit_due || self.shared.has_event() {
+        if is_commit_due || self.shared.has_event() || self.pending_lookup().is_some() {
             return Ok(None);
         }
         self.processed.next_is_asked();
@@ -201,11 +219,8 @@ impl GroupConsumer {
     }
 
     /// The records as a stream that does not end, each item as from [`GroupConsumer::recv`].
-    pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumedRecord, Error>> + '_ {
-        futures::stream::unfold(self, |consumer| async move {
-            let record = consumer.recv().await;
-            Some((record, consumer))
-        })
+    pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumedRecord, Error>> + Unpin + '_ {
+        self
     }
 
     /// Marks a record as processed. The next commit includes it: at the interval, before its
@@ -232,6 +247,25 @@ impl GroupConsumer {
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.processed.next_is_asked();
         self.commit_below(nothing_else).await
+    }
+
+    /// Commits the given offsets, each that of the next record to read, and returns once they are
+    /// durable. Reading does not move. Use it with [`GroupConsumerBuilder::no_auto_commit`], or the
+    /// next automatic commit replaces them.
+    ///
+    /// # Errors
+    /// As [`GroupConsumer::commit`]; [`Error::NotAssigned`], and then nothing is committed.
+    pub async fn commit_offsets(
+        &mut self,
+        offsets: impl IntoIterator<Item = (GroupPartition, Offset)>,
+    ) -> Result<(), Error> {
+        let offsets: BTreeMap<_, _> = offsets.into_iter().collect();
+        if let Err(error) = self.settle().await {
+            tracing::debug!(%error, "an earlier commit failed");
+        }
+        let offsets = commits::of_owned(&self.owned, offsets)?;
+        self.start_commit(offsets);
+        self.settle().await
     }
 
     /// Starts [`GroupConsumer::commit`] in the background. If it fails, the next commit includes
@@ -300,18 +334,8 @@ impl GroupConsumer {
     ///
     /// # Errors
     /// A partition's leader cannot be reached.
-    pub async fn lag(&self) -> Result<BTreeMap<GroupPartition, u64>, Error> {
-        let mut lags = BTreeMap::new();
-        for progress in self.owned.values() {
-            let (topic, partition) = (&progress.owned.topic, progress.owned.partition);
-            let Some(position) = self.consumer.position(topic, partition) else {
-                continue;
-            };
-            let end = offsets::find(&self.cluster, topic, partition, StartOffset::Latest).await?;
-            let lag = end.offset.0.saturating_sub(position.0);
-            lags.insert(GroupPartition::from(&progress.owned), lag);
-        }
-        Ok(lags)
+    pub fn lag(&self) -> impl Future<Output = Result<BTreeMap<GroupPartition, u64>, Error>> {
+        self.consumer.lag()
     }
 
     /// Commits processed records, unless automatic commits are off, and leaves the group. Other
@@ -324,31 +348,14 @@ impl GroupConsumer {
     /// for it until its session times out.
     ///
     /// # Errors
-    /// The commit failed. The member leaves the group anyway, if it can reach the coordinator.
+    /// The commit failed, or the member was removed from the group since the last `recv`. It leaves
+    /// anyway, if it can reach the coordinator.
     pub async fn close(mut self) -> Result<(), Error> {
         let committed = self.give_up_all().await;
-        let (farewell, group, has_joined) = {
-            let membership = self.shared.membership();
-            (
-                membership.farewell(),
-                membership.group().to_owned(),
-                membership.has_joined(),
-            )
-        };
-        // No heartbeat may follow.
-        drop(self._task);
-        if has_joined {
-            let left =
-                self.cluster
-                    .ask_coordinator(&group, Repeat::Safe, FAREWELL_TIME, |channel| {
-                        task::send(channel, farewell.clone(), FAREWELL_TIME)
-                    });
-            if let Err(error) = left.await {
-                tracing::debug!(
-                    %error,
-                    "the group learns that the member ended when its session expires"
-                );
-            }
+        let has_joined = self.shared.membership().has_joined();
+        drop(self.presence);
+        if has_joined && let Err(error) = self.heartbeats.await {
+            tracing::debug!(%error, "the member did not leave; its session will expire");
         }
         committed
     }
@@ -357,5 +364,14 @@ impl GroupConsumer {
     fn owns(&self, topic: &str, partition: u32) -> bool {
         let mut owned = self.owned.values();
         owned.any(|progress| progress.owned.is(topic, partition))
+    }
+}
+
+impl Stream for GroupConsumer {
+    type Item = Result<ConsumedRecord, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.processed.next_is_asked();
+        self.poll_record(context).map(Some)
     }
 }

@@ -6,21 +6,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::task::AtomicWaker;
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 use v1::groups_service_client::GroupsServiceClient;
 
 use super::beginning::Partitions;
 use super::membership::{Membership, News, Owned, Setback};
+use super::stalls;
 use super::starts::Starts;
-use crate::cluster::{Cluster, Repeat};
-use crate::{Error, StartOffset};
+use crate::cluster::{Cluster, Repeat, Slot};
+use crate::monitor::CHECK_INTERVAL;
+use crate::{Error, Problem, ProblemKind, StartOffset};
 
 /// Time for an answer beside what the coordinator may wait.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
 /// A heartbeat that takes longer than what is left of the session has at least this long.
 const SHORTEST_TIME: Duration = Duration::from_millis(100);
+
+/// How long leaving may take.
+const FAREWELL_TIME: Duration = Duration::from_secs(5);
+
+/// How often a member that cannot go on says so again.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Something for the consumer to do.
 #[derive(Debug)]
@@ -42,8 +52,10 @@ pub(super) struct Shared {
     /// How many partitions topics had when the group began with them, where that matters: it is
     /// noted beside what is committed.
     at_first: Mutex<Partitions>,
+    /// Why the latest heartbeat that has ended failed, if it did.
+    last_failure: Mutex<Option<ApiError>>,
     /// There is an event.
-    pub(super) news: Notify,
+    pub(super) news: AtomicWaker,
     /// The next heartbeat is not to wait: the member has let something go, or is told that it is
     /// none.
     pub(super) wants_heartbeat: Notify,
@@ -55,7 +67,8 @@ impl Shared {
             membership: Mutex::new(membership),
             events: Mutex::default(),
             at_first: Mutex::default(),
-            news: Notify::new(),
+            last_failure: Mutex::default(),
+            news: AtomicWaker::new(),
             wants_heartbeat: Notify::new(),
         }
     }
@@ -69,6 +82,12 @@ impl Shared {
 
     pub(super) fn at_first(&self) -> MutexGuard<'_, Partitions> {
         self.at_first.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn last_failure(&self) -> MutexGuard<'_, Option<ApiError>> {
+        self.last_failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn has_event(&self) -> bool {
@@ -88,7 +107,7 @@ impl Shared {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .push_back(event);
-        self.news.notify_one();
+        self.news.wake();
     }
 }
 
@@ -97,11 +116,44 @@ pub(super) struct Task {
     pub(super) shared: Arc<Shared>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) starts: Starts,
+    pub(super) slot: Slot,
 }
 
 impl Task {
-    /// Runs until it is dropped with the consumer, or the member cannot go on.
-    pub(super) async fn run(mut self) {
+    /// Keeps the member in its group until `stop`, then leaves.
+    pub(super) async fn run(mut self, stop: CancellationToken) {
+        let (shared, cluster) = (Arc::clone(&self.shared), Arc::clone(&self.cluster));
+        let stay = async {
+            let error = self.stay().await;
+            loop {
+                tokio::time::sleep(REMINDER_INTERVAL).await;
+                if !shared.has_event() {
+                    shared.tell(Event::Failed(error.clone()));
+                }
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = stay => {}
+            never = stalls::watch(&shared, &cluster) => match never {},
+        }
+        self.leave().await;
+    }
+
+    /// Also for a member that has not joined as far as it knows: the answer may be on its way.
+    async fn leave(&self) {
+        let farewell = self.shared.membership().farewell();
+        let call = |line| send(line, farewell.clone(), FAREWELL_TIME);
+        let left =
+            self.cluster
+                .ask_coordinator(&farewell.group_id, Repeat::Safe, FAREWELL_TIME, call);
+        if let Err(error) = left.await {
+            tracing::debug!(%error, "the member did not leave; its session, if any, will expire");
+        }
+    }
+
+    /// Sends heartbeats until the member cannot go on, and returns why.
+    async fn stay(&mut self) -> Error {
         self.starts.look_around().await;
         let mut heard_at = Instant::now();
         let mut failures = 0;
@@ -122,8 +174,8 @@ impl Task {
                         let lost = self.shared.membership().give_up();
                         self.shared.tell(Event::Lost(lost));
                         if !error.is_retriable() {
-                            self.shared.tell(Event::Failed(error));
-                            return;
+                            self.shared.tell(Event::Failed(error.clone()));
+                            return error;
                         }
                         // It joins again, and asks again where to begin.
                         tracing::debug!(%error, "committed offsets could not be read");
@@ -135,7 +187,7 @@ impl Task {
                 Err(error) => {
                     failures += 1;
                     if self.set_back(&error, heard_at) {
-                        return;
+                        return Error::Api(error);
                     }
                     let backoff = self.cluster.settings.backoff;
                     let wait = backoff.wait_after(&error, failures, rand::random());
@@ -163,15 +215,33 @@ impl Task {
                 .saturating_sub(heard_at.elapsed())
                 .max(SHORTEST_TIME)
         });
+        let shared = &self.shared;
         let wait = Duration::from_millis(u64::from(request.max_wait_ms));
         let call = |line, wait: Duration| {
             let mut request = request.clone();
             request.max_wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-            send(line, request, time)
+            async move {
+                // A heartbeat that is not refused soon is waiting for news at the coordinator.
+                let mut sent = std::pin::pin!(send(line, request, time));
+                let answer = match tokio::time::timeout(CHECK_INTERVAL, &mut sent).await {
+                    Ok(answer) => answer,
+                    Err(_) => {
+                        shared.last_failure().take_if(|_| !wait.is_zero());
+                        sent.await
+                    }
+                };
+                *shared.last_failure() = answer.as_ref().err().cloned();
+                answer
+            }
         };
-        let asked = self
-            .cluster
-            .ask_waiting_coordinator(&group, Repeat::Safe, time, wait, call);
+        let asked = self.cluster.ask_waiting_coordinator(
+            &group,
+            Repeat::Safe,
+            time,
+            wait,
+            &self.slot,
+            call,
+        );
         asked.await.map_err(|error| match error {
             Error::Api(error) => error,
             error => ApiError::new(error.reason(), error.to_string()),
@@ -189,11 +259,18 @@ impl Task {
             },
             setback => setback,
         };
+        let subject = format!("group {}", membership.group());
         drop(membership);
         match setback {
             Setback::Passing => false,
             Setback::Fenced { lost } => {
-                tracing::debug!(%error, "the member was removed from its group and joins again");
+                let message = format!(
+                    "the member was removed and joins again; records that it had not committed \
+                     are delivered again: {error}"
+                );
+                let problem =
+                    Problem::new(ProblemKind::MemberRemoved, subject, error.reason, message);
+                self.cluster.monitor.report(problem);
                 self.shared.tell(Event::Lost(lost));
                 false
             }
@@ -252,7 +329,7 @@ fn not_outdated(
 }
 
 /// Sends a heartbeat to one broker.
-pub(super) async fn send(
+async fn send(
     channel: crate::line::Line,
     request: v1::HeartbeatRequest,
     time: Duration,

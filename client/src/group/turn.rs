@@ -1,12 +1,15 @@
 //! What happens to a member between two records: partitions come and go, and commits are due.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use highwater_proto::Offset;
 
 use super::commit::{self, ended, nothing_else};
 use super::membership::Owned;
+use super::start_lookup::StartLookup;
 use super::task::Event;
 use super::{Commits, GroupConsumer, GroupPartition, Progress, Rebalance};
 use crate::{ConsumedRecord, Error, StartOffset};
@@ -33,37 +36,76 @@ impl GroupConsumer {
         &mut self,
         wants: impl Fn(&Arc<str>, u32) -> bool,
     ) -> Result<Turn, Error> {
+        std::future::poll_fn(|context| self.poll_turn(context, &wants)).await
+    }
+
+    pub(super) fn poll_turn(
+        &mut self,
+        context: &mut Context<'_>,
+        wants: &impl Fn(&Arc<str>, u32) -> bool,
+    ) -> Poll<Result<Turn, Error>> {
+        if let Some(turn) = ready!(self.poll_events(context))? {
+            return Poll::Ready(Ok(turn));
+        }
+        let due = self.next_commit();
+        if due.is_some_and(|due| due <= Instant::now()) {
+            return Poll::Ready(Ok(Turn::CommitIsDue));
+        }
+        let ended = pin!(ended(&mut self.committing)).poll(context);
+        if let Poll::Ready(ended) = ended {
+            if let Err(error) = self.note(ended) {
+                tracing::warn!(%error, "a commit failed; its records may be delivered again");
+            }
+            return Poll::Ready(Ok(Turn::CommitEnded));
+        }
+        if let Poll::Ready(record) = self.consumer.poll_record(context, wants) {
+            return Poll::Ready(record.map(Turn::Received));
+        }
+        let Some(due) = due else {
+            return Poll::Pending;
+        };
+        // A new timer belongs to the runtime that polls, whichever that is.
+        self.commit_timer.set(tokio::time::sleep_until(due.into()));
+        ready!(self.commit_timer.as_mut().poll(context));
+        Poll::Ready(Ok(Turn::CommitIsDue))
+    }
+
+    /// Handles the task's events in order, until one needs the caller or none is left.
+    fn poll_events(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Turn>, Error>> {
+        if self.presence.is_finished() {
+            // The member has left with its runtime, and what was fetched belongs to others.
+            return Poll::Ready(Err(Error::Closed));
+        }
+        self.shared.news.register(context.waker());
         loop {
-            if let Some(event) = self.shared.next_event() {
-                if let Some(turn) = self.handle(event)? {
-                    return Ok(turn);
-                }
-                continue;
+            if let Some(lookup) = self.pending_lookup() {
+                let taken = ready!(lookup.poll(context))?;
+                self.take(taken);
             }
-            let due = self.next_commit();
-            if due.is_some_and(|due| due <= Instant::now()) {
-                return Ok(Turn::CommitIsDue);
-            }
-            let shared = Arc::clone(&self.shared);
-            tokio::select! {
-                biased;
-                () = shared.news.notified() => {}
-                ended = ended(&mut self.committing) => {
-                    if let Err(error) = self.note(ended) {
-                        tracing::debug!(%error, "a commit failed");
-                    }
-                    return Ok(Turn::CommitEnded);
-                }
-                record = self.consumer.recv_of(&wants) => return record.map(Turn::Received),
-                () = sleep_until(due) => return Ok(Turn::CommitIsDue),
+            let Some(event) = self.shared.next_event() else {
+                return Poll::Ready(Ok(None));
+            };
+            if let Some(turn) = self.handle(event)? {
+                return Poll::Ready(Ok(Some(turn)));
             }
         }
+    }
+
+    pub(super) fn pending_lookup(&mut self) -> Option<&mut StartLookup> {
+        self.start_lookup
+            .as_mut()
+            .filter(|lookup| !lookup.waiting.is_empty())
     }
 
     fn handle(&mut self, event: Event) -> Result<Option<Turn>, Error> {
         match event {
             Event::Taken(taken) => {
-                self.take(taken);
+                match &mut self.start_lookup {
+                    Some(lookup) => lookup
+                        .waiting
+                        .extend(taken.into_iter().map(|(owned, _)| owned)),
+                    None => self.take(taken),
+                }
                 Ok(None)
             }
             Event::Leaving(leaving) => {
@@ -103,6 +145,7 @@ impl GroupConsumer {
                 .add(&owned.topic, owned.topic_id, owned.partition, start);
             assigned.push(GroupPartition::from(&owned));
             let (committed, is_chosen) = match start {
+                _ if self.start_lookup.is_some() => (None, true),
                 StartOffset::Offset(offset) => (Some(offset), false),
                 StartOffset::Earliest => (None, false),
                 StartOffset::Latest | StartOffset::Timestamp(_) => (None, true),
@@ -205,9 +248,11 @@ impl GroupConsumer {
         if let Err(error) = self.settle().await {
             tracing::debug!(%error, "an earlier commit failed");
         }
+        let mut was_removed = false;
         // What others may read by now is not revoked, and what the listener was never told of is
         // not taken.
         while let Some(event) = self.shared.next_event() {
+            was_removed |= matches!(event, Event::Lost(_)) && !self.owned.is_empty();
             if matches!(event, Event::Leaving(_) | Event::Lost(_)) {
                 self.handle(event)?;
             }
@@ -221,13 +266,10 @@ impl GroupConsumer {
             self.tell(&Rebalance::Revoked(untold));
         }
         self.start_last_commit(|_| true, nothing_else);
-        self.settle().await
-    }
-}
-
-async fn sleep_until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at.into()).await,
-        None => std::future::pending().await,
+        self.settle().await?;
+        match was_removed {
+            true => Err(commit::removed()),
+            false => Ok(()),
+        }
     }
 }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{GroupConsumer, GroupConsumerBuilder};
 use crate::cluster::Cluster;
-use crate::producer::ProducerBuilder;
+use crate::producer::{ProducerBuilder, now_ms};
 use crate::{ConsumedRecord, Error, Header, ProcessingError, Producer, Record};
 
 /// The longest wait between two tries of a record.
@@ -30,6 +30,64 @@ impl HandlerError {
     #[must_use]
     pub fn into_inner(self) -> Box<dyn std::error::Error + Send + Sync> {
         self.0
+    }
+}
+
+impl<E> ProcessingError<E> {
+    /// Makes this a standard error, which `?` accepts, if the handler's error is none: an
+    /// `anyhow::Error`, a boxed error or a string.
+    ///
+    /// ```no_run
+    /// # use highwater_client::{GroupConsumer, ProcessingError};
+    /// # async fn example(mut consumer: GroupConsumer) -> anyhow::Result<()> {
+    /// let mut work = consumer.process_by_key(10, |record| async move { anyhow::Ok(()) });
+    /// loop {
+    ///     work.next().await.map_err(ProcessingError::boxed)?;
+    /// }
+    /// # }
+    /// ```
+    pub fn boxed(self) -> ProcessingError<HandlerError>
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let boxed = self.filter_map(|error| Some(HandlerError(error.into())));
+        boxed.expect("every error is kept")
+    }
+
+    /// Converts the handler's error, if this is one. `None` if `convert` discards it.
+    fn filter_map<T>(self, convert: impl FnOnce(E) -> Option<T>) -> Option<ProcessingError<T>> {
+        Some(match self {
+            Self::Reading(error) => ProcessingError::Reading(error),
+            Self::Handler {
+                topic,
+                partition,
+                offset,
+                source,
+            } => ProcessingError::Handler {
+                topic,
+                partition,
+                offset,
+                source: convert(source)?,
+            },
+            Self::Panicked {
+                topic,
+                partition,
+                offset,
+            } => ProcessingError::Panicked {
+                topic,
+                partition,
+                offset,
+            },
+            Self::HeldUp {
+                topic,
+                partition,
+                offset,
+            } => ProcessingError::HeldUp {
+                topic,
+                partition,
+                offset,
+            },
+        })
     }
 }
 
@@ -197,42 +255,11 @@ where
 
 /// What is to be told of a failure.
 fn what_failed(error: ProcessingError<Left>) -> Result<(), ProcessingError<HandlerError>> {
-    Err(match error {
-        ProcessingError::Reading(error) => ProcessingError::Reading(error),
-        ProcessingError::Handler {
-            source: Left::Waiting,
-            ..
-        } => return Ok(()),
-        ProcessingError::Handler {
-            topic,
-            partition,
-            offset,
-            source: Left::Failed(source),
-        } => ProcessingError::Handler {
-            topic,
-            partition,
-            offset,
-            source,
-        },
-        ProcessingError::Panicked {
-            topic,
-            partition,
-            offset,
-        } => ProcessingError::Panicked {
-            topic,
-            partition,
-            offset,
-        },
-        ProcessingError::HeldUp {
-            topic,
-            partition,
-            offset,
-        } => ProcessingError::HeldUp {
-            topic,
-            partition,
-            offset,
-        },
-    })
+    let failure = error.filter_map(|left| match left {
+        Left::Failed(error) => Some(error),
+        Left::Waiting => None,
+    });
+    failure.map_or(Ok(()), Err)
 }
 
 /// What handlers of one worker share.
@@ -263,12 +290,12 @@ impl<H> Shift<H> {
                 return self.put_aside(&record, error).await;
             }
             retries -= 1;
-            tracing::debug!(
+            tracing::warn!(
                 topic = &*record.topic,
                 partition = record.partition,
                 offset = record.offset,
                 %error,
-                "it is tried again"
+                "the handler failed; the record is tried again"
             );
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
@@ -317,24 +344,14 @@ impl DeadLetters {
 
     /// Returns when the record is safe there.
     async fn put(&self, record: &ConsumedRecord, error: &Boxed) -> Result<(), Error> {
-        let said = |key: &str, value: String| Header {
-            key: key.to_owned(),
-            value: Some(value.into()),
-        };
-        let mut headers: Vec<Header> = record.headers.iter().collect();
-        headers.extend([
-            said("failed.topic", record.topic.to_string()),
-            said("failed.partition", record.partition.to_string()),
-            said("failed.offset", record.offset.to_string()),
-            said("failed.error", error.to_string()),
-        ]);
-        let mut dead = Record::to(&self.topic).headers(&headers);
-        if let Some(key) = &record.key {
-            dead = dead.key(key);
-        }
-        if let Some(value) = &record.value {
-            dead = dead.value(value);
-        }
+        let headers = [
+            Header::new("failed.topic", &*record.topic),
+            Header::new("failed.partition", record.partition.to_string()),
+            Header::new("failed.offset", record.offset.to_string()),
+            Header::new("failed.error", error.to_string()),
+        ];
+        let copy = Record::to(&self.topic).copy_of(record);
+        let dead = copy.headers(&headers).timestamp_ms(now_ms());
         self.producer.send(dead).await?.await?;
         tracing::warn!(
             topic = &*record.topic,

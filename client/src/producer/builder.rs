@@ -1,21 +1,19 @@
 //! Settings of a producer.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::batch::Compression;
 use highwater_proto::{REMEMBERED_BATCHES, v1};
-use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::accumulator::Gathering;
 use super::core::{Core, Rules};
 use super::pipeline::Numbering;
 use super::task::Task;
-use super::{Producer, Shared};
+use super::{Producer, Running, Shared};
 use crate::Error;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, current_runtime};
 
 /// When a record counts as acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -170,19 +168,13 @@ impl ProducerBuilder {
     /// idempotence requires acks=quorum and at most 16 batches in flight.
     pub fn build(self) -> Result<Producer, Error> {
         self.check()?;
-        let runtime = tokio::runtime::Handle::try_current()
-            .map_err(|error| Error::config("runtime", error.to_string()))?;
+        let runtime = current_runtime()?;
         let rules = Rules {
             backoff: self.rules.backoff.within(self.rules.delivery_timeout),
             ..self.rules
         };
         let core = Core::new(rules, Box::new(rand::random));
-        let shared = Arc::new(Shared {
-            core: Mutex::new(core),
-            wake: Notify::new(),
-            room: Notify::new(),
-        });
-        let stop = CancellationToken::new();
+        let shared = Shared::new(core, &self.cluster.monitor);
         let task = Task::new(
             Arc::clone(&shared),
             Arc::clone(&self.cluster),
@@ -190,12 +182,15 @@ impl ProducerBuilder {
             self.acks,
             &rules,
         );
-        let task = AbortOnDropHandle::new(runtime.spawn(task.run(stop.clone())));
+        let task = AbortOnDropHandle::new(runtime.spawn(task.run()));
+        let running = Arc::new(Running {
+            shared: Arc::clone(&shared),
+            task,
+        });
         Ok(Producer {
             shared,
             cluster: self.cluster,
-            stop,
-            task,
+            running,
         })
     }
 

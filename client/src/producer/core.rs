@@ -6,6 +6,7 @@
 //! [`Core::poll`] what to do and reports what came of it. Time and randomness come in as arguments.
 
 mod sending;
+mod stalls;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use highwater_proto::batch::{BatchBuilder, NewRecord};
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
 use super::accumulator::{Accumulator, Appended, Gathered, Gathering, Lane, Refused};
+use super::failures::Failures;
 use super::outcome::{Outcome, Stored};
 use super::partitioner::{Sticky, partition_of_key};
 use super::pipeline::{ConnectionId, Finished, Identity, Numbering, Pipeline};
@@ -88,8 +90,7 @@ pub(crate) struct Core {
     /// Others are in use than when this was last told.
     topics_changed: bool,
     closed: Option<Error>,
-    /// The first failure since the last flush.
-    failure: Option<Error>,
+    failures: Failures,
     random: Box<dyn FnMut() -> u64 + Send>,
 }
 
@@ -111,7 +112,7 @@ impl Core {
             leader_probe: LeaderProbe::new(ANSWER_PATIENCE),
             topics_changed: false,
             closed: None,
-            failure: None,
+            failures: Failures::default(),
             random,
         }
     }
@@ -350,9 +351,19 @@ impl Core {
         outcomes
     }
 
-    /// The first failure since this was last asked.
+    /// The first failure since this was last asked that no delivery has returned.
     pub(crate) fn take_failure(&mut self) -> Option<Error> {
-        self.failure.take()
+        self.failures.take()
+    }
+
+    /// How many records have ever failed.
+    pub(crate) fn failed_records(&self) -> u64 {
+        self.failures.records
+    }
+
+    /// Refuses records from now on. Those taken in are still sent.
+    pub(crate) fn refuse_records(&mut self) {
+        self.closed.get_or_insert(Error::Closed);
     }
 
     /// Bytes buffered: gathered, or sent and not acknowledged.
@@ -473,16 +484,17 @@ impl Core {
                 (error, _) => Err(error.unwrap_or(Error::Closed)),
             };
             if let Err(error) = &result {
-                self.failure.get_or_insert_with(|| error.clone());
+                self.failures.add(&batch.outcome, batch.record_count, error);
             }
-            resolutions.add(batch.outcome, result);
+            resolutions.add(batch.outcome, batch.record_count, result);
         }
     }
 
     fn fail_gathered(&mut self, batch: Gathered, error: Error, resolutions: &mut Resolutions) {
         self.accumulator.release(batch.buffered_bytes);
-        self.failure.get_or_insert_with(|| error.clone());
-        resolutions.add(batch.outcome, Err(error));
+        let records = batch.builder.record_count();
+        self.failures.add(&batch.outcome, records, &error);
+        resolutions.add(batch.outcome, records, Err(error));
     }
 
     fn abandon_topic(&mut self, place: usize, error: &Error, resolutions: &mut Resolutions) {

@@ -3,18 +3,21 @@
 mod accumulator;
 mod builder;
 mod core;
+mod failures;
 mod outcome;
 mod partitioner;
 mod pipeline;
 mod plan;
+mod queue;
 mod task;
 
+use std::borrow::Cow;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use highwater_proto::batch::{Header, NewRecord};
+use highwater_proto::batch::{Header, Headers, NewRecord};
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::builder::{Acks, ProducerBuilder};
@@ -22,8 +25,10 @@ use self::core::Core;
 pub(crate) use self::core::no_such_partition;
 pub use self::outcome::{Delivery, RecordMetadata};
 use self::plan::{NotAppended, Resolutions};
-use crate::Error;
+use self::queue::Queue;
 use crate::cluster::Cluster;
+use crate::monitor::{Buffer, Monitor};
+use crate::{ConsumedRecord, Error, Problem, ProblemKind, Reason};
 
 /// A record to send, borrowed from the caller: its bytes are copied once, into the batch.
 ///
@@ -38,6 +43,7 @@ pub struct Record<'a> {
     partition: Option<u32>,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
+    copied_headers: Option<&'a Headers>,
     headers: &'a [Header],
     timestamp_ms: Option<i64>,
 }
@@ -50,9 +56,26 @@ impl<'a> Record<'a> {
             partition: None,
             key: None,
             value: None,
+            copied_headers: None,
             headers: &[],
             timestamp_ms: None,
         }
+    }
+
+    /// Takes the key, value, headers and timestamp of a record that was received.
+    ///
+    /// ```
+    /// # use highwater_client::{ConsumedRecord, Record};
+    /// # fn example(received: ConsumedRecord) {
+    /// let copy = Record::to("orders-copy").copy_of(&received);
+    /// # }
+    /// ```
+    pub fn copy_of(mut self, record: &'a ConsumedRecord) -> Self {
+        self.key = record.key.as_deref();
+        self.value = record.value.as_deref();
+        self.copied_headers = Some(&record.headers);
+        self.timestamp_ms = Some(record.timestamp_ms).filter(|time| *time >= 0);
+        self
     }
 
     /// Sets the partition. Without it, equal keys go to one partition, the one Kafka's clients
@@ -74,7 +97,13 @@ impl<'a> Record<'a> {
         self
     }
 
-    /// Sets the headers.
+    /// Sets the headers. They follow those taken by [`Record::copy_of`].
+    ///
+    /// ```
+    /// # use highwater_client::{Header, Record};
+    /// let headers = [Header::new("trace", "4bf92f35")];
+    /// let record = Record::to("orders").value("1250").headers(&headers);
+    /// ```
     pub fn headers(mut self, headers: &'a [Header]) -> Self {
         self.headers = headers;
         self
@@ -86,6 +115,13 @@ impl<'a> Record<'a> {
         self.timestamp_ms = Some(timestamp_ms);
         self
     }
+
+    fn all_headers(&self) -> Cow<'a, [Header]> {
+        match self.copied_headers {
+            Some(copied) => copied.iter().chain(self.headers.iter().cloned()).collect(),
+            None => Cow::Borrowed(self.headers),
+        }
+    }
 }
 
 /// What callers of `send` and the task that talks to brokers share.
@@ -95,9 +131,23 @@ struct Shared {
     wake: Notify,
     /// There may be room in the buffer.
     room: Notify,
+    queue: Queue,
+    monitor: Arc<Monitor>,
 }
 
 impl Shared {
+    fn new(core: Core, monitor: &Arc<Monitor>) -> Arc<Self> {
+        let shared = Arc::new(Self {
+            core: Mutex::new(core),
+            wake: Notify::new(),
+            room: Notify::new(),
+            queue: Queue::default(),
+            monitor: Arc::clone(monitor),
+        });
+        monitor.add_buffer(Arc::downgrade(&shared));
+        shared
+    }
+
     fn core(&self) -> MutexGuard<'_, Core> {
         // A panic inside the core is a defect of ours; what it left is still the best there is to
         // fail batches with.
@@ -111,11 +161,58 @@ impl Shared {
     }
 
     fn resolve(&self, resolutions: Resolutions) {
-        let freed = !resolutions.is_empty();
-        resolutions.resolve();
-        if freed {
-            self.room.notify_waiters();
+        if resolutions.is_empty() {
+            return;
         }
+        let (monitor, (acknowledged, failed)) = (&self.monitor, resolutions.records());
+        monitor
+            .records_acknowledged
+            .fetch_add(acknowledged, Ordering::Relaxed);
+        monitor.records_failed.fetch_add(failed, Ordering::Relaxed);
+        resolutions.resolve();
+        self.room.notify_waiters();
+    }
+
+    /// Closes the producer, and fails all records that are not acknowledged.
+    fn abandon(&self) {
+        let mut records = 0;
+        self.settle(|core| {
+            let before = core.failed_records();
+            let resolutions = core.close(Error::Closed);
+            records = core.failed_records() - before;
+            resolutions
+        });
+        if records > 0 {
+            let message = format!(
+                "it was dropped, or its runtime ended, with {records} unacknowledged records, \
+                 which may not be stored; call `close` or `flush` first"
+            );
+            let kind = ProblemKind::RecordsAbandoned;
+            self.monitor.report(Problem::new(
+                kind,
+                "producer",
+                Reason::ShuttingDown,
+                message,
+            ));
+        }
+    }
+}
+
+impl Buffer for Shared {
+    fn buffered_bytes(&self) -> usize {
+        self.core().buffered_bytes()
+    }
+}
+
+/// Ends the producer when its last clone is dropped.
+struct Running {
+    shared: Arc<Shared>,
+    task: AbortOnDropHandle<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.shared.abandon();
     }
 }
 
@@ -147,13 +244,14 @@ impl Shared {
 /// If a topic is deleted, its unacknowledged records fail. If it is created again immediately, they
 /// go to the new topic.
 ///
-/// Dropping a producer abandons all records that are not acknowledged. Call [`Producer::flush`] or
-/// [`Producer::close`] first.
+/// Clones share one buffer and its connections, so a web service can keep a producer in its state.
+/// Dropping the last clone abandons all records that are not acknowledged, with a warning. Call
+/// [`Producer::close`] or [`Producer::shut_down`] first.
+#[derive(Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
-    stop: CancellationToken,
-    task: AbortOnDropHandle<()>,
+    running: Arc<Running>,
 }
 
 impl std::fmt::Debug for Producer {
@@ -165,40 +263,91 @@ impl std::fmt::Debug for Producer {
 impl Producer {
     /// Adds a record to a batch, and returns a future that waits for its acknowledgement.
     ///
-    /// Waits while the buffer is full, which slows the program down to the speed of the cluster. To
-    /// send quickly, do not wait for each delivery before the next `send`.
+    /// Waits while the buffer is full, which slows the program down to the speed of the cluster.
+    /// Senders get room in the order in which they came. To send quickly, do not wait for each
+    /// delivery before the next `send`.
     ///
     /// # Errors
     /// The topic or partition does not exist, the record is too large, or the producer is closed.
     /// Later failures come from the [`Delivery`] and from [`Producer::flush`].
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
         loop {
-            match self.append(&record) {
+            let mut appended = self.append_unless_others_wait(&record);
+            if matches!(appended, Err(NotAppended::Full { .. })) {
+                appended = self
+                    .shared
+                    .queue
+                    .in_turn(self.append_when_it_fits(&record))
+                    .await;
+            }
+            match appended {
                 Ok(delivery) => return Ok(delivery),
-                Err(NotAppended::UnknownTopic) => self.look_up(record.topic).await?,
-                Err(NotAppended::Full { .. }) => {
-                    // Register for news first, so that room made before the second try is not
-                    // missed.
-                    let mut room = std::pin::pin!(self.shared.room.notified());
-                    room.as_mut().enable();
-                    match self.append(&record) {
-                        Ok(delivery) => return Ok(delivery),
-                        Err(NotAppended::Full { .. }) => room.await,
-                        Err(NotAppended::UnknownTopic) => self.look_up(record.topic).await?,
-                        Err(NotAppended::Failed(error)) => return Err(*error),
-                    }
-                }
-                Err(NotAppended::Failed(error)) => return Err(*error),
+                Err(refusal) => self.overcome(refusal, record.topic).await?,
+            }
+        }
+    }
+
+    /// Like [`Producer::send`], but fails instead of waiting for room in the buffer. It waits only
+    /// to look up a topic that the client does not know yet.
+    ///
+    /// ```no_run
+    /// # use highwater_client::{Error, Producer, Record};
+    /// /// A handler of a web service; returns the HTTP status.
+    /// async fn post_order(producer: Producer, body: &[u8]) -> u16 {
+    ///     let record = Record::to("orders").value(body);
+    ///     match async { producer.try_send(record).await?.await }.await {
+    ///         Ok(_) => 201,
+    ///         Err(Error::BufferFull) => 503,
+    ///         Err(_) => 500,
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::BufferFull`], and those of [`Producer::send`].
+    pub async fn try_send(&self, record: Record<'_>) -> Result<Delivery, Error> {
+        loop {
+            match self.append_unless_others_wait(&record) {
+                Ok(delivery) => return Ok(delivery),
+                Err(refusal) => self.overcome(refusal, record.topic).await?,
+            }
+        }
+    }
+
+    /// Removes the cause of a refusal, or returns it as an error.
+    async fn overcome(&self, refusal: NotAppended, topic: &str) -> Result<(), Error> {
+        match refusal {
+            NotAppended::UnknownTopic => self.look_up(topic).await,
+            NotAppended::Full { .. } => Err(Error::BufferFull),
+            NotAppended::Failed(error) => Err(*error),
+        }
+    }
+
+    fn append_unless_others_wait(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
+        match self.shared.queue.is_empty() {
+            true => self.append(record),
+            false => Err(NotAppended::Full { completed: false }),
+        }
+    }
+
+    async fn append_when_it_fits(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
+        loop {
+            // Made before the attempt, so that it hears of room that is freed meanwhile.
+            let room = self.shared.room.notified();
+            match self.append(record) {
+                Err(NotAppended::Full { .. }) => room.await,
+                appended => return appended,
             }
         }
     }
 
     fn append(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
+        let headers = record.all_headers();
         let new_record = NewRecord {
             timestamp_ms: record.timestamp_ms.unwrap_or_else(now_ms),
             key: record.key,
             value: record.value,
-            headers: record.headers,
+            headers: &headers,
         };
         let appended =
             self.shared
@@ -237,7 +386,7 @@ impl Producer {
     /// or has failed.
     ///
     /// # Errors
-    /// The first failure of a record since the last flush, even if its [`Delivery`] has already
+    /// The first failure of a record since the last flush, unless its [`Delivery`] has already
     /// returned it.
     pub async fn flush(&self) -> Result<(), Error> {
         let outcomes = self.shared.core().flush();
@@ -253,16 +402,24 @@ impl Producer {
         }
     }
 
-    /// Flushes, then stops the producer.
+    /// Flushes, and drops this clone. The producer stops if it was the last one.
     ///
     /// # Errors
     /// As [`Producer::flush`].
-    pub async fn close(mut self) -> Result<(), Error> {
+    pub async fn close(self) -> Result<(), Error> {
+        self.flush().await
+    }
+
+    /// Stops the producer for all clones: further records are refused with [`Error::Closed`], and
+    /// those sent so far are flushed.
+    ///
+    /// # Errors
+    /// As [`Producer::flush`].
+    pub async fn shut_down(&self) -> Result<(), Error> {
+        self.shared.core().refuse_records();
+        self.shared.room.notify_waiters();
         let flushed = self.flush().await;
-        self.stop.cancel();
-        // It ends by itself now; if it has panicked, there is nothing left that it should have
-        // done.
-        let _ = (&mut self.task).await;
+        self.running.task.abort();
         flushed
     }
 
@@ -273,14 +430,7 @@ impl Producer {
     }
 }
 
-impl Drop for Producer {
-    fn drop(&mut self) {
-        self.stop.cancel();
-        self.shared.settle(|core| core.close(Error::Closed));
-    }
-}
-
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     since_1970.map_or(0, |elapsed| {
         i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)

@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -34,6 +35,7 @@ pub(crate) struct Outcome {
     topic: Arc<str>,
     partition: u32,
     state: Mutex<State>,
+    failures_seen: AtomicU32,
 }
 
 #[derive(Debug)]
@@ -48,6 +50,7 @@ impl Outcome {
             topic,
             partition,
             state: Mutex::new(State::Pending(Vec::new())),
+            failures_seen: AtomicU32::new(0),
         })
     }
 
@@ -60,6 +63,11 @@ impl Outcome {
             drop(state);
             wakers.into_iter().for_each(Waker::wake);
         }
+    }
+
+    /// How many deliveries have returned the batch's failure to the program.
+    pub(crate) fn failures_seen(&self) -> u32 {
+        self.failures_seen.load(Ordering::Relaxed)
     }
 
     /// Waits until the slot is filled.
@@ -138,6 +146,7 @@ pub struct Delivery {
     place: u32,
     timestamp_ms: i64,
     waker_place: Option<usize>,
+    has_failed: bool,
 }
 
 impl Delivery {
@@ -147,6 +156,7 @@ impl Delivery {
             place,
             timestamp_ms,
             waker_place: None,
+            has_failed: false,
         }
     }
 
@@ -162,18 +172,20 @@ impl Future for Delivery {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        this.outcome
-            .poll(context, &mut this.waker_place)
-            .map_ok(|stored| RecordMetadata {
-                topic: Arc::clone(&this.outcome.topic),
-                partition: this.outcome.partition,
-                offset: stored
-                    .base_offset
-                    .map_or(RecordMetadata::UNKNOWN_OFFSET, |base| {
-                        base + u64::from(this.place)
-                    }),
-                timestamp_ms: stored.log_append_time_ms.unwrap_or(this.timestamp_ms),
-            })
+        let polled = this.outcome.poll(context, &mut this.waker_place);
+        if matches!(polled, Poll::Ready(Err(_))) && !std::mem::replace(&mut this.has_failed, true) {
+            this.outcome.failures_seen.fetch_add(1, Ordering::Relaxed);
+        }
+        polled.map_ok(|stored| RecordMetadata {
+            topic: Arc::clone(&this.outcome.topic),
+            partition: this.outcome.partition,
+            offset: stored
+                .base_offset
+                .map_or(RecordMetadata::UNKNOWN_OFFSET, |base| {
+                    base + u64::from(this.place)
+                }),
+            timestamp_ms: stored.log_append_time_ms.unwrap_or(this.timestamp_ms),
+        })
     }
 }
 

@@ -95,6 +95,7 @@ pub(crate) enum Numbering {
 /// A batch that is over and done with.
 #[derive(Debug)]
 pub(crate) struct Finished {
+    pub(crate) record_count: u32,
     pub(crate) correlation: u64,
     pub(crate) outcome: Arc<Outcome>,
     pub(crate) buffered_bytes: usize,
@@ -257,6 +258,11 @@ impl Pipeline {
             Attempt::Failed => None,
         });
         attempts.min_by_key(|(since, _)| *since)
+    }
+
+    /// Why the last attempt of the oldest batch failed.
+    pub(crate) fn last_error(&self) -> Option<&ApiError> {
+        self.batches.front()?.last_error.as_ref()
     }
 
     /// When the oldest batch was opened.
@@ -494,6 +500,7 @@ impl Pipeline {
             .remove(place)
             .expect("the place was just found");
         Finished {
+            record_count: sent.record_count,
             correlation: sent.correlation,
             outcome: sent.outcome,
             buffered_bytes: sent.buffered_bytes,

@@ -37,21 +37,38 @@ pub(crate) struct Send {
 /// waiters.
 #[derive(Debug, Default)]
 #[must_use]
-pub(crate) struct Resolutions(Vec<(Arc<Outcome>, Result<Stored, Error>)>);
+pub(crate) struct Resolutions(Vec<(Arc<Outcome>, u32, Result<Stored, Error>)>);
 
 impl Resolutions {
     pub(crate) fn resolve(self) {
-        for (outcome, result) in self.0 {
+        for (outcome, _, result) in self.0 {
             outcome.resolve(result);
         }
+    }
+
+    /// How many records are acknowledged, and how many have failed.
+    pub(crate) fn records(&self) -> (u64, u64) {
+        let count = |is_ok| {
+            let batches = self
+                .0
+                .iter()
+                .filter(|(_, _, result)| result.is_ok() == is_ok);
+            batches.map(|(_, records, _)| u64::from(*records)).sum()
+        };
+        (count(true), count(false))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn add(&mut self, outcome: Arc<Outcome>, result: Result<Stored, Error>) {
-        self.0.push((outcome, result));
+    pub(super) fn add(
+        &mut self,
+        outcome: Arc<Outcome>,
+        records: u32,
+        result: Result<Stored, Error>,
+    ) {
+        self.0.push((outcome, records, result));
     }
 
     pub(crate) fn extend(&mut self, more: Self) {

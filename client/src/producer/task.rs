@@ -12,7 +12,6 @@ use highwater_proto::batch::{self, BatchBuilder, Compression, Compressor};
 use highwater_proto::{ApiError, BrokerId, ProducerEpoch, ProducerId, Reason, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use v1::produce_service_client::ProduceServiceClient;
 
@@ -22,11 +21,12 @@ use super::core::{Core, Rules};
 use super::outcome::Stored;
 use super::pipeline::{ConnectionId, Identity};
 use super::plan::{Body, Plan, Resolutions, Send};
-use crate::Error;
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
 use crate::metadata::Metadata;
+use crate::monitor::{self, Alarm};
 use crate::retry::Backoff;
 use crate::watch::Watch;
+use crate::{Error, Problem, ProblemKind};
 
 /// Bytes of batches that are gathered into one request, unless a single batch is larger.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -112,18 +112,30 @@ impl Task {
         }
     }
 
-    /// Runs until stopped.
-    pub(super) async fn run(mut self, stop: CancellationToken) {
+    /// Runs until it is dropped.
+    pub(super) async fn run(mut self) {
+        let (mut alarm, mut checks) = (Alarm::new(&self.cluster.monitor), monitor::checks());
         loop {
             let wake_at = self.step();
             tokio::select! {
-                () = stop.cancelled() => return,
+                _ = checks.tick() => alarm.set(self.stall()),
                 () = self.shared.wake.notified() => {}
                 () = tokio::time::sleep_until(wake_at.into()) => {}
                 identity = pending_or(&mut self.identity) => self.identified(identity),
                 metadata = pending_or(&mut self.refresh) => self.refreshed(metadata),
             }
         }
+    }
+
+    fn stall(&self) -> Option<Problem> {
+        let metadata = self.cluster.metadata();
+        let (topic, partition, cause) = self.shared.core().stall(Instant::now(), &metadata)?;
+        Some(Problem::new(
+            ProblemKind::DeliveryStalled,
+            format!("partition {partition} of topic {topic}"),
+            cause.reason,
+            format!("records wait, and are retried until the delivery timeout: {cause}"),
+        ))
     }
 
     /// Does all that can be done now; returns when to come back.
@@ -300,6 +312,13 @@ impl Task {
             }
             Err(error) => tracing::debug!(%error, "cannot refresh metadata"),
         }
+    }
+}
+
+impl Drop for Task {
+    /// The task also ends with its runtime. Nobody may wait for it then.
+    fn drop(&mut self) {
+        self.shared.abandon();
     }
 }
 
@@ -555,11 +574,8 @@ fn is_fatal(error: &ApiError) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use highwater_proto::TopicId;
     use highwater_proto::batch::NewRecord;
-    use tokio::sync::Notify;
 
     use super::*;
     use crate::cluster::Settings;
@@ -630,11 +646,7 @@ mod tests {
             .resolve();
         core.append(Instant::now, "t", None, &NewRecord::default())
             .unwrap();
-        let shared = Arc::new(Shared {
-            core: Mutex::new(core),
-            wake: Notify::new(),
-            room: Notify::new(),
-        });
+        let shared = Shared::new(core, &cluster.monitor);
         let (acks, none) = (Acks::Quorum, Compression::None);
         let mut task = Task::new(shared, Arc::new(cluster), none, acks, &rules);
         let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);

@@ -65,7 +65,6 @@ impl Seen {
 
 /// A process's share of the work.
 struct Member {
-    number: usize,
     task: JoinHandle<()>,
     stop: Arc<Notify>,
 }
@@ -79,23 +78,30 @@ impl Member {
             Arc::clone(seen),
             Arc::clone(&stop),
         ));
-        Self { number, task, stop }
+        Self { task, stop }
     }
 
-    /// It ends without a word.
-    async fn kill(self, seen: &Shared) {
+    /// It is dropped, without a commit.
+    async fn kill(self) {
         self.task.abort();
         drop(self.task.await);
-        seen.lock()
-            .unwrap()
-            .readers
-            .retain(|_, reader| *reader != self.number);
     }
 
     /// It commits and leaves.
     async fn leave(self) {
         self.stop.notify_one();
         self.task.await.unwrap();
+    }
+}
+
+/// Takes a member off the list of readers when it is dropped.
+struct Reading(Shared, usize);
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        if let Ok(mut seen) = self.0.lock() {
+            seen.readers.retain(|_, reader| *reader != self.1);
+        }
     }
 }
 
@@ -111,6 +117,8 @@ async fn read(client: Client, number: usize, seen: Shared, stop: Arc<Notify>) {
         .build()
         .await
         .unwrap();
+    // Dropped before the consumer, whose partitions go to others at once.
+    let _reading = Reading(Arc::clone(&seen), number);
     loop {
         let record = tokio::select! {
             record = consumer.recv() => record.unwrap(),
@@ -121,10 +129,6 @@ async fn read(client: Client, number: usize, seen: Shared, stop: Arc<Notify>) {
             .receive(number, record.partition, record.offset);
     }
     consumer.close().await.unwrap();
-    seen.lock()
-        .unwrap()
-        .readers
-        .retain(|_, reader| *reader != number);
 }
 
 async fn produce(producer: &Producer, count: u32) {
@@ -194,7 +198,7 @@ fn every_record_is_processed_whoever_dies_and_no_commit_goes_back() {
         runtime.block_on(async {
             let member = members.swap_remove(random.random_range(0..members.len()));
             if round % 2 == 0 {
-                member.kill(&seen).await;
+                member.kill().await;
             } else {
                 member.leave().await;
             }

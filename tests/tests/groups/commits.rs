@@ -114,7 +114,8 @@ async fn who_was_removed_is_told_of_the_loss_when_it_closes() {
     // The other one may hear of the loss before.
     let members = async || stage.members().await == 2;
     until("the one that was away to join again", members).await;
-    away.close().await.unwrap();
+    let error = away.close().await.unwrap_err();
+    assert_eq!(error.reason(), highwater_client::Reason::UnknownMemberId);
     let lost = (0..2).filter(|partition| diary.place(&format!("away lost {partition}")).is_some());
     assert_eq!(lost.count(), 2, "{diary:?}");
 }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use highwater_client::Reason;
 
-use crate::stage::{Diary, SESSION, SHORT, Stage, in_time, places, receive, turn_until, until};
+use crate::identity::RawMember;
+use crate::stage::{
+    Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, turn_until, until,
+};
 
 #[tokio::test]
 async fn a_slow_handler_costs_no_membership() {
@@ -19,18 +22,10 @@ async fn a_slow_handler_costs_no_membership() {
     receive(&mut slow, 1).await;
     // While the record is handled, two others fall silent one after the other, and each is missed
     // only after a whole session.
-    for _ in 0..2 {
-        let mut silent = stage
-            .group()
-            .session_timeout(SESSION)
-            .build()
-            .await
-            .unwrap();
-        turn_until(&mut silent, "the other to join", async || {
-            stage.members().await == 2
-        })
-        .await;
-        drop(silent);
+    for id in ["one", "two"] {
+        let mut silent = RawMember::new(&stage, id).await;
+        silent.request.session_timeout_ms = 1_000;
+        silent.beat().await.unwrap();
         until("the end of a session", async || stage.members().await == 1).await;
     }
     slow.commit().await.unwrap();
@@ -147,4 +142,51 @@ async fn a_static_member_comes_back_to_its_partitions() {
         .filter(|page| page.starts_with("other "))
         .count();
     assert_eq!(moved, 1, "nobody else is touched: {diary:?}");
+}
+
+#[tokio::test]
+async fn a_member_that_is_dropped_leaves_without_a_commit() {
+    let stage = Stage::with_rare_heartbeats(1).await;
+    stage.produce(0, &["a", "b"]).await;
+    let group = stage.group().auto_commit(Duration::from_secs(3_600));
+    receive(&mut group.build().await.unwrap(), 2).await;
+    assert_eq!(
+        places(&receive(&mut stage.member().await, 1).await),
+        [(0, 0)]
+    );
+}
+
+#[test]
+fn a_blocked_runtime_costs_no_membership() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let blocked = builder.enable_all().build().unwrap();
+    let other = tokio::runtime::Runtime::new().unwrap();
+    let stage = other.block_on(Stage::filled(1, &["a"]));
+    let group = stage.group().session_timeout(4 * SESSION);
+    let mut member = blocked.block_on(group.build()).unwrap();
+    blocked.block_on(receive(&mut member, 1));
+    // Nothing runs on the member's runtime until a longer session has ended.
+    other.block_on(async {
+        let mut silent = RawMember::new(&stage, "silent").await;
+        silent.request.session_timeout_ms = 5_000;
+        silent.beat().await.unwrap();
+        let admin = stage.client.admin();
+        until("the end of a session", async || {
+            let members = admin.group(GROUP).await.unwrap().members;
+            members.iter().all(|member| member.id != "silent")
+        })
+        .await;
+    });
+    blocked.block_on(member.commit()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_client_serves_more_members_than_a_connection_has_streams() {
+    let stage = Stage::filled(1, &["a"]).await;
+    let mut members = Vec::new();
+    for number in 0..140 {
+        let group = stage.client.consumer().group(&format!("tenant-{number}"));
+        members.push(group.topics([TOPIC]).build().await.unwrap());
+    }
+    futures::future::join_all(members.iter_mut().map(|member| receive(member, 1))).await;
 }

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A broker and a client of it.
 pub(crate) struct Stage {
     pub(crate) client: Client,
-    _broker: Broker,
+    pub(crate) broker: Broker,
 }
 
 impl Stage {
@@ -40,15 +40,12 @@ impl Stage {
         Self::of(Broker::builder().configure(rare), partitions).await
     }
 
-    async fn of(broker: BrokerBuilder, partitions: u32) -> Self {
+    pub(crate) async fn of(broker: BrokerBuilder, partitions: u32) -> Self {
         let broker = broker.in_memory().without_ports();
         let broker = broker.start().await.unwrap();
         let client = Client::builder().connector(broker.connector());
         let client = client.connect(broker.address()).await.unwrap();
-        let stage = Self {
-            client,
-            _broker: broker,
-        };
+        let stage = Self { client, broker };
         stage.topic(TOPIC, partitions).await;
         stage
     }

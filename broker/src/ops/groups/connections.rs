@@ -62,16 +62,22 @@ impl MemberConnections {
 
     /// Whether several open connections use the member id.
     pub(super) fn is_shared(&self, group: &Arc<str>, member: &Arc<str>, now: Duration) -> bool {
-        self.table().get(&key(group, member)).is_some_and(|senders| {
-            senders.alternate && senders.first.is_active(now) && senders.other.is_active(now)
-        })
+        self.table()
+            .get(&key(group, member))
+            .is_some_and(|senders| {
+                senders.alternate && senders.first.is_active(now) && senders.other.is_active(now)
+            })
     }
 
     /// Whether the member was heard here lately, on connections that are closed by now.
     pub(super) fn is_closed(&self, group: &Arc<str>, member: &Arc<str>, now: Duration) -> bool {
-        self.table().get(&key(group, member)).is_some_and(|senders| {
-            senders.is_recent(now) && !senders.first.is_active(now) && !senders.other.is_active(now)
-        })
+        self.table()
+            .get(&key(group, member))
+            .is_some_and(|senders| {
+                senders.is_recent(now)
+                    && !senders.first.is_active(now)
+                    && !senders.other.is_active(now)
+            })
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

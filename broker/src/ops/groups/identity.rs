@@ -41,10 +41,18 @@ impl Groups {
         let response = response?;
         let (group, member) = (&heartbeat.group, &heartbeat.member);
         match (&response, caller.connection()) {
-            (Response::Member { session_timeout_ms, .. }, Some(connection)) => {
+            (
+                Response::Member {
+                    session_timeout_ms, ..
+                },
+                Some(connection),
+            ) => {
                 let now = self.coordination.now();
                 let expires_at = now + self.silence_limit(*session_timeout_ms);
-                let sender = Sender { connection, expires_at };
+                let sender = Sender {
+                    connection,
+                    expires_at,
+                };
                 self.connections.heard(group, member, sender, now);
             }
             _ => self.connections.forget(group, member),

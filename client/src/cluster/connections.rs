@@ -1,0 +1,98 @@
+//! The shared connections to brokers.
+//!
+//! A connection is driven by the runtime that made it, and stalls or ends with that. So each
+//! runtime has its own. A broker also limits the concurrent calls on a connection, so calls that
+//! last are spread over several: each holds a [`Slot`].
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tokio::runtime::{self, Handle};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::Error;
+use crate::line::Line;
+
+/// Lasting calls on one connection. Brokers allow 256 calls by default; the rest is for short ones.
+pub(crate) const LASTING_CALLS: usize = 100;
+
+/// A place for a lasting call on one of the connections to a broker. The default one is for short
+/// calls, which use the first connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Slot(Arc<usize>);
+
+/// Hands out slots. Dropping one frees it.
+#[derive(Debug, Default)]
+pub(super) struct Slots(Vec<Slot>);
+
+impl Slots {
+    pub(super) fn take(&mut self) -> Slot {
+        let has_room = |slot: &&Slot| Arc::strong_count(&slot.0) <= LASTING_CALLS;
+        if let Some(slot) = self.0.iter().find(has_room) {
+            return slot.clone();
+        }
+        let slot = Slot(Arc::new(self.0.len()));
+        self.0.push(slot.clone());
+        slot
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Connections {
+    runtimes: HashMap<runtime::Id, OfRuntime>,
+    /// For streams, by the broker's address.
+    pub(super) streams: HashMap<String, Slots>,
+    /// For the heartbeats of group members, whichever broker they go to.
+    pub(super) members: Slots,
+}
+
+struct OfRuntime {
+    lines: HashMap<(String, usize), Line>,
+    /// A task that ends only when the runtime does.
+    sentinel: AbortOnDropHandle<()>,
+}
+
+impl Connections {
+    /// The current runtime's connection for a slot. `open` makes it if there is none.
+    pub(super) fn line(
+        &mut self,
+        address: &str,
+        slot: &Slot,
+        open: impl FnOnce() -> Result<Line, Error>,
+    ) -> Result<Line, Error> {
+        let runtime = current_runtime()?;
+        self.runtimes.retain(|_, of| !of.sentinel.is_finished());
+        let own = self
+            .runtimes
+            .entry(runtime.id())
+            .or_insert_with(|| OfRuntime {
+                lines: HashMap::new(),
+                sentinel: AbortOnDropHandle::new(runtime.spawn(std::future::pending())),
+            });
+        let key = (address.to_owned(), *slot.0);
+        match own.lines.get(&key) {
+            Some(line) => Ok(line.clone()),
+            None => Ok(own.lines.entry(key).or_insert(open()?).clone()),
+        }
+    }
+}
+
+/// The Tokio runtime of the caller.
+pub(crate) fn current_runtime() -> Result<Handle, Error> {
+    Handle::try_current().map_err(|error| Error::config("runtime", error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_connection_is_used_again_when_a_call_has_ended() {
+        let mut slots = Slots::default();
+        let mut taken: Vec<_> = (0..LASTING_CALLS).map(|_| slots.take()).collect();
+        assert_eq!(*slots.take().0, 1);
+        assert_eq!(*taken.pop().unwrap().0, 0);
+        assert_eq!(*slots.take().0, 0);
+    }
+}

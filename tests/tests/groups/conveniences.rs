@@ -1,0 +1,165 @@
+//! What the client crate offers so that programs need not write it themselves.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use highwater_client::{Consumer, Error, Header, NewTopic, Offset, Record, StartOffset};
+
+use crate::stage::{Stage, TOPIC, in_time, places, receive, until};
+
+async fn reader(stage: &Stage, start: StartOffset) -> Consumer {
+    stage
+        .client
+        .consumer()
+        .topic(TOPIC, start)
+        .build()
+        .await
+        .unwrap()
+}
+
+async fn rest(consumer: &mut Consumer) -> Vec<(u32, u64)> {
+    let mut places = Vec::new();
+    while let Some(record) = in_time("the end", consumer.next_until_end()).await.unwrap() {
+        places.push((record.partition, record.offset));
+    }
+    places.sort_unstable();
+    places
+}
+
+#[tokio::test]
+async fn a_topic_is_read_to_where_it_ended_at_the_first_call() {
+    let stage = Stage::new(3).await;
+    stage.produce(0, &["a", "b"]).await;
+    let mut consumer = reader(&stage, StartOffset::Earliest).await;
+    consumer.next_until_end().await.unwrap().unwrap();
+    stage.produce(0, &["c"]).await;
+    stage.produce(1, &["d"]).await;
+    assert_eq!(rest(&mut consumer).await, [(0, 1)]);
+    assert!(!consumer.is_caught_up().await.unwrap());
+    assert_eq!(consumer.lag().await.unwrap().values().sum::<u64>(), 2);
+    consumer.pause(TOPIC, 1).unwrap();
+    assert_eq!(rest(&mut consumer).await, [(0, 2)]);
+    consumer.resume(TOPIC, 1).unwrap();
+    assert_eq!(rest(&mut consumer).await, [(1, 0)]);
+    assert!(consumer.is_caught_up().await.unwrap());
+    let mut late = reader(&stage, StartOffset::Latest).await;
+    assert!(rest(&mut late).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_table_has_the_last_value_of_each_key() {
+    let stage = Stage::new(2).await;
+    let producer = stage.client.producer().build().unwrap();
+    drop(producer.send_json(TOPIC, "tea", "no number").await.unwrap());
+    for (key, cents) in [("tea", 250), ("milk", 99), ("tea", 275)] {
+        drop(producer.send_json(TOPIC, key, &cents).await.unwrap());
+    }
+    drop(producer.send(Record::to(TOPIC).key("milk")).await.unwrap());
+    producer.close().await.unwrap();
+    let client = stage.client.clone();
+    let table = tokio::spawn(async move { client.read_table(TOPIC).await });
+    let table: HashMap<String, u32> = table.await.unwrap().unwrap();
+    assert_eq!(table, HashMap::from([("tea".to_owned(), 275)]));
+    let counted = stage.client.statistics();
+    assert_eq!(
+        (counted.records_acknowledged, counted.records_fetched),
+        (5, 5)
+    );
+}
+
+#[tokio::test]
+async fn what_was_read_can_be_sent() {
+    let stage = Stage::new(1).await;
+    let producer = stage.client.producer().build().unwrap();
+    let headers = [Header::new("trace", "1"), Header::new("trace", "2")];
+    let record = Record::to(TOPIC)
+        .key("k")
+        .timestamp_ms(7)
+        .headers(&headers[..1]);
+    drop(producer.send(record).await.unwrap());
+    let mut consumer = reader(&stage, StartOffset::at(0)).await;
+    let original = consumer.recv().await.unwrap();
+    let copy = Record::to(TOPIC).copy_of(&original).headers(&headers[1..]);
+    drop(producer.send(copy).await.unwrap());
+    let copy = consumer.recv().await.unwrap();
+    assert_eq!(Vec::from_iter(&copy.headers), headers);
+    assert_eq!(copy.headers.get("trace").unwrap(), "2");
+    assert_eq!(
+        (copy.key, copy.value, copy.timestamp_ms),
+        (original.key, None, 7)
+    );
+}
+
+#[tokio::test]
+async fn a_shared_producer_shuts_down_without_repeating_a_handled_failure() {
+    let stage = Stage::new(1).await;
+    let producer = stage.client.producer().build().unwrap();
+    let (clone, large) = (producer.clone(), vec![0; 2 << 20]);
+    let delivery = clone.send(Record::to(TOPIC).value(&large)).await.unwrap();
+    delivery.await.unwrap_err();
+    clone.close().await.unwrap();
+    let delivery = producer.send(Record::to(TOPIC)).await.unwrap();
+    producer.clone().shut_down().await.unwrap();
+    assert_eq!(delivery.await.unwrap().offset, 0);
+    assert!(matches!(
+        producer.send(Record::to(TOPIC)).await,
+        Err(Error::Closed)
+    ));
+    assert_eq!(stage.client.statistics().records_failed, 1);
+}
+
+#[tokio::test]
+async fn a_member_is_a_stream_that_commits_while_it_waits() {
+    let stage = Stage::filled(1, &["a", "b"]).await;
+    let group = stage.group().auto_commit(Duration::from_millis(100));
+    let mut member = group.build().await.unwrap();
+    member.stream().next().await.unwrap().unwrap();
+    member.commit().await.unwrap();
+    // As a task it is polled only when it is woken.
+    let reading = tokio::spawn(member.count());
+    until("the commit", async || stage.committed().await == [(0, 2)]).await;
+    reading.abort();
+}
+
+#[tokio::test]
+async fn a_member_starts_and_commits_where_the_program_says() {
+    let stage = Stage::filled(1, &["a", "b", "c", "d"]).await;
+    let is_up = AtomicBool::new(false);
+    let group = stage.group().no_auto_commit().start_at(move |_| {
+        let start = is_up
+            .swap(true, Ordering::Relaxed)
+            .then(|| StartOffset::at(2));
+        async move { start.ok_or("the database is down") }
+    });
+    let mut member = group.build().await.unwrap();
+    let error = member.recv().await.unwrap_err();
+    assert!(error.to_string().contains("database is down"), "{error}");
+    assert_eq!(places(&receive(&mut member, 2).await), [(0, 2), (0, 3)]);
+    let offsets = member.assignment().into_iter().zip([Offset(1)]);
+    member.commit_offsets(offsets).await.unwrap();
+    assert_eq!(stage.committed().await, [(0, 1)]);
+}
+
+#[tokio::test]
+async fn a_topic_is_ensured_twice() {
+    let stage = Stage::new(1).await;
+    let admin = stage.client.admin();
+    assert!(admin.ensure_topic(NewTopic::new("flights")).await.unwrap());
+    assert!(!admin.ensure_topic(NewTopic::new("flights")).await.unwrap());
+    admin
+        .ensure_topic(NewTopic::new("no name"))
+        .await
+        .unwrap_err();
+}
+
+#[tokio::test]
+async fn brokers_list_the_client_by_its_name_and_version() {
+    let stage = Stage::new(1).await;
+    let admin = stage.client.admin();
+    let broker = admin.metadata(&[]).await.unwrap().brokers[0].broker_id;
+    let name = &admin.connections(broker).await.unwrap()[0].client_id;
+    let expected = concat!("highwater-client/", env!("CARGO_PKG_VERSION"));
+    assert!(name.starts_with(expected), "{name}");
+}
