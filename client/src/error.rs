@@ -298,6 +298,16 @@ mod tests {
     }
 
     #[test]
+    fn a_wrong_certificate_is_not_worth_another_try() {
+        let tls = |problem| Error::Tls {
+            addresses: "a:1".into(),
+            problem,
+        };
+        assert!(!tls(TlsProblem::Untrusted).is_retriable());
+        assert!(tls(TlsProblem::NotYetValid).is_retriable());
+    }
+
+    #[test]
     fn errors_of_brokers_keep_their_judgement() {
         for reason in Reason::ALL {
             let error = Error::from(ApiError::new(*reason, "x").into_status());

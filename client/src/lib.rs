@@ -107,3 +107,7 @@ pub use self::{
     OfflinePartition as LostPartition, RecordMetadata as Receipt, RemainingReplica as Survivor,
     StartOffset as Start,
 };
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

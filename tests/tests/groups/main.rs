@@ -13,5 +13,6 @@ mod membership;
 mod misuse;
 mod processed;
 mod reset;
+mod sqlite;
 mod stage;
 mod worker;

@@ -48,12 +48,14 @@ async fn every_misuse_ends_in_an_error_or_an_event() {
             let stage = Stage::with_rare_heartbeats(2).await;
             stage.produce(0, &["a"]).await;
             let told = told(&stage.client, words);
+            let began_at = std::time::Instant::now();
             tokio::select! {
                 () = in_time(name, told) => {}
                 Err(error) = program(&stage) => {
                     assert!(error.to_string().contains(words), "{name}: {error}");
                 }
             }
+            eprintln!("{name}: told after {:.1?}", began_at.elapsed());
         }))
         .await;
     }
@@ -233,4 +235,15 @@ async fn a_malformed_address_is_not_taken_for_a_broker_that_is_down() {
     }
     let error = builder.connect("[::1]:7410").await.unwrap_err();
     assert!(matches!(error, Error::Connect { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_broker_that_allows_few_streams_is_reported_with_its_setting() {
+    let broker = highwater_broker::Broker::builder();
+    let broker = broker.configure(|config| config.server.http2.max_concurrent_streams = 1);
+    let stage = Stage::of(broker, 1).await;
+    let report = told(&stage.client, "server.http2.max_concurrent_streams");
+    let consumer = stage.client.consumer().assign(TOPIC, 0, StartOffset::at(0));
+    let _consumer = consumer.build().await.unwrap();
+    in_time("the report", report).await;
 }
