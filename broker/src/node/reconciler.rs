@@ -3,6 +3,7 @@
 //! One task follows the images; what to do about each is decided by [`reconcile`]. What fails is
 //! tried again, because most failures here (a full disk) clear by themselves.
 
+mod deleting;
 mod detaching;
 mod unclean_recovery;
 
@@ -15,7 +16,7 @@ use futures::StreamExt as _;
 use highwater_proto::BrokerId;
 use highwater_storage::{LogId, LogReader, LogSpec};
 use tokio::sync::watch;
-use tracing::{debug, error, info, warn};
+use tracing::{debug, error, info};
 
 use crate::cluster::ControllerClient;
 use crate::config::Config;
@@ -76,6 +77,47 @@ struct Running {
     coordinator: Option<Arc<CoordinatorView>>,
 }
 
+/// The actions of a plan by kind, in the order in which they are carried out.
+#[derive(Default)]
+struct Work {
+    deletions: Vec<(Location, GroupId)>,
+    detachments: Vec<(Location, GroupId)>,
+    reattachments: Vec<StartReplica>,
+    unclean_recoveries: Vec<StartReplica>,
+    starts: Vec<StartReplica>,
+    reconfigurations: Vec<(Location, GroupId, Arc<TopicConfig>)>,
+    reports: Vec<Command>,
+}
+
+impl Work {
+    fn of(actions: Vec<Action>, broker: BrokerId) -> Self {
+        let mut work = Self::default();
+        for action in actions {
+            match action {
+                Action::DeleteReplica { location, group } => work.deletions.push((location, group)),
+                Action::Detach { location, group } => work.detachments.push((location, group)),
+                Action::Reattach(start) => work.reattachments.push(start),
+                Action::RecoverAsSoleVoter(start) => work.unclean_recoveries.push(start),
+                Action::StartReplica(start) => work.starts.push(start),
+                Action::Reconfigure {
+                    location,
+                    group,
+                    config,
+                } => work.reconfigurations.push((location, group, config)),
+                Action::ReportRemoval { replica } => {
+                    work.reports
+                        .push(Command::ReportRemoval { replica, broker });
+                }
+                Action::ReportDeletion { topic_id } => {
+                    work.reports
+                        .push(Command::ReportDeletion { topic_id, broker });
+                }
+            }
+        }
+        work
+    }
+}
+
 impl Reconciler {
     /// A reconciler, and the images that it has put in force as far as it could.
     pub(super) fn new(parts: Parts) -> (Self, watch::Receiver<Arc<ClusterImage>>) {
@@ -133,30 +175,24 @@ impl Reconciler {
         let plan = reconcile(self.last.as_deref(), image, self.me, &present);
         self.parts
             .health
-            .set_unknown_replicas(self.unknown(&plan.unknown, image));
-        let mut starts = Vec::new();
-        let mut reattachments = Vec::new();
-        let mut unclean_recoveries = Vec::new();
-        let mut others = Vec::new();
-        for action in plan.actions {
-            match action {
-                Action::StartReplica(start) => starts.push(start),
-                Action::Reattach(start) => reattachments.push(start),
-                Action::RecoverAsSoleVoter(start) => unclean_recoveries.push(start),
-                other => others.push(other),
-            }
-        }
-        let (leaving, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|action| {
-            matches!(action, Action::DeleteReplica { .. } | Action::Detach { .. })
-        });
-        if !leaving.is_empty() {
+            .set_unknown_replicas(self.unknown(&plan.unknown, &present));
+        let Work {
+            deletions,
+            detachments,
+            reattachments,
+            unclean_recoveries,
+            mut starts,
+            reconfigurations,
+            reports,
+        } = Work::of(plan.actions, self.me);
+        if !deletions.is_empty() || !detachments.is_empty() {
             // Readers lose sight of them first.
             self.publish(image);
         }
-        let mut is_done = true;
         // A new replica of a group starts where an old one has gone.
-        for action in leaving {
-            is_done &= self.carry_out(action).await;
+        let mut is_done = self.delete_all(deletions).await;
+        for (location, group) in detachments {
+            is_done &= succeeded(self.detach(location, group).await);
         }
         for start in reattachments {
             match self.reattach(start).await {
@@ -185,10 +221,10 @@ impl Reconciler {
         is_done &= self.start_all(starts).await;
         self.publish(image);
         is_done &= self.report_unclean_recovery(&begun).await;
-        for action in others {
-            is_done &= self.carry_out(action).await;
+        for (location, group, config) in reconfigurations {
+            is_done &= succeeded(self.reconfigure(location, group, config).await);
         }
-        is_done
+        is_done & self.report_deletions(reports).await
     }
 
     /// What is on this broker, as far as the image knows where it belongs.
@@ -229,11 +265,15 @@ impl Reconciler {
     }
 
     /// Names of what is here and that the image does not place here.
-    fn unknown(&self, running: &[Location], image: &ClusterImage) -> BTreeMap<LogId, String> {
-        let known = self.present(image);
-        let known: HashSet<_> = known
+    fn unknown(
+        &self,
+        running: &[Location],
+        present: &BTreeMap<Location, Presence>,
+    ) -> BTreeMap<LogId, String> {
+        let known: HashSet<_> = present
             .keys()
             .map(|location| LogId(location.replica.0))
+            .filter(|log| self.parts.recovered.contains_key(log))
             .collect();
         let stopped = self
             .parts
@@ -404,45 +444,6 @@ impl Reconciler {
         })
     }
 
-    async fn carry_out(&mut self, action: Action) -> bool {
-        let result = match action {
-            Action::StartReplica(_) | Action::Reattach(_) | Action::RecoverAsSoleVoter(_) => {
-                return true;
-            }
-            Action::Reconfigure {
-                location,
-                group,
-                config,
-            } => self.reconfigure(location, group, config).await,
-            Action::DeleteReplica { location, group } => self.delete(location, group).await,
-            Action::Detach { location, group } => self.detach(location, group).await,
-            Action::ReportRemoval { replica } => {
-                let broker = self.me;
-                let command = Command::ReportRemoval { replica, broker };
-                if let Err(error) = self.parts.controller.ask(command).await {
-                    warn!(replica = replica.0, %error, "a removal could not be reported");
-                    return false;
-                }
-                return true;
-            }
-            Action::ReportDeletion { topic_id } => {
-                let command = Command::ReportDeletion {
-                    topic_id,
-                    broker: self.me,
-                };
-                if let Err(error) = self.parts.controller.ask(command).await {
-                    warn!(topic = %topic_id, %error, "a deletion could not be reported");
-                    return false;
-                }
-                return true;
-            }
-        };
-        if let Err(error) = &result {
-            error!(%error, "a change of a replica failed");
-        }
-        result.is_ok()
-    }
-
     async fn reconfigure(
         &self,
         location: Location,
@@ -461,32 +462,6 @@ impl Reconciler {
                 answer,
             })
             .await
-    }
-
-    /// Deletes a replica, whether it runs, is detached, or was only found.
-    async fn delete(&mut self, location: Location, group: GroupId) -> Result<(), raft::Error> {
-        let log = LogId(location.replica.0);
-        let found = self.parts.recovered.get(&log).cloned();
-        self.parts
-            .shards
-            .perform(group, |answer| ShardOperation::Delete {
-                group,
-                replica: location.replica,
-                found,
-                answer,
-            })
-            .await?;
-        self.running.remove(&location);
-        self.detached.remove(&location);
-        self.parts.recovered.remove(&log);
-        self.parts.health.log_deleted(log);
-        info!(
-            topic = %location.topic_id,
-            partition = %location.partition,
-            replica = location.replica.0,
-            "replica deleted"
-        );
-        Ok(())
     }
 
     /// Shows the image's partitions that run here to who serves requests.
@@ -543,6 +518,14 @@ impl Reconciler {
         }
         self.parts.hosted.store(hosted);
     }
+}
+
+/// Whether a change of a replica succeeded. Logs why if it did not.
+fn succeeded(result: Result<(), raft::Error>) -> bool {
+    if let Err(error) = &result {
+        error!(%error, "a change of a replica failed");
+    }
+    result.is_ok()
 }
 
 /// A replica in words.
