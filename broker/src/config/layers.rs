@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use toml::de::{DeTable, DeValue};
@@ -131,7 +132,7 @@ impl Default for Loading {
 
 impl Loading {
     fn file(&mut self, path: &Path) {
-        let text = match std::fs::read_to_string(path) {
+        let text = match read_utf8(path) {
             Ok(text) => text,
             Err(reason) => {
                 self.problems.push(Problem::Unreadable {
@@ -196,6 +197,8 @@ impl Loading {
     fn set_variable(&mut self, key: Key, variable: String, value: OsString) {
         let place = Source::Environment(variable);
         match value.into_string() {
+            // Compose files and CI leave variables empty. Only a text can be meant to be empty.
+            Ok(text) if text.is_empty() && !matches!(key.kind, Kind::Text) => {}
             Ok(text) => self.set_text(place, key, &text),
             Err(value) => self.problems.push(Problem::Value {
                 place,
@@ -308,6 +311,15 @@ impl Loading {
             None => Ok(Effective::new(config, self.sources)),
         }
     }
+}
+
+fn read_utf8(path: &Path) -> io::Result<String> {
+    String::from_utf8(std::fs::read(path)?).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = valid.split(|byte| *byte == b'\n').count();
+        let why = format!("line {line} is not UTF-8, which TOML requires: save the file as UTF-8");
+        io::Error::new(io::ErrorKind::InvalidData, why)
+    })
 }
 
 /// Where in the text each key stands.

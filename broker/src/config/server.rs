@@ -7,6 +7,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 use super::check::{Bound, Check};
+use super::log_level::LogLevel;
 use super::named_listener::{self, CLIENT_LISTENER, KAFKA_PREFIX, NAMED_LISTENERS, NamedListener};
 use super::setting::settings;
 use super::tls::TlsConfig;
@@ -344,16 +345,21 @@ impl LogConfig {
         );
     }
 
+    pub(crate) fn read_level(&self) -> LogLevel {
+        LogLevel::read(&self.level, &Self::default().level)
+    }
+
     /// What lets the lines of [`level`](Self::level) pass. A directive for a module of
     /// [`OTHER_NAMES`] holds for what it stands for, unless that has one of its own.
     ///
     /// # Errors
     /// When a directive is none.
     pub(crate) fn filter(&self) -> Result<EnvFilter, ParseError> {
+        let level = self.read_level().directives;
         let names = OTHER_NAMES.iter();
-        let renamed = names.flat_map(|(name, module)| renamed(name, module, &self.level));
+        let renamed = names.flat_map(|(name, module)| renamed(name, module, &level));
         // Of two directives for the same target the later one holds.
-        let directives: Vec<_> = renamed.chain([self.level.clone()]).collect();
+        let directives: Vec<_> = renamed.chain([level.clone()]).collect();
         EnvFilter::try_new(directives.join(","))
     }
 }

@@ -83,7 +83,7 @@ enum PrintFormat {
 #[derive(Debug, Args)]
 struct Run {
     /// TOML file to configure the broker by
-    #[arg(long, value_name = "FILE", env = "HIGHWATER_CONFIG")]
+    #[arg(long, value_name = "FILE", env = config_variable())]
     config: Option<PathBuf>,
     /// Number of this broker, from 1; another for each broker of a cluster
     #[arg(long, value_name = "N")]
@@ -169,8 +169,17 @@ impl Run {
         if self.insecure {
             layers = layers.flag("--insecure", "insecure", "true");
         }
-        layers.load()
+        let effective = layers.load()?;
+        if let Some(note) = effective.config().log.read_level().note {
+            eprintln!("note: log.level: {note}");
+        }
+        Ok(effective)
     }
+}
+
+/// The variable that names the configuration file, unless it is empty, which counts as unset.
+pub(super) fn config_variable() -> Option<&'static str> {
+    Some("HIGHWATER_CONFIG").filter(|name| std::env::var_os(name) != Some(OsString::new()))
 }
 
 fn parse_assignment(text: &str) -> Result<(String, String), &'static str> {

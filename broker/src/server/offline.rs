@@ -12,6 +12,7 @@ use highwater_storage::{Detail, Repair};
 
 pub(crate) use recover::{Recover, recover};
 
+use super::command_line::config_variable;
 use crate::Config;
 use crate::config::{self, Layers};
 
@@ -22,7 +23,7 @@ struct Stopped {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// TOML file that the broker is configured by
-    #[arg(long, value_name = "FILE", env = "HIGHWATER_CONFIG")]
+    #[arg(long, value_name = "FILE", env = config_variable())]
     config: Option<PathBuf>,
 }
 
