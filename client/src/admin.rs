@@ -263,14 +263,19 @@ impl Admin {
             Repeat::Safe
         )?;
         let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
-        let led = topic.partitions.iter().filter_map(|p| p.leader_broker_id);
-        let leaders: BTreeSet<u32> = led.collect();
-        let asked = leaders.into_iter().map(|leader| {
+        let is_from_leader = |partition: &v1::PartitionDescription| {
+            let replica = partition.replica.as_ref();
+            replica.is_some_and(|replica| replica.standing() == v1::ReplicaStanding::Leading)
+        };
+        let led_elsewhere = topic.partitions.iter().filter(|p| !is_from_leader(p));
+        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader_broker_id).collect();
+        // The metadata is not held while waiting: each update meanwhile would copy all topics.
+        let asked = leaders.into_iter().map(move |leader| {
             let request = request.clone();
-            let metadata = &metadata;
+            let address = metadata.address(BrokerId(leader));
+            let channel = address.and_then(|address| self.cluster.channel(address).ok());
             async move {
-                let address = metadata.address(BrokerId(leader))?;
-                let channel = self.cluster.channel(address).ok()?;
+                let channel = channel?;
                 let mut client =
                     AdminServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
                 let request = self.cluster.short_request(request);

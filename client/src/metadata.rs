@@ -185,12 +185,20 @@ impl Metadata {
             .map(|broker| (BrokerId(broker.broker_id), address_of(&broker)))
             .collect();
         let version = answer.image_version;
-        let asked: HashSet<&String> = topics.iter().collect();
         let named: HashSet<&String> = answer.topics.iter().map(|topic| &topic.name).collect();
-        self.topics.retain(|name, known| {
-            let was_asked = asked.is_empty() || asked.contains(name);
-            !was_asked || named.contains(name) || known.version > version
-        });
+        let stays = |name: &String, known: &Topic| named.contains(name) || known.version > version;
+        if topics.is_empty() {
+            self.topics.retain(|name, known| stays(name, known));
+        }
+        for name in topics {
+            if self
+                .topics
+                .get(name)
+                .is_some_and(|known| !stays(name, known))
+            {
+                self.topics.remove(name);
+            }
+        }
         for topic in answer.topics {
             let Some(id) = TopicId::from_slice(&topic.topic_id) else {
                 continue;

@@ -41,8 +41,8 @@ impl From<Acks> for v1::Acks {
 
 /// Where batches are not numbered, this bounds only what is kept to be sent again.
 const MAX_IN_FLIGHT_UNNUMBERED: usize = 64;
-/// Batches must fit a request, which brokers limit to 16 MiB.
-const LARGEST_BATCH_BYTES: usize = 15 << 20;
+/// No topic takes a larger batch. It is sent in a request of its own, which brokers have room for.
+const LARGEST_BATCH_BYTES: usize = 16 << 20;
 
 /// Sets up a [`Producer`]. Made by [`Client::producer`](crate::Client::producer).
 #[derive(Clone)]
@@ -223,7 +223,7 @@ impl ProducerBuilder {
             return Err(Error::config("batch_bytes", "must be 1 to max_batch_bytes"));
         }
         if gathering.max_batch_bytes > LARGEST_BATCH_BYTES {
-            return Err(Error::config("max_batch_bytes", "must be at most 15 MiB"));
+            return Err(Error::config("max_batch_bytes", "must be at most 16 MiB"));
         }
         if gathering.buffer_bytes < gathering.batch_bytes {
             return Err(Error::config(
@@ -282,7 +282,7 @@ mod tests {
             ),
             (builder().batch_bytes(0), "batch_bytes"),
             (builder().batch_bytes(9 << 20), "batch_bytes"),
-            (builder().max_batch_bytes(16 << 20), "max_batch_bytes"),
+            (builder().max_batch_bytes(17 << 20), "max_batch_bytes"),
             (builder().buffer_bytes(1), "buffer_bytes"),
             (
                 builder().delivery_timeout(Duration::ZERO),
