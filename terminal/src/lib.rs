@@ -5,6 +5,7 @@ mod amount;
 mod progress;
 mod quantity;
 mod table;
+mod visible;
 
 pub use amount::{Size, Time};
 pub use progress::Progress;
@@ -13,3 +14,4 @@ pub use quantity::{
     parse_partition,
 };
 pub use table::{Summary, Table, section};
+pub use visible::visible;

@@ -2,9 +2,12 @@
 
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use crate::human_bytes;
 
 /// Work that is over sooner than this shows no bar: it would only flash.
 const APPEARS_AFTER: Duration = Duration::from_secs(1);
@@ -14,50 +17,84 @@ const APPEARS_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Progress {
     started_at: Instant,
-    /// Where the work ends, as far as that is known; in the unit of `position`.
-    total: Option<u64>,
+    total: Total,
     position: Cell<u64>,
-    form: &'static str,
     bar: OnceCell<ProgressBar>,
 }
 
-/// Shape of a bar whose end is known.
-const OF_ITEMS: &str = "[{bar:30}] {human_pos}/{human_len} {msg}, {eta} left";
-/// The same, where the position is one in a file.
-const OF_BYTES: &str =
-    "[{bar:30}] {binary_bytes}/{binary_total_bytes} {msg}, {binary_bytes_per_sec}, {eta} left";
+/// Shape of a bar whose end is known. The message is cut where the terminal ends.
+const WITH_END: &str = "[{bar:12}] {percent:>3}% {wide_msg}";
 /// Shape of a line about work whose end nobody knows.
-const OPEN_ENDED: &str = "{spinner} {msg}, {elapsed}";
+const OPEN_ENDED: &str = "{spinner} {elapsed} {wide_msg}";
+
+/// Whether this process has drawn a bar.
+static WAS_DRAWN: AtomicBool = AtomicBool::new(false);
+
+/// What is counted, and where the work ends.
+#[derive(Debug, Clone, Copy)]
+enum Total {
+    Items(u64),
+    Bytes(u64),
+    Unknown,
+}
+
+impl Total {
+    /// `message` with the numbers, the least important last. The rate is the average so far.
+    fn describe(self, position: u64, elapsed: Duration, message: &str) -> String {
+        let elapsed_ms = u64::try_from(elapsed.as_millis())
+            .unwrap_or(u64::MAX)
+            .max(1);
+        let left = |total: u64| {
+            let work = total.saturating_sub(position).saturating_mul(elapsed_ms);
+            let left_ms = (position > 0).then(|| work.div_ceil(position));
+            left_ms.map_or(String::new(), |ms| {
+                format!(", {} s left", ms.div_ceil(1_000))
+            })
+        };
+        match self {
+            Self::Items(total) => format!("{position}/{total} {message}{}", left(total)),
+            Self::Bytes(total) => {
+                let rate = human_bytes(position.saturating_mul(1_000) / elapsed_ms);
+                format!("{message}{}, {rate}/s", left(total))
+            }
+            Self::Unknown => message.to_owned(),
+        }
+    }
+}
 
 impl Progress {
     /// Work on so many things.
     pub fn of_items(total: u64) -> Self {
-        Self::new(Some(total), OF_ITEMS)
+        Self::new(Total::Items(total))
     }
 
     /// Work that goes through a file of so many bytes.
     pub fn of_bytes(total: u64) -> Self {
-        Self::new(Some(total), OF_BYTES)
+        Self::new(Total::Bytes(total))
+    }
+
+    /// Whether any bar of this process has appeared, so that the user knows what takes time.
+    pub fn was_any_drawn() -> bool {
+        WAS_DRAWN.load(Ordering::Relaxed)
     }
 
     /// Work whose end nobody knows.
     pub fn open_ended() -> Self {
-        Self::new(None, OPEN_ENDED)
+        Self::new(Total::Unknown)
     }
 
     /// Work that is not shown.
     pub fn hidden() -> Self {
-        let hidden = Self::new(None, OPEN_ENDED);
+        let hidden = Self::new(Total::Unknown);
         hidden.bar.get_or_init(ProgressBar::hidden);
         hidden
     }
 
-    fn new(total: Option<u64>, form: &'static str) -> Self {
+    fn new(total: Total) -> Self {
         Self {
             started_at: Instant::now(),
             total,
             position: Cell::new(0),
-            form,
             bar: OnceCell::new(),
         }
     }
@@ -78,14 +115,23 @@ impl Progress {
             return;
         }
         let bar = self.bar.get_or_init(|| self.new_bar());
-        bar.set_message(message);
+        let elapsed = self.started_at.elapsed();
+        bar.set_message(
+            self.total
+                .describe(self.position(), elapsed, &message.into()),
+        );
         bar.set_position(self.position.get());
         bar.tick();
     }
 
     fn new_bar(&self) -> ProgressBar {
-        let bar = ProgressBar::with_draw_target(self.total, ProgressDrawTarget::stderr());
-        let style = ProgressStyle::with_template(self.form);
+        WAS_DRAWN.store(true, Ordering::Relaxed);
+        let (total, form) = match self.total {
+            Total::Items(total) | Total::Bytes(total) => (Some(total), WITH_END),
+            Total::Unknown => (None, OPEN_ENDED),
+        };
+        let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr());
+        let style = ProgressStyle::with_template(form);
         bar.with_style(style.expect("the forms are constants, and a test reads them all"))
             .with_elapsed(self.started_at.elapsed())
     }
@@ -118,8 +164,23 @@ mod tests {
 
     #[test]
     fn the_forms_are_templates() {
-        for form in [OF_ITEMS, OF_BYTES, OPEN_ENDED] {
+        for form in [WITH_END, OPEN_ENDED] {
             ProgressStyle::with_template(form).unwrap();
+        }
+    }
+
+    #[test]
+    fn rate_and_time_left_count_from_the_start_of_the_work() {
+        for (total, position, text) in [
+            (Total::Bytes(4_000), 1_000, "done, 6 s left, 500 B/s"),
+            (Total::Bytes(4_000), 0, "done, 0 B/s"),
+            (Total::Items(5_000), 4_999, "4999/5000 done, 1 s left"),
+            (Total::Unknown, 7, "done"),
+        ] {
+            assert_eq!(
+                total.describe(position, Duration::from_secs(2), "done"),
+                text
+            );
         }
     }
 

@@ -3,6 +3,8 @@
 
 use std::fmt::{self, Display};
 
+use crate::visible::visible_cell;
+
 /// A table under construction. Each row has as many cells as there are headings.
 #[derive(Debug, Clone)]
 pub struct Table {
@@ -22,8 +24,12 @@ impl Table {
     /// Appends a row; there must be one cell for each heading.
     pub fn row<const COLUMNS: usize>(&mut self, cells: [&dyn Display; COLUMNS]) {
         assert_eq!(COLUMNS, self.headings.len(), "one cell for each heading");
-        self.rows
-            .push(cells.iter().map(|cell| cell.to_string()).collect());
+        self.rows.push(
+            cells
+                .iter()
+                .map(|cell| visible_cell(cell.to_string()))
+                .collect(),
+        );
     }
 }
 
@@ -69,7 +75,7 @@ pub struct Summary {
 impl Summary {
     /// Appends a line.
     pub fn line(&mut self, name: &'static str, value: impl Display) -> &mut Self {
-        self.lines.push((name, value.to_string()));
+        self.lines.push((name, visible_cell(value.to_string())));
         self
     }
 }
