@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand, ValueEnum};
 
-use crate::broker_address;
+use crate::broker_address::{self, Addresses};
 use crate::command::declared::{apply, diff};
 use crate::command::{
     bench, cluster, completion, consume, dev, group, man, mirror, produce, profile as profiles,
     tls, top, topic,
 };
+use crate::failure::Failure;
 use crate::profile::{Given, Said};
 use crate::tls_options::TlsOptions;
 
@@ -37,14 +38,14 @@ pub(crate) struct Global {
     /// Brokers to ask first, any of the cluster; several with commas between them [default: those
     /// of the profile, or 127.0.0.1:7410]
     #[arg(
+        short,
         long,
         global = true,
         value_name = "HOST:PORT",
         env = "HIGHWATER_BROKERS",
-        value_delimiter = ',',
-        value_parser = broker_address::parse
+        value_parser = broker_address::parse_list
     )]
-    pub(crate) brokers: Vec<String>,
+    pub(crate) brokers: Vec<Addresses>,
 
     /// Profile that says how brokers are reached, where nothing else does; '' for none [default:
     /// the one in use]
@@ -57,7 +58,8 @@ pub(crate) struct Global {
     )]
     pub(crate) profile: Option<String>,
 
-    /// Form of the output: tables and text for people, JSON for programs
+    /// Form of the output: tables and text for people, JSON for programs; records also as CSV or
+    /// TSV
     #[arg(long, global = true, value_name = "FORM", default_value = "text")]
     pub(crate) format: Format,
 
@@ -90,7 +92,7 @@ impl Global {
             let file = |id: &str, path: &Option<PathBuf>| path.clone().filter(|_| is_wanted(id));
             Said {
                 brokers: match is_wanted("brokers") {
-                    true => self.brokers.clone(),
+                    true => self.brokers.concat(),
                     false => Vec::new(),
                 },
                 tls: TlsOptions {
@@ -117,6 +119,21 @@ pub(crate) enum Format {
     Text,
     /// For programs; docs/cli.md gives the shapes.
     Json,
+    /// Records as comma-separated rows.
+    Csv,
+    /// Records as tab-separated rows.
+    Tsv,
+}
+
+impl Format {
+    /// What stands between the cells, if the form has rows.
+    pub(crate) fn delimiter(self) -> Option<char> {
+        match self {
+            Self::Text | Self::Json => None,
+            Self::Csv => Some(','),
+            Self::Tsv => Some('\t'),
+        }
+    }
 }
 
 /// The commands.
@@ -163,6 +180,29 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Refuses the forms of records for a command that has none.
+    pub(crate) fn check_format(&self, format: Format) -> Result<(), Failure> {
+        if format.delimiter().is_none() || matches!(self, Self::Produce(_) | Self::Consume(_)) {
+            return Ok(());
+        }
+        let why = "only produce and consume know CSV and TSV";
+        Err(Failure::misuse("cannot use this form", why).remedy("for programs: --format json"))
+    }
+
+    /// Whether it asks the cluster something and ends, so that a person expects an answer at once.
+    pub(crate) fn is_brief(&self) -> bool {
+        let runs_on = matches!(
+            self,
+            Self::Produce(_)
+                | Self::Consume(_)
+                | Self::Import(_)
+                | Self::Export(_)
+                | Self::Top(_)
+                | Self::Bench(_)
+        );
+        self.needs_brokers() && !runs_on
+    }
+
     /// Whether it talks to brokers that are there already.
     pub(crate) fn needs_brokers(&self) -> bool {
         !matches!(

@@ -1,5 +1,33 @@
 //! Where a broker is (`--brokers`): `HOST:PORT`, with IPv6 addresses in brackets.
 
+/// The port of a broker for clients, unless it is configured otherwise.
+const DEFAULT_PORT: u16 = 7410;
+
+/// Addresses, each as `HOST:PORT`.
+pub(crate) type Addresses = Vec<String>;
+
+/// Reads at least one address. Spaces and a comma at the end do not matter, and ports are optional.
+pub(crate) fn parse_list(text: &str) -> Result<Addresses, String> {
+    let parse_one = |address: &str| {
+        if address.contains([';', ' ']) {
+            let parts: Vec<_> = text
+                .split([';', ' ', ','])
+                .filter(|part| !part.is_empty())
+                .collect();
+            return Err(format!("put commas between brokers: {}", parts.join(",")));
+        }
+        if let Ok(port) = address.strip_prefix(':').unwrap_or(address).parse::<u16>() {
+            return Err(format!("the host is missing: 127.0.0.1:{port}"));
+        }
+        match address.contains(':') && !address.ends_with(']') {
+            true => parse(address),
+            false => parse(&format!("{address}:{DEFAULT_PORT}")),
+        }
+    };
+    let list = text.trim().trim_end_matches(',');
+    list.split(',').map(str::trim).map(parse_one).collect()
+}
+
 /// Checks an address, and says what is wrong with it in words of its own for the usual slips. The
 /// host is looked up when it is connected to.
 pub(crate) fn parse(text: &str) -> Result<String, String> {
@@ -49,6 +77,22 @@ mod tests {
                 parse(address),
                 Err("use HOST:PORT, such as 127.0.0.1:7410".into())
             );
+        }
+    }
+
+    #[test]
+    fn lists_are_read_as_people_write_them() {
+        for (text, read) in [
+            ("a:1, b:2 ", Ok("a:1,b:2")),
+            ("a:1,", Ok("a:1")),
+            ("localhost,[::1]", Ok("localhost:7410,[::1]:7410")),
+            ("a:1;b:2", Err("put commas between brokers: a:1,b:2")),
+            ("a:1 b:2", Err("put commas between brokers: a:1,b:2")),
+            ("7410", Err("the host is missing: 127.0.0.1:7410")),
+            ("", Err("use HOST:PORT, such as 127.0.0.1:7410")),
+        ] {
+            let list = parse_list(text).map(|list| list.join(","));
+            assert_eq!(list.as_deref().map_err(String::as_str), read);
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap_complete::{ArgValueCompleter, CompletionCandidate};
 use highwater_client::{Client, Error};
 
+use crate::broker_address;
 use crate::profile::{Given, Said, file};
 use crate::tls_options::TlsOptions;
 
@@ -71,10 +72,12 @@ impl<V: Fn(&str) -> Option<String>> Line<V> {
     /// What it says of the connection.
     fn given(&self) -> Given {
         let typed = |flag: &str, _: &str| self.typed(flag);
-        let variable = |_: &str, variable: &str| (self.variable)(variable);
+        let variable =
+            |_: &str, variable: &str| (self.variable)(variable).filter(|text| !text.is_empty());
         let named = self.typed("--profile");
         let is_tls_typed = self.arguments.iter().any(|argument| argument == "--tls");
-        let is_tls_set = (self.variable)("HIGHWATER_TLS").is_some_and(|text| text == "true");
+        let is_tls_set = (self.variable)("HIGHWATER_TLS")
+            .is_some_and(|text| matches!(&*text.to_lowercase(), "true" | "1" | "yes" | "on"));
         Given {
             is_profile_typed: named.is_some(),
             profile: named.or_else(|| (self.variable)("HIGHWATER_PROFILE")),
@@ -88,7 +91,7 @@ impl<V: Fn(&str) -> Option<String>> Line<V> {
         let mut arguments = self.arguments.iter();
         let mut value = None;
         while let Some(argument) = arguments.next() {
-            if argument == flag {
+            if argument == flag || (argument == "-b" && flag == "--brokers") {
                 value = arguments.next().cloned();
             } else if let Some(rest) = argument.strip_prefix(flag)
                 && let Some(joined) = rest.strip_prefix('=')
@@ -103,10 +106,10 @@ impl<V: Fn(&str) -> Option<String>> Line<V> {
 /// What flags or variables say, of which `value` gives one by both names.
 fn said(tls: bool, value: impl Fn(&str, &str) -> Option<String>) -> Said {
     let brokers = value("--brokers", "HIGHWATER_BROKERS");
-    let brokers = brokers.iter().flat_map(|named| named.split(','));
+    let brokers = brokers.and_then(|list| broker_address::parse_list(&list).ok());
     let file = |flag, variable| value(flag, variable).map(PathBuf::from);
     Said {
-        brokers: brokers.map(str::to_owned).collect(),
+        brokers: brokers.unwrap_or_default(),
         tls: TlsOptions {
             tls,
             tls_ca: file("--tls-ca", "HIGHWATER_TLS_CA"),

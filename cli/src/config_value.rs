@@ -1,6 +1,8 @@
 //! Values of configs as people write and read them: times and sizes with their unit. Brokers know
 //! plain numbers only.
 
+use clap_complete::ArgValueCandidates;
+use highwater_broker::topic::config_keys;
 use highwater_diagnosis::age::span;
 use highwater_terminal::{Size, human_bytes};
 use jiff::SpanRelativeTo;
@@ -50,6 +52,15 @@ pub(crate) fn with_meaning(name: &str, value: &str) -> String {
         _ => return value.to_owned(),
     };
     format!("{value} ({meaning})")
+}
+
+/// Completes the names of topic configs, with `suffix` after each.
+pub(crate) fn completer(suffix: &'static str) -> ArgValueCandidates {
+    ArgValueCandidates::new(move || {
+        let keys = config_keys::all().filter(|key| key.is_honoured());
+        keys.map(|key| format!("{}{suffix}", key.name).into())
+            .collect()
+    })
 }
 
 #[cfg(test)]

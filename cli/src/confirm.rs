@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::Args;
+use highwater_terminal::visible;
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -67,7 +68,7 @@ fn is_anybody_there() -> bool {
 
 /// Asks, and takes only `y` and `yes` as a yes.
 fn is_yes(question: &str, mut answers: impl BufRead, mut to: impl Write) -> io::Result<bool> {
-    write!(to, "{question} [y/N] ")?;
+    write!(to, "{} [y/N] ", visible(question.as_bytes()))?;
     to.flush()?;
     let mut answer = String::new();
     if answers.read_line(&mut answer)? == 0 {

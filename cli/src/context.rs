@@ -1,21 +1,24 @@
 //! What every command is given: whom to ask, in which form to answer, and where failures are told.
 
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::future::Future;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::pin::pin;
 use std::time::Duration;
 
 use highwater_client::protocol::ClusterMetadata;
 use highwater_client::{Admin, Client, ClientBuilder, Error, Reason, Tls};
+use highwater_terminal::{Progress, visible};
 use serde::Serialize;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::arguments::Format;
 use crate::exit_status::ExitStatus;
 use crate::explain::{explain, explain_connect, unknown_topic};
 use crate::failure::Failure;
 use crate::profile::Connection;
+use crate::wrong_port;
 
 /// After so long without an answer the user is told what is being waited for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
@@ -40,6 +43,8 @@ pub(crate) struct CommandContext {
     /// Whether the brokers are those of the profile.
     is_profile_asked: bool,
     status: Cell<ExitStatus>,
+    /// Whether the user was told that answers may be out of date.
+    is_stale: Cell<bool>,
 }
 
 impl CommandContext {
@@ -52,6 +57,7 @@ impl CommandContext {
             profile: None,
             is_profile_asked: false,
             status: Cell::new(ExitStatus::Success),
+            is_stale: Cell::new(false),
         }
     }
 
@@ -98,13 +104,45 @@ impl CommandContext {
         }
     }
 
+    /// Tells a person whom the command waits for, if it takes long and shows no progress.
+    pub(crate) async fn note_long_silence(&self) -> Infallible {
+        // In steps, because a question to the user blocks this thread, which must not count.
+        const STEPS: u32 = 10;
+        for _ in 0..STEPS {
+            sleep(PATIENCE / STEPS).await;
+        }
+        if io::stderr().is_terminal() && !Progress::was_any_drawn() {
+            self.note(&format!(
+                "waiting for the cluster at {}; Ctrl-C stops",
+                self.cluster()
+            ));
+        }
+        std::future::pending().await
+    }
+
+    /// Says so if the broker takes no records because its disk is full.
+    pub(crate) async fn note_full_disk(&self, admin: &Admin) {
+        if let Ok(Ok(cluster)) = timeout(PATIENCE, admin.cluster()).await
+            && let Some(full) = cluster
+                .findings
+                .iter()
+                .find(|found| found.reason == "DISK_FULL")
+        {
+            self.note(&format!("warning: {}", full.message));
+        }
+    }
+
     /// Connects to the cluster, in order to do `what`.
     pub(crate) async fn connect(&self, what: &str) -> Result<Client, Failure> {
         let addresses = self.brokers.join(",");
         let connecting = self.client().connect(&addresses);
         let connected = self.wait_for(&addresses, connecting).await;
+        let wrong_port = match (&connected, self.brokers.last()) {
+            (Err(error), Some(address)) => wrong_port::explain(what, address, error).await,
+            _ => None,
+        };
         connected.map_err(|error| {
-            let failure = explain_connect(what, &addresses, &error);
+            let failure = wrong_port.unwrap_or_else(|| explain_connect(what, &addresses, &error));
             match &self.profile {
                 Some(profile) => failure.remedy(format!(
                     "profile \"{profile}\" is in use; for none: --profile ''"
@@ -149,9 +187,11 @@ impl CommandContext {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "no controller confirmed in time what the brokers know".to_owned(),
         };
-        self.note(&format!(
-            "this may be out of date: {why}; shown is what brokers know by themselves"
-        ));
+        if !self.is_stale.replace(true) {
+            self.note(&format!(
+                "this may be out of date: {why}; shown is what brokers know by themselves"
+            ));
+        }
         Ok(None)
     }
 
@@ -198,7 +238,7 @@ impl CommandContext {
         json: impl FnOnce() -> J,
     ) -> Result<(), Failure> {
         let output = match self.format {
-            Format::Text => text(),
+            Format::Text | Format::Csv | Format::Tsv => text(),
             Format::Json => {
                 let mut output = serde_json::to_string_pretty(&json())
                     .map_err(|error| Failure::new("cannot print the answer as JSON", error))?;
@@ -212,14 +252,16 @@ impl CommandContext {
 
 /// Writes to stderr. Where that fails there is nobody left to tell.
 pub(crate) fn tell(text: &str) {
+    let text = visible(text.as_bytes());
     let _nobody_reads = io::stderr().lock().write_all(text.as_bytes());
 }
 
 /// Writes to stdout. A reader that has gone away is no failure: it has what it wanted.
 pub(crate) fn print(output: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
+    let escaped = stdout.is_terminal().then(|| visible(output.as_bytes()));
     let written = stdout
-        .write_all(output.as_bytes())
+        .write_all(escaped.as_deref().unwrap_or(output).as_bytes())
         .and_then(|()| stdout.flush());
     match written {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -255,7 +297,7 @@ pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: 
 
 /// The names of all topics; none where they cannot be had, since the failure at hand is worth
 /// telling without them.
-async fn known_topics(admin: &Admin) -> Vec<String> {
+pub(crate) async fn known_topics(admin: &Admin) -> Vec<String> {
     let known = admin.metadata(&[]).await.unwrap_or_default().topics;
     known.into_iter().map(|topic| topic.name).collect()
 }

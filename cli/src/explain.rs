@@ -137,6 +137,17 @@ pub(crate) fn unknown_topic<'a>(
     name: &str,
     known: impl IntoIterator<Item = &'a str>,
 ) -> Failure {
+    let remedy = format!("create it: highwater topic create {name}");
+    missing_topic(what, name, known, &remedy)
+}
+
+/// The same with another `remedy` than to create it.
+pub(crate) fn missing_topic<'a>(
+    what: impl Into<String>,
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+    remedy: &str,
+) -> Failure {
     let failure = Failure::new(what, "there is no such topic");
     let near = near_names(name, known);
     let failure = if near.is_empty() {
@@ -145,7 +156,18 @@ pub(crate) fn unknown_topic<'a>(
         failure.remedy(format!("did you mean {}?", near.join(" or ")))
     };
     if is_topic_name(name) {
-        failure.remedy(format!("create it: highwater topic create {name}"))
+        failure.remedy(remedy)
+    } else if name.contains(['*', '?']) {
+        let expression = match name.contains(".*") {
+            true => name.to_owned(),
+            false => name
+                .replace('.', r"\.")
+                .replace('*', ".*")
+                .replace('?', "."),
+        };
+        failure.remedy(format!(
+            "the topic commands take patterns as --regex '{expression}'"
+        ))
     } else {
         failure.remedy("names consist of a-z, A-Z, 0-9, `.`, `_` and `-`")
     }

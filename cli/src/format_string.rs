@@ -6,18 +6,23 @@
 //! | `%p` | partition |
 //! | `%o` | offset |
 //! | `%k` | key; nothing for null |
-//! | `%v` | value; nothing for null |
+//! | `%v`, `%s` | value; nothing for null |
 //! | `%h` | headers as `name=value`, with `,` between them |
 //! | `%T` | timestamp, milliseconds since the Unix epoch |
 //! | `%%` | a `%` |
+//!
+//! `%k` and `%v` take `{json}`, `{base64}` or `{hex}` after them, and `%h` takes `{json}`.
 
 use std::io::Write;
-use std::str::FromStr;
+use std::str::{Chars, FromStr};
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use highwater_client::Header;
+use highwater_terminal::visible;
 
-use crate::escape;
 use crate::record::Record;
+use crate::{escape, json_record};
 
 /// A parsed format.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,10 +36,20 @@ enum Part {
     Topic,
     Partition,
     Offset,
-    Key,
-    Value,
+    Key(Encoding),
+    Value(Encoding),
     Headers,
+    JsonHeaders,
     Timestamp,
+}
+
+/// How a key or value is printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Encoding {
+    Raw,
+    Json,
+    Base64,
+    Hex,
 }
 
 /// Why a text is no format.
@@ -69,22 +84,86 @@ impl FormatString {
     /// The format that prints each value on a line of its own.
     pub(crate) fn value_per_line() -> Self {
         Self {
-            parts: vec![Part::Value, Part::Literal(b"\n".to_vec())],
+            parts: vec![Part::Value(Encoding::Raw), Part::Literal(b"\n".to_vec())],
         }
     }
 
     /// Appends the record in this format to `out`.
     pub(crate) fn write(&self, record: &Record<'_>, out: &mut Vec<u8>) {
         for part in &self.parts {
-            match part {
-                Part::Literal(bytes) => out.extend_from_slice(bytes),
-                Part::Topic => out.extend_from_slice(record.topic.as_bytes()),
-                Part::Partition => write_number(out, record.partition),
-                Part::Offset => write_number(out, record.offset),
-                Part::Key => out.extend_from_slice(record.key.unwrap_or_default()),
-                Part::Value => out.extend_from_slice(record.value.unwrap_or_default()),
-                Part::Headers => write_headers(out, record.headers),
-                Part::Timestamp => write_number(out, record.timestamp_ms),
+            part.write(record, out);
+        }
+    }
+
+    /// The same with the control characters of the record as escapes. Those of the format stay.
+    pub(crate) fn write_visible(&self, record: &Record<'_>, out: &mut Vec<u8>) {
+        for part in &self.parts {
+            let start = out.len();
+            part.write(record, out);
+            if part.is_field() {
+                let field = out.split_off(start);
+                out.extend_from_slice(visible(&field).as_bytes());
+            }
+        }
+    }
+
+    /// The text of a format that names no field.
+    pub(crate) fn constant(&self) -> Option<&[u8]> {
+        match &self.parts[..] {
+            [Part::Literal(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Whether nothing stands between one record and the next.
+    pub(crate) fn joins_records(&self) -> bool {
+        [self.parts.first(), self.parts.last()]
+            .iter()
+            .all(|part| part.is_some_and(Part::is_field))
+    }
+}
+
+impl Part {
+    fn is_field(&self) -> bool {
+        !matches!(self, Self::Literal(_))
+    }
+
+    fn write(&self, record: &Record<'_>, out: &mut Vec<u8>) {
+        match self {
+            Self::Literal(bytes) => out.extend_from_slice(bytes),
+            Self::Topic => out.extend_from_slice(record.topic.as_bytes()),
+            Self::Partition => write_number(out, record.partition),
+            Self::Offset => write_number(out, record.offset),
+            Self::Key(encoding) => encoding.write(record.key, out),
+            Self::Value(encoding) => encoding.write(record.value, out),
+            Self::Headers => write_headers(out, record.headers),
+            Self::JsonHeaders => json_record::write_headers(record.headers, out),
+            Self::Timestamp => write_number(out, record.timestamp_ms),
+        }
+    }
+}
+
+impl Encoding {
+    fn parse(rest: &mut Chars<'_>) -> Self {
+        let names = [
+            ("{json}", Self::Json),
+            ("{base64}", Self::Base64),
+            ("{hex}", Self::Hex),
+        ];
+        let named = names.into_iter().find(|(name, _)| skip(rest, name));
+        named.map_or(Self::Raw, |(_, encoding)| encoding)
+    }
+
+    fn write(self, field: Option<&[u8]>, out: &mut Vec<u8>) {
+        let bytes = field.unwrap_or_default();
+        match self {
+            Self::Raw => out.extend_from_slice(bytes),
+            Self::Json => json_record::write_bytes(field, out),
+            Self::Base64 => out.extend_from_slice(BASE64_STANDARD.encode(bytes).as_bytes()),
+            Self::Hex => {
+                for byte in bytes {
+                    write_number(out, format_args!("{byte:02x}"));
+                }
             }
         }
     }
@@ -124,7 +203,7 @@ impl FromStr for FormatString {
                     continue;
                 }
             }
-            let Some(field) = parse_field(rest.next().ok_or(Error::Unfinished)?)? else {
+            let Some(field) = parse_field(&mut rest)? else {
                 literal.push(b'%');
                 continue;
             };
@@ -140,19 +219,29 @@ impl FromStr for FormatString {
     }
 }
 
-/// The field that a letter names; none for `%`, which stands for itself.
-fn parse_field(letter: char) -> Result<Option<Part>, Error> {
-    Ok(Some(match letter {
+/// The field after a `%`; none for `%`, which stands for itself.
+fn parse_field(rest: &mut Chars<'_>) -> Result<Option<Part>, Error> {
+    Ok(Some(match rest.next().ok_or(Error::Unfinished)? {
         't' => Part::Topic,
         'p' => Part::Partition,
         'o' => Part::Offset,
-        'k' => Part::Key,
-        'v' => Part::Value,
+        'k' => Part::Key(Encoding::parse(rest)),
+        'v' | 's' => Part::Value(Encoding::parse(rest)),
+        'h' if skip(rest, "{json}") => Part::JsonHeaders,
         'h' => Part::Headers,
         'T' => Part::Timestamp,
         '%' => return Ok(None),
         other => return Err(Error::UnknownField(other)),
     }))
+}
+
+/// Whether `text` comes next, which is then consumed.
+fn skip(rest: &mut Chars<'_>, text: &str) -> bool {
+    let Some(after) = rest.as_str().strip_prefix(text) else {
+        return false;
+    };
+    *rest = after.chars();
+    true
 }
 
 #[cfg(test)]

@@ -1,23 +1,35 @@
-//! Where `produce` reads from: a file, or stdin.
+//! What `produce` reads: a file or stdin, as text, JSON, CSV or TSV.
+//!
+//! [`reader`] cuts the input into lines and gives them to the decoder of its form.
+
+mod json;
+mod options;
+mod reader;
+mod rows;
+mod table;
+mod text;
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal, Seek, SeekFrom};
 use std::os::fd::AsFd;
 use std::path::Path;
 
 use highwater_terminal::Progress;
 use tokio::sync::mpsc;
 
+pub(crate) use self::options::InputOptions;
+use self::reader::Reader;
+pub(crate) use self::reader::{Chunk, Error};
+use crate::arguments::Format;
 use crate::failure::Failure;
-use crate::lines::{self, Block, BlockReader};
 
-/// Blocks of lines that are read ahead of what is sent.
-const BLOCKS_AHEAD: usize = 4;
+/// Chunks that are read ahead of what is sent.
+const CHUNKS_AHEAD: usize = 2;
 
 /// An open input.
 pub(crate) struct Input {
     name: String,
-    reader: Box<dyn Read + Send>,
+    file: File,
     kind: Kind,
 }
 
@@ -32,32 +44,34 @@ enum Kind {
 }
 
 impl Input {
-    /// Opens the file, or stdin where none is named.
+    /// Opens the file, or stdin where none or `-` is named.
     pub(crate) fn open(path: Option<&Path>) -> Result<Self, Failure> {
-        let Some(path) = path else {
-            return Ok(Self {
-                name: "stdin".into(),
-                reader: Box::new(io::stdin()),
-                kind: stdin_kind(),
-            });
+        let (name, file) = match path.filter(|path| *path != Path::new("-")) {
+            Some(path) => (path.display().to_string(), File::open(path)),
+            None => (
+                "stdin".to_owned(),
+                io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            ),
         };
-        let name = path.display().to_string();
-        let cannot_read = |error| Failure::new(format!("cannot read {name}"), error);
-        let file = File::open(path).map_err(cannot_read)?;
-        let metadata = file.metadata().map_err(cannot_read)?;
-        if metadata.is_dir() {
-            let why = "it is a directory";
-            return Err(Failure::new(format!("cannot read {name}"), why));
-        }
-        Ok(Self {
-            kind: match metadata.len() {
-                // Also files of which nobody knows the length, as those of /proc.
-                0 => Kind::Pipe,
-                bytes => Kind::File(bytes),
-            },
-            reader: Box::new(file),
-            name,
-        })
+        let cannot_read = |error: io::Error| {
+            let is_text = error.kind() == io::ErrorKind::NotFound && !name.contains(['/', '.']);
+            let failure = Failure::new(format!("cannot read {name}"), error);
+            match is_text {
+                true => failure.remedy("to send a text: echo TEXT | highwater produce TOPIC"),
+                false => failure,
+            }
+        };
+        let file = file.map_err(cannot_read)?;
+        let kind = match file.metadata().map_err(cannot_read)? {
+            found if found.is_dir() => {
+                return Err(cannot_read(io::Error::other("it is a directory")));
+            }
+            // Nobody knows the length of some files, such as those of /proc.
+            found if found.is_file() && found.len() > 0 => Kind::File(found.len()),
+            _ if file.is_terminal() => Kind::Terminal,
+            _ => Kind::Pipe,
+        };
+        Ok(Self { name, file, kind })
     }
 
     /// What messages call it.
@@ -70,68 +84,54 @@ impl Input {
         self.kind == Kind::Terminal
     }
 
-    /// How far reading it is, counted in bytes; not shown to somebody who types.
+    /// A bar for a file. None for a pipe, whose writer may use the terminal itself.
     pub(crate) fn progress(&self) -> Progress {
         match self.kind {
             Kind::File(bytes) => Progress::of_bytes(bytes),
-            Kind::Pipe => Progress::open_ended(),
-            Kind::Terminal => Progress::hidden(),
+            Kind::Pipe | Kind::Terminal => Progress::hidden(),
         }
     }
 
-    /// Reads blocks of lines on a thread of its own: a read of stdin may wait for ever, and nothing
-    /// can interrupt it.
-    pub(crate) fn read_ahead(self) -> Result<mpsc::Receiver<Result<Block, lines::Error>>, Failure> {
-        let (sender, receiver) = mpsc::channel(BLOCKS_AHEAD);
+    /// Reads records on a thread of its own: a read of stdin may wait for ever, and nothing can
+    /// interrupt it. A file with a bad line yields only the error.
+    pub(crate) fn read_ahead(
+        self,
+        options: InputOptions,
+        format: Format,
+    ) -> Result<mpsc::Receiver<Chunk>, Failure> {
+        let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
         let read = move || {
-            let mut reader = BlockReader::new(self.reader);
-            while let Some(block) = reader.next_block().transpose() {
-                let is_last = block.is_err();
-                // When nobody receives any more, a record was refused, and the rest of the input is
-                // not wanted.
-                if sender.blocking_send(block).is_err() || is_last {
-                    return;
-                }
-            }
+            let checked = self.find_bad_line(&options, format);
+            let refusal = checked.unwrap_or_else(|error| Some(Chunk::unreadable(error)));
+            // Nobody receives after a record was refused: the rest of the input is not wanted.
+            let _is_read_whole = match refusal {
+                Some(refusal) => sender.blocking_send(refusal).is_ok(),
+                None => Reader::new(&self.file, &options, format)
+                    .all(|chunk| sender.blocking_send(chunk).is_ok()),
+            };
         };
         match std::thread::Builder::new().name("input".into()).spawn(read) {
             Ok(_) => Ok(receiver),
             Err(error) => Err(Failure::new("cannot start a thread", error)),
         }
     }
-}
 
-/// Stdin may be a file, too (`< FILE`).
-fn stdin_kind() -> Kind {
-    if io::stdin().is_terminal() {
-        return Kind::Terminal;
-    }
-    let file = io::stdin().as_fd().try_clone_to_owned().map(File::from);
-    match file.and_then(|file| file.metadata()) {
-        Ok(metadata) if metadata.is_file() && metadata.len() > 0 => Kind::File(metadata.len()),
-        _ => Kind::Pipe,
+    /// Reads a file to its end and back. If it is refused, returns the notes and the error.
+    fn find_bad_line(&self, options: &InputOptions, format: Format) -> io::Result<Option<Chunk>> {
+        if !matches!(self.kind, Kind::File(_)) || options.takes_any_line(format) {
+            return Ok(None);
+        }
+        let mut file = &self.file;
+        let start = file.stream_position()?;
+        let mut refusal = Chunk::default();
+        for chunk in Reader::new(file, options, format) {
+            refusal.notes.extend(chunk.notes);
+            refusal.error = chunk.error;
+        }
+        file.seek(SeekFrom::Start(start))?;
+        Ok(refusal.error.is_some().then_some(refusal))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_directory_is_no_input() {
-        let directory = tempfile::tempdir().unwrap();
-        let failure = Input::open(Some(directory.path())).err().unwrap();
-        assert!(
-            failure.to_string().contains("it is a directory"),
-            "{failure}"
-        );
-    }
-
-    #[test]
-    fn a_file_knows_its_length() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("lines");
-        std::fs::write(&path, "one\n").unwrap();
-        assert_eq!(Input::open(Some(&path)).unwrap().kind, Kind::File(4));
-    }
-}
+mod tests;

@@ -10,19 +10,38 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use highwater_client::Header;
-use serde::de::{self, Deserializer, MapAccess, Visitor};
+use serde::Serialize;
 use serde::ser::{SerializeMap, SerializeSeq, SerializeStruct, Serializer};
-use serde::{Deserialize, Serialize};
 
-use crate::json_object::Object;
-use crate::record::Record;
+use crate::json_text::{Field, JsonText};
+use crate::near_names::is_slip;
+use crate::record::{InputRecord, Record};
+use crate::time_spec;
+
+/// The fields that say where a record stood, ours and those of `kcat -J`.
+const IGNORED: [&str; 4] = ["topic", "offset", "tstype", "broker"];
 
 /// Appends the record as one line to `out`.
 pub(crate) fn write(record: &Record<'_>, out: &mut Vec<u8>) {
-    serde_json::to_writer(&mut *out, &Output(record))
-        .expect("a record has only string keys, and writing to a Vec cannot fail");
+    write_json(&Output(record), out);
     out.push(b'\n');
+}
+
+/// Appends a key or value as it stands in a record.
+pub(crate) fn write_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
+    write_json(&bytes.map(BytesOutput), out);
+}
+
+/// Appends headers as they stand in a record.
+pub(crate) fn write_headers(headers: &[Header], out: &mut Vec<u8>) {
+    write_json(&HeadersOutput(headers), out);
+}
+
+fn write_json(value: &impl Serialize, out: &mut Vec<u8>) {
+    serde_json::to_writer(out, value)
+        .expect("a record has only string keys, and writing to a Vec cannot fail");
 }
 
 struct Output<'a>(&'a Record<'a>);
@@ -79,112 +98,112 @@ impl Serialize for BytesOutput<'_> {
     }
 }
 
-/// A record to produce. `topic`, `partition` and `offset` may be there and are ignored: they say
-/// where the record stood, so that the output of `consume` can be produced to another topic.
-#[derive(Debug, Default, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Input {
-    #[serde(default, rename = "topic")]
-    _topic: de::IgnoredAny,
-    #[serde(default, rename = "partition")]
-    _partition: de::IgnoredAny,
-    #[serde(default, rename = "offset")]
-    _offset: de::IgnoredAny,
-    /// Key; missing or null: no key.
-    #[serde(default)]
-    pub(crate) key: Option<BytesInput>,
-    /// Value; missing or null: null.
-    #[serde(default)]
-    pub(crate) value: Option<BytesInput>,
-    /// Headers, in order.
-    #[serde(default)]
-    headers: Vec<Object<HeaderInput>>,
-    /// Milliseconds since the Unix epoch; missing: now.
-    #[serde(default)]
-    pub(crate) timestamp: Option<i64>,
+/// Whether an object is meant as a record, even a mistyped one, and not as a value.
+pub(crate) fn is_record(fields: &[Field<'_>]) -> bool {
+    let is_known = |name: &str| {
+        let others = ["key", "payload", "headers", "timestamp", "ts", "partition"];
+        is_slip(name, "value") || others.contains(&name) || IGNORED.contains(&name)
+    };
+    let has = |wanted| fields.iter().any(|(name, _)| name == wanted);
+    fields.iter().all(|(name, _)| is_known(name)) || (has("key") && has("value"))
 }
 
-impl Input {
-    /// Takes the headers out.
-    pub(crate) fn take_headers(&mut self) -> impl Iterator<Item = Header> {
-        std::mem::take(&mut self.headers)
-            .into_iter()
-            .map(|Object(header)| Header {
-                key: header.key,
-                value: header.value.map(|value| value.0.into()),
-            })
+/// Reads a record from the fields of an object.
+pub(crate) fn read(fields: &[Field<'_>]) -> Result<InputRecord, String> {
+    let mut record = InputRecord::default();
+    let mut seen = Vec::new();
+    for (name, value) in fields {
+        let name = match &**name {
+            "payload" => "value",
+            "ts" => "timestamp",
+            name => name,
+        };
+        match name {
+            _ if seen.contains(&name) => return Err(format!("the record has two of {name:?}")),
+            "key" => record.key = read_bytes(*value)?,
+            "value" => record.value = read_bytes(*value)?,
+            "headers" => record.headers = read_headers(*value)?,
+            "timestamp" if value.is_null() => {}
+            "timestamp" => record.timestamp_ms = Some(read_timestamp(&value.text()?)?),
+            "partition" => record.partition = value.text()?.parse().ok(),
+            _ if IGNORED.contains(&name) => {}
+            _ => {
+                return Err(format!(
+                    "a record has key, value, headers and timestamp, but no \"{name:.40}\"; to \
+                     send whole objects, add --key-field NAME or leave out --format json"
+                ));
+            }
+        }
+        seen.push(name);
     }
-}
-
-/// A header to produce.
-#[derive(Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct HeaderInput {
-    key: String,
-    /// Missing or null: null.
-    #[serde(default)]
-    value: Option<BytesInput>,
-}
-
-/// Bytes, given as a string or as `{"base64": ".."}`.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct BytesInput(pub(crate) Vec<u8>);
-
-/// Reads a record from one line.
-pub(crate) fn read(line: &[u8]) -> Result<Input, serde_json::Error> {
-    let Object(record) = serde_json::from_slice(line)?;
     Ok(record)
 }
 
-/// Whether a line holds an array, as a file does that is one document.
-pub(crate) fn is_array(line: &[u8]) -> bool {
-    line.trim_ascii_start().starts_with(b"[")
+/// Reads a key or value: null, a string, `{"base64": ".."}`, or any other JSON as its text.
+pub(crate) fn read_bytes(value: JsonText<'_>) -> Result<Option<Bytes>, String> {
+    if value.is_null() {
+        return Ok(None);
+    }
+    if value.0.starts_with(r#"{"base64""#)
+        && let [(_, encoded)] = &value.fields()?[..]
+    {
+        return read_base64(&encoded.text()?).map(Some);
+    }
+    Ok(Some(value.text()?.into_owned().into()))
 }
 
-impl<'de> Deserialize<'de> for BytesInput {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(BytesVisitor)
+pub(crate) fn read_base64(text: &str) -> Result<Bytes, String> {
+    let decoded = BASE64_STANDARD.decode(text);
+    decoded
+        .map(Bytes::from)
+        .map_err(|_| format!("`{text:.40}` is not base64"))
+}
+
+/// Reads headers: a list of objects, one object, or kcat's list of names and values in turn.
+pub(crate) fn read_headers(headers: JsonText<'_>) -> Result<Vec<Header>, String> {
+    let form = || r#"headers are {"name":"value"} or [{"key":"name","value":"value"}]"#.to_owned();
+    let header = |(name, value): Field<'_>| {
+        Ok(Header {
+            key: name.into_owned(),
+            value: read_bytes(value)?,
+        })
+    };
+    let element = |element: JsonText<'_>| {
+        let (mut name, mut value) = (None, JsonText("null"));
+        for (field, content) in element.fields()? {
+            match &*field {
+                "key" if !content.is_null() => name = Some(content.text()?),
+                "value" => value = content,
+                _ => return Err(form()),
+            }
+        }
+        header((name.ok_or_else(form)?, value))
+    };
+    match headers.0.as_bytes() {
+        b"null" | b"[]" => Ok(Vec::new()),
+        [b'{', ..] | [b'[', b'"', ..] => headers.fields()?.into_iter().map(header).collect(),
+        [b'[', b'{', ..] => headers.parts().map(element).collect(),
+        _ => Err(form()),
     }
 }
 
-struct BytesVisitor;
-
-impl<'de> Visitor<'de> for BytesVisitor {
-    type Value = BytesInput;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a string, null or {\"base64\": \"..\"}")
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<BytesInput, E> {
-        Ok(BytesInput(text.as_bytes().to_vec()))
-    }
-
-    fn visit_string<E: de::Error>(self, text: String) -> Result<BytesInput, E> {
-        Ok(BytesInput(text.into_bytes()))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<BytesInput, A::Error> {
-        let Some((name, text)) = map.next_entry::<String, String>()? else {
-            return Err(de::Error::missing_field("base64"));
-        };
-        if name != "base64" {
-            return Err(de::Error::unknown_field(&name, &["base64"]));
-        }
-        if let Some(further) = map.next_key::<String>()? {
-            return Err(de::Error::unknown_field(&further, &[]));
-        }
-        BASE64_STANDARD
-            .decode(text)
-            .map(BytesInput)
-            .map_err(|error| de::Error::custom(format!("bad base64: {error}")))
-    }
+/// Reads a timestamp. A whole number too small for microseconds counts milliseconds, so that a copy
+/// keeps every timestamp.
+pub(crate) fn read_timestamp(text: &str) -> Result<i64, String> {
+    const MICROSECONDS_MIN: i64 = 10_i64.pow(15);
+    let milliseconds = text
+        .parse()
+        .ok()
+        .filter(|number| *number < MICROSECONDS_MIN);
+    let time = || time_spec::absolute_ms(text, &jiff::tz::TimeZone::system());
+    milliseconds.or_else(time).ok_or_else(|| {
+        format!("`{text:.40}` is not a time such as 2026-01-01T00:00:00Z or 1767225600000")
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
 
     const RECORD: Record<'static> = Record {
         topic: "flights",
@@ -244,63 +263,5 @@ mod tests {
             .to_owned()
                 + "\n"
         );
-    }
-
-    #[test]
-    fn what_is_written_can_be_read() {
-        let record = Record {
-            key: None,
-            value: Some(&[0xff]),
-            headers: &[header("a", Some(b"1")), header("a", None)],
-            ..RECORD
-        };
-        let input = read(written(&record).as_bytes()).unwrap();
-        assert_eq!(
-            input,
-            Input {
-                value: Some(BytesInput(vec![0xff])),
-                headers: vec![
-                    Object(HeaderInput {
-                        key: "a".into(),
-                        value: Some(BytesInput(b"1".to_vec()))
-                    }),
-                    Object(HeaderInput {
-                        key: "a".into(),
-                        value: None
-                    })
-                ],
-                timestamp: Some(1_767_225_600_000),
-                ..Input::default()
-            }
-        );
-    }
-
-    #[test]
-    fn a_value_alone_is_a_record() {
-        let input = read(br#"{"value":"v"}"#).unwrap();
-        assert_eq!(input.value, Some(BytesInput(b"v".to_vec())));
-        assert_eq!(input.timestamp, None);
-    }
-
-    #[test]
-    fn mistakes_are_named() {
-        for (line, part_of_the_message) in [
-            (&br#"{"vaule":"v"}"#[..], "unknown field `vaule`"),
-            (br#"{"value":{"x":"v"}}"#, "unknown field `x`"),
-            (br#"{"value":{}}"#, "missing field `base64`"),
-            (br#"{"value":{"base64":"*"}}"#, "bad base64"),
-            (br#"{"value":7}"#, "expected a string, null or"),
-            (br#"{"value":"v"} x"#, "trailing characters"),
-            (b"v", "expected value"),
-            (br#"[]"#, "expected an object"),
-            (br#"["t",0,0,"k","v"]"#, "expected an object"),
-            (
-                br#"{"value":"v","headers":[["a","b"]]}"#,
-                "expected an object",
-            ),
-        ] {
-            let message = read(line).unwrap_err().to_string();
-            assert!(message.contains(part_of_the_message), "{message}");
-        }
     }
 }

@@ -11,7 +11,7 @@ const BLOCK_BYTES_MAX: usize = 256 * 1024;
 
 /// No line may be longer: far above what any topic takes as a record, so what is refused here was
 /// no text.
-const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Reads blocks of whole lines from `source`.
 ///
@@ -135,11 +135,6 @@ impl<R: Read> BlockReader<R> {
 }
 
 impl Block {
-    /// Length in the input.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.len() as u64
-    }
-
     /// The lines, in order.
     pub(crate) fn lines(&self) -> impl Iterator<Item = Line> {
         line_ranges(&self.bytes)

@@ -9,12 +9,15 @@
 mod arguments;
 mod broker_address;
 mod broker_watch;
+mod bulk;
 mod command;
+mod command_line;
 mod completer;
 mod config_value;
 mod confirm;
 mod consume_limits;
 mod context;
+mod csv_record;
 mod early_timestamps;
 mod escape;
 mod exit_status;
@@ -26,8 +29,8 @@ mod input;
 mod interrupts;
 mod json_object;
 mod json_record;
+mod json_text;
 mod last_records;
-mod line_record;
 mod lines;
 mod near_names;
 mod offset_spec;
@@ -41,14 +44,17 @@ mod retention_change;
 mod selection;
 mod separator;
 mod text_file;
+mod time_spec;
 mod tls_options;
 mod topic_names;
 mod verdict_table;
 mod view;
+mod wrong_port;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
+use highwater_broker::config::LogLevel;
 use tracing_subscriber::EnvFilter;
 
 use arguments::{Arguments, Command};
@@ -63,13 +69,14 @@ use profile::{Given, file};
 
 fn main() -> ExitCode {
     completion::answer_the_shell();
-    let matches = Arguments::command().get_matches();
+    let matches = command_line::read();
     let arguments = Arguments::from_arg_matches(&matches);
     let Arguments { global, command } =
         arguments.unwrap_or_else(|error| error.format(&mut Arguments::command()).exit());
     let given = global.connection(&matches);
     let mut context = CommandContext::new(global.format);
     let result = start_log(&global.log).and_then(|()| {
+        command.check_format(global.format)?;
         if command.needs_brokers() {
             context.reach(given.complete(file::read)?)?;
         }
@@ -77,7 +84,13 @@ fn main() -> ExitCode {
             .map_err(|error| Failure::new("cannot start threads", error))?;
         // The command itself runs on this thread, which is none of the runtime's: it may wait for
         // stdin and stdout without holding up the client's connections.
-        let result = runtime.block_on(run(command, given, &context));
+        let result = runtime.block_on(async {
+            let is_brief = command.is_brief();
+            tokio::select! {
+                result = run(command, given, &context) => result,
+                never = context.note_long_silence(), if is_brief => match never {},
+            }
+        });
         runtime.shutdown_background();
         result
     });
@@ -89,7 +102,7 @@ fn main() -> ExitCode {
 
 async fn run(command: Command, given: Given, context: &CommandContext) -> Result<(), Failure> {
     match command {
-        Command::Dev(options) => dev::run(options).await,
+        Command::Dev(options) => dev::run(options, context).await,
         Command::Topic(command) => topic::run(command, context).await,
         Command::Diff(options) => diff::run(options, context).await,
         Command::Apply(options) => apply::run(options, context).await,
@@ -110,7 +123,11 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
 
 /// Logs to stderr what `filter` lets pass.
 fn start_log(filter: &str) -> Result<(), Failure> {
-    let filter = EnvFilter::try_new(filter).map_err(|error| {
+    let level = LogLevel::read(filter, "error");
+    if let Some(note) = &level.note {
+        context::tell(&format!("{note}\n"));
+    }
+    let filter = EnvFilter::try_new(level.directives).map_err(|error| {
         Failure::misuse(format!("cannot log at \"{filter}\""), error).remedy(
             "use error, warn, info, debug, trace, or a filter such as highwater_client=debug",
         )

@@ -24,6 +24,13 @@ pub(crate) fn near_names<'a>(
     near.into_iter().map(|(_, name)| name).collect()
 }
 
+/// Whether `typed` is `name` but for one letter, or two of a long name.
+pub(crate) fn is_slip(typed: &str, name: &str) -> bool {
+    let edits_allowed = (name.len() / 4).clamp(1, 2);
+    typed.len().abs_diff(name.len()) <= edits_allowed
+        && strsim::damerau_levenshtein(typed, name) <= edits_allowed
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,11 @@
 //! Where to begin reading (`-o`): `start`, `end`, `N`, `+N`, `-N`, `@time`.
 
+use clap_complete::ArgValueCandidates;
 use highwater_terminal::parse_digits;
-use jiff::{SpanRelativeTo, Timestamp, civil};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use crate::time_spec;
 
 /// A place in a partition, as a person writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,24 +28,25 @@ pub(crate) enum OffsetSpec {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Error {
     text: String,
+    /// Whether it would be a time with `@` in front.
+    is_time: bool,
 }
 
 impl std::fmt::Display for Error {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.text.starts_with('@') {
-            write!(
+        match self.text.as_str() {
+            text if self.is_time => write!(f, "for a time, write @{text}"),
+            "json" => f.write_str("this option takes an offset; for JSON: --format json"),
+            text if text.starts_with('@') => write!(
                 f,
-                "`{}` is no time; use @2026-01-01T00:00:00Z, @2026-01-01 (UTC), @-1h or @SECONDS \
-                 since 1970",
-                self.text
-            )
-        } else {
-            write!(
+                "`{text}` is no time; use @2026-01-01T10:00 (local), @2026-01-01T10:00+01:00, \
+                 @2026-01-01 (UTC), @-1h, @today or @SECONDS since 1970"
+            ),
+            text => write!(
                 f,
-                "`{}` is no offset; use start, end, N, +N (after the start), -N (before the end) \
-                 or @TIME",
-                self.text
-            )
+                "`{text}` is no offset; use start, end, N, +N (after the start), -N (before the \
+                 end) or @TIME"
+            ),
         }
     }
 }
@@ -114,17 +119,21 @@ impl OffsetSpec {
 
     /// Reads an offset; `now` is what `@-1h` counts from.
     pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Self, Error> {
+        let time_ms = |text| time_spec::parse_ms(text, &now.to_zoned(TimeZone::system()));
         let parsed = match text {
-            "start" => Some(Self::Start),
-            "end" => Some(Self::End),
+            "start" | "beginning" | "earliest" | "oldest" => Some(Self::Start),
+            "end" | "latest" | "newest" => Some(Self::End),
             _ => match text.split_at_checked(1) {
                 Some(("+", digits)) => parse_digits(digits).map(Self::FromStart),
                 Some(("-", digits)) => parse_digits(digits).map(Self::FromEnd),
-                Some(("@", time)) => parse_time_ms(time, now).map(Self::Time),
+                Some(("@", time)) => time_ms(time).map(Self::Time),
                 _ => parse_digits(text).map(Self::At),
             },
         };
-        parsed.ok_or_else(|| Error { text: text.into() })
+        parsed.ok_or_else(|| Error {
+            text: text.into(),
+            is_time: time_ms(text).is_some(),
+        })
     }
 
     /// The offset meant in a partition that holds `held`. `at_time` is the first offset at the time
@@ -144,45 +153,9 @@ impl OffsetSpec {
     }
 }
 
-/// Milliseconds since the Unix epoch of a number with so many digits. Its size tells the unit:
-/// those of this century have 10 digits in seconds, 13 in milliseconds, and 16 and 19 in the units
-/// below.
-fn number_ms(number: i64, digits: usize) -> i64 {
-    match digits {
-        10 => number.saturating_mul(1_000),
-        16 => number / 1_000,
-        19 => number / 1_000_000,
-        _ => number,
-    }
-}
-
-/// Milliseconds since the Unix epoch of what follows `@`.
-fn parse_time_ms(text: &str, now: Timestamp) -> Option<i64> {
-    if let Some(number) = parse_digits(text) {
-        return Some(number_ms(number, text.len()));
-    }
-    if let Some(ago) = text.strip_prefix('-') {
-        let span: jiff::Span = ago.parse().ok()?;
-        let milliseconds_ago = span
-            .to_duration(SpanRelativeTo::days_are_24_hours())
-            .ok()?
-            .as_millis();
-        return now
-            .as_millisecond()
-            .checked_sub(i64::try_from(milliseconds_ago).ok()?);
-    }
-    if let Ok(date) = text.parse::<civil::Date>()
-        && !text.contains(['T', 't', ' '])
-    {
-        return date
-            .at(0, 0, 0, 0)
-            .to_zoned(jiff::tz::TimeZone::UTC)
-            .ok()
-            .map(|midnight| midnight.timestamp().as_millisecond());
-    }
-    text.parse::<Timestamp>()
-        .ok()
-        .map(|timestamp| timestamp.as_millisecond())
+/// Completes the offsets that are words.
+pub(crate) fn completer() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| vec!["start".into(), "end".into()])
 }
 
 #[cfg(test)]
@@ -271,7 +244,6 @@ mod tests {
     fn everything_else_is_refused() {
         for text in [
             "",
-            "beginning",
             "+",
             "-",
             "@",
@@ -280,11 +252,8 @@ mod tests {
             "1.5",
             "0x10",
             "18446744073709551616",
-            "@yesterday",
             "@2026-13-01",
             "@-1",
-            "@-1mo",
-            "@2026-01-01T00:00:00",
             "ü",
         ] {
             assert!(parse(text).is_err(), "{text}");

@@ -1,5 +1,6 @@
 //! Notices that nobody reads stdout any more, without writing to it.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 
@@ -15,6 +16,14 @@ pub(crate) async fn reader_gone() {
         return;
     }
     std::future::pending().await
+}
+
+/// Whether stdout is a regular file, so that nobody reads along.
+pub(crate) fn is_stdout_a_file() -> bool {
+    let stdout = io::stdout().as_fd().try_clone_to_owned();
+    stdout
+        .and_then(|stdout| File::from(stdout).metadata())
+        .is_ok_and(|found| found.is_file())
 }
 
 /// Fails for a file, which has no readiness to wait for.

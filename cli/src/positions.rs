@@ -1,9 +1,11 @@
 //! Where reading or trimming begins in each partition of a topic.
 
 use futures::future::try_join_all;
+use highwater_client::protocol::ClusterMetadata;
 use highwater_client::{Admin, Error, Offset, StartOffset};
+use tokio::time::timeout;
 
-use crate::context::{explain_topic, no_such_topic};
+use crate::context::{PATIENCE, explain_topic, no_such_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::offset_spec::{HeldOffsets, OffsetSpec};
@@ -35,28 +37,43 @@ pub(crate) async fn find(
     wanted: &[u32],
     spec: OffsetSpec,
 ) -> Result<Vec<Position>, Failure> {
-    let metadata = admin
-        .metadata(&[topic.to_owned()])
-        .await
-        .map_err(|error| explain(what, &error))?;
-    let Some(metadata) = metadata.topics.into_iter().next() else {
-        return Err(no_such_topic(admin, what, topic).await);
-    };
-    let existing: Vec<u32> = metadata
-        .partitions
-        .iter()
-        .map(|partition| partition.partition)
-        .collect();
-    let partitions = select(&existing, wanted).map_err(|why| {
-        Failure::new(what, why).remedy(format!("see: highwater topic describe {topic}"))
-    })?;
-    let positions = partitions
+    let positions = partitions(admin, what, topic, wanted)
+        .await?
         .into_iter()
         .map(|partition| find_one(admin, topic, partition, spec));
     match try_join_all(positions).await {
         Ok(positions) => Ok(positions),
         Err(error) => Err(explain_topic(admin, what, topic, &error).await),
     }
+}
+
+/// The `wanted` partitions of `topic`, or all when none is named. They must exist.
+pub(crate) async fn partitions(
+    admin: &Admin,
+    what: &str,
+    topic: &str,
+    wanted: &[u32],
+) -> Result<Vec<u32>, Failure> {
+    let names = [topic.to_owned()];
+    let select_from = |metadata: ClusterMetadata| {
+        let partitions = metadata.topics.first()?.partitions.iter();
+        let existing: Vec<u32> = partitions.map(|partition| partition.partition).collect();
+        Some(select(&existing, wanted))
+    };
+    let known = admin.metadata(&names).await;
+    let mut selected = select_from(known.map_err(|error| explain(what, &error))?);
+    // They may have been created a moment ago, through another broker.
+    if !matches!(selected, Some(Ok(_)))
+        && let Ok(Ok(newest)) = timeout(PATIENCE, admin.linearizable_metadata(&names)).await
+    {
+        selected = select_from(newest);
+    }
+    let Some(selected) = selected else {
+        return Err(no_such_topic(admin, what, topic).await);
+    };
+    selected.map_err(|why| {
+        Failure::new(what, why).remedy(format!("see: highwater topic describe {topic}"))
+    })
 }
 
 /// The wanted partitions without repetitions, which must exist; all when none is named.

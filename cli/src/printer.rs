@@ -2,6 +2,10 @@
 
 use std::io::{self, Write};
 
+use highwater_terminal::visible;
+
+use crate::arguments::Format;
+use crate::csv_record;
 use crate::format_string::FormatString;
 use crate::json_record;
 use crate::record::Record;
@@ -16,6 +20,44 @@ pub(crate) enum Form {
     Text(FormatString),
     /// An object on a line of its own.
     Json,
+    /// A row of CSV or TSV with this delimiter, below a header row.
+    Row(char),
+    /// Another form for a terminal, with the control characters of records as escapes.
+    Visible(Box<Form>),
+}
+
+impl From<Format> for Form {
+    fn from(format: Format) -> Self {
+        match format.delimiter() {
+            Some(delimiter) => Self::Row(delimiter),
+            None if format == Format::Json => Self::Json,
+            None => Self::Text(FormatString::value_per_line()),
+        }
+    }
+}
+
+impl Form {
+    /// Appends the record to `out`.
+    pub(crate) fn write(&self, record: &Record<'_>, is_first: bool, out: &mut Vec<u8>) {
+        match self {
+            Self::Text(format) => format.write(record, out),
+            Self::Json => json_record::write(record, out),
+            Self::Row(delimiter) => {
+                if is_first {
+                    csv_record::write_header(*delimiter, out);
+                }
+                csv_record::write(record, *delimiter, out);
+            }
+            Self::Visible(form) => match &**form {
+                Self::Text(format) => format.write_visible(record, out),
+                form => {
+                    let mut bytes = Vec::new();
+                    form.write(record, is_first, &mut bytes);
+                    out.extend_from_slice(visible(&bytes).as_bytes());
+                }
+            },
+        }
+    }
 }
 
 /// Whether more records are wanted.
@@ -32,6 +74,7 @@ pub(crate) enum Reader {
 pub(crate) struct Printer<W> {
     out: W,
     form: Form,
+    is_first: bool,
     buffer: Vec<u8>,
 }
 
@@ -41,16 +84,15 @@ impl<W: Write> Printer<W> {
         Self {
             out,
             form,
+            is_first: true,
             buffer: Vec::with_capacity(2 * BUFFER_BYTES),
         }
     }
 
     /// Prints a record, now or at the next flush.
     pub(crate) fn print(&mut self, record: &Record<'_>) -> io::Result<Reader> {
-        match &self.form {
-            Form::Text(format) => format.write(record, &mut self.buffer),
-            Form::Json => json_record::write(record, &mut self.buffer),
-        }
+        let is_first = std::mem::take(&mut self.is_first);
+        self.form.write(record, is_first, &mut self.buffer);
         if self.buffer.len() < BUFFER_BYTES {
             return Ok(Reader::Present);
         }

@@ -1,6 +1,7 @@
 //! Which things a command is about: named one by one, or by regular expressions that match whole
 //! names.
 
+use std::collections::HashSet;
 use std::future::Future;
 
 use highwater_client::Error;
@@ -64,9 +65,8 @@ impl Selection {
     ) -> Result<Vec<&'a str>, Failure> {
         let known = known.into_iter();
         if !self.regex {
-            return Ok(known
-                .filter(|name| self.names.iter().any(|wanted| wanted == name))
-                .collect());
+            let wanted: HashSet<&str> = self.names.iter().map(String::as_str).collect();
+            return Ok(known.filter(|name| wanted.contains(name)).collect());
         }
         let expressions = self.expressions()?;
         let is_match = |name: &&str| {
@@ -78,6 +78,7 @@ impl Selection {
 
     /// The names that are none of those that exist; expressions may match nothing.
     pub(crate) fn unknown<'a>(&'a self, known: &[&str]) -> Vec<&'a str> {
+        let known: HashSet<&str> = known.iter().copied().collect();
         let names = self.names.iter().map(String::as_str);
         names
             .filter(|name| !self.regex && !known.contains(name))
@@ -101,13 +102,12 @@ impl Selection {
 }
 
 fn each_once(names: &[String]) -> Vec<String> {
-    let mut once: Vec<String> = Vec::with_capacity(names.len());
-    for name in names {
-        if !once.contains(name) {
-            once.push(name.clone());
-        }
-    }
-    once
+    let mut seen = HashSet::new();
+    names
+        .iter()
+        .filter(|name| seen.insert(*name))
+        .cloned()
+        .collect()
 }
 
 #[cfg(test)]

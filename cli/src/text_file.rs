@@ -1,10 +1,15 @@
-//! Files that are read as a whole: what they may be is bounded.
+//! Files that are read as a whole: bounded, and in the encodings that editors save.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
 use crate::failure::Failure;
+
+/// What is said of text in an encoding that cannot be recognised.
+pub(crate) const NOT_UTF8: &str = "not UTF-8: save the file as UTF-8";
 
 /// A file that was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,14 +38,30 @@ pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<TextFile, Failure> {
     }
 }
 
-fn read_bounded(input: impl Read, bytes_max: u64) -> io::Result<String> {
-    let mut text = String::new();
-    let bytes = input.take(bytes_max + 1).read_to_string(&mut text)?;
+/// Drops a byte-order mark, and converts UTF-16 that has one. Other bytes pass unchanged.
+pub(crate) fn to_utf8(input: impl Read) -> impl Read {
+    DecodeReaderBytesBuilder::new()
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(input)
+}
+
+/// Reads a text of at most `bytes_max` bytes. All its line ends become `\n`.
+pub(crate) fn read_bounded(input: impl Read, bytes_max: u64) -> io::Result<String> {
+    let mut text = Vec::new();
+    let bytes = to_utf8(input).take(bytes_max + 1).read_to_end(&mut text)?;
     if bytes as u64 > bytes_max {
         let why = format!("it is longer than {bytes_max} bytes: is this the file that was meant?");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
-    Ok(text)
+    let text = std::str::from_utf8(&text).map_err(|error| {
+        let line = memchr::memchr_iter(b'\n', &text[..error.valid_up_to()]).count() + 1;
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("line {line} is {NOT_UTF8}"),
+        )
+    })?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 #[cfg(test)]

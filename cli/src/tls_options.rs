@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use highwater_client::Tls;
 
 use crate::failure::Failure;
@@ -12,7 +13,7 @@ use crate::failure::Failure;
 #[command(next_help_heading = "Global options")]
 pub(crate) struct TlsOptions {
     /// Talk to the brokers with TLS, and trust the authorities that this machine trusts
-    #[arg(long, global = true, env = "HIGHWATER_TLS")]
+    #[arg(long, global = true, env = "HIGHWATER_TLS", value_parser = BoolishValueParser::new())]
     pub(crate) tls: bool,
 
     /// Talk to the brokers with TLS, and trust the authorities in this PEM file only

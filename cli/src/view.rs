@@ -1,12 +1,14 @@
 //! Topics and moves as the controller vouches for them, or, while nobody leads it, as the brokers
 //! know them that answer.
 
+use std::cell::Cell;
 use std::future::Future;
 
 use futures::future::join_all;
 use highwater_client::protocol::{Broker, DescribeTopicResponse, Move};
 use highwater_client::{Admin, ApiError, Error, Reason};
 use highwater_diagnosis::question;
+use tokio::sync::OnceCell;
 
 use crate::context::CommandContext;
 
@@ -15,7 +17,9 @@ pub(crate) struct View<'a> {
     admin: &'a Admin,
     context: &'a CommandContext,
     /// Whether the controller was waited for in vain.
-    is_cut_off: bool,
+    is_cut_off: Cell<bool>,
+    /// Whom to ask instead.
+    brokers: OnceCell<Vec<Broker>>,
 }
 
 impl<'a> View<'a> {
@@ -24,12 +28,13 @@ impl<'a> View<'a> {
         Self {
             admin,
             context,
-            is_cut_off: false,
+            is_cut_off: Cell::new(false),
+            brokers: OnceCell::new(),
         }
     }
 
     /// A topic in detail.
-    pub(crate) async fn topic(&mut self, name: &str) -> Result<DescribeTopicResponse, Error> {
+    pub(crate) async fn topic(&self, name: &str) -> Result<DescribeTopicResponse, Error> {
         let admin = self.admin;
         if let Some(topic) = self.newest(admin.describe_topic(name)).await? {
             return Ok(topic);
@@ -42,7 +47,7 @@ impl<'a> View<'a> {
     }
 
     /// The changes of replicas that are under way, of one topic or all.
-    pub(crate) async fn moves(&mut self, topic: Option<&str>) -> Result<Vec<Move>, Error> {
+    pub(crate) async fn moves(&self, topic: Option<&str>) -> Result<Vec<Move>, Error> {
         let admin = self.admin;
         if let Some(moves) = self.newest(admin.moves(topic)).await? {
             return Ok(moves);
@@ -61,14 +66,14 @@ impl<'a> View<'a> {
 
     /// See [`CommandContext::newest`]; the controller is waited for once.
     async fn newest<T>(
-        &mut self,
+        &self,
         question: impl Future<Output = Result<T, Error>>,
     ) -> Result<Option<T>, Error> {
-        if self.is_cut_off {
+        if self.is_cut_off.get() {
             return Ok(None);
         }
         let answer = self.context.newest(question).await?;
-        self.is_cut_off = answer.is_none();
+        self.is_cut_off.set(answer.is_none());
         Ok(answer)
     }
 
@@ -77,7 +82,8 @@ impl<'a> View<'a> {
         &self,
         ask: impl AsyncFn(&Broker) -> Result<T, Error>,
     ) -> Result<Vec<(u32, T)>, Error> {
-        let brokers = self.admin.metadata(&[]).await?.brokers;
+        let find = async || self.admin.metadata(&[]).await.map(|known| known.brokers);
+        let brokers = self.brokers.get_or_try_init(find).await?;
         let ask = &ask;
         let asked = brokers.iter().map(|broker| async move {
             let answer = question::ask(broker, ask(broker)).await;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+#[path = "processes/advice.rs"]
+mod advice;
 mod support;
 
 use std::io::{BufRead, BufReader, Write};
@@ -355,11 +357,11 @@ fn an_interrupted_producer_without_a_broker_ends_at_the_second_interrupt() {
     let told: Vec<String> = told.collect();
     let acknowledged = [
         "1 record produced",
-        "interrupted: line 1 is stored, 1 line behind may be",
+        "interrupted: line 1 is stored; the next 1 may or may not be",
     ];
     let not_acknowledged = [
         "0 records produced",
-        "interrupted: no line is known to be stored, 2 lines behind may be",
+        "interrupted: no line is known to be stored; the next 2 may or may not be",
     ];
     assert!(told == acknowledged || told == not_acknowledged, "{told:?}");
     let mut consumer = consumer;

@@ -83,6 +83,16 @@ fn errors_say_what_why_and_what_to_do() {
     run("errors");
 }
 
+#[test]
+fn files_are_read_as_they_are_saved_and_output_can_be_read_back() {
+    run("files");
+}
+
+#[test]
+fn habits_from_other_tools_work() {
+    run("habits");
+}
+
 /// A command and what it printed.
 #[derive(Debug)]
 struct Step {

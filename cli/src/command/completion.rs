@@ -71,6 +71,9 @@ fn script(shell: &str, program: &str) -> Result<String, Failure> {
     completer
         .write_registration(VARIABLE, "highwater", "highwater", program, &mut script)
         .map_err(|error| Failure::new(WHAT, error))?;
+    if shell == "bash" {
+        script.extend_from_slice(include_bytes!("completion.bash"));
+    }
     String::from_utf8(script).map_err(|error| Failure::new(WHAT, error))
 }
 

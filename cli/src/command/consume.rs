@@ -2,12 +2,12 @@
 
 use std::io::{self, IsTerminal};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use futures::FutureExt;
 use highwater_client::{
     Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Offset, StartOffset,
 };
-use highwater_terminal::{Progress, parse_count, parse_partition};
+use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 
 use super::consume_group::{self, Job};
@@ -21,8 +21,8 @@ use crate::format_string::FormatString;
 use crate::group_names;
 use crate::interrupts::Interrupts;
 use crate::last_records;
-use crate::offset_spec::OffsetSpec;
-use crate::output_pipe::reader_gone;
+use crate::offset_spec::{self, OffsetSpec};
+use crate::output_pipe::{is_stdout_a_file, reader_gone};
 use crate::positions::{self, Position};
 use crate::printer::{Form, Printer, Reader};
 use crate::record::Record;
@@ -57,6 +57,7 @@ pub(crate) struct Options {
         allow_hyphen_values = true
     )]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
     /// Read as a member of this consumer group: partitions are shared out among its members, each
@@ -67,7 +68,7 @@ pub(crate) struct Options {
         long,
         value_name = "GROUP",
         add = group_names::completer(),
-        conflicts_with_all = ["exit", "partitions"]
+        conflicts_with_all = ["partitions"]
     )]
     group: Option<String>,
 
@@ -98,7 +99,8 @@ pub(crate) struct Options {
     rack: Option<String>,
 
     /// How to print a record: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T
-    /// timestamp, %% and escapes such as \n [default: '%v\n']
+    /// timestamp, %% and escapes such as \n; %v{json}, %v{base64} and %v{hex} encode. For
+    /// copies use --format json [default: '%v\n']
     #[arg(short = 'f', long = "template", value_name = "TEMPLATE")]
     template: Option<FormatString>,
 }
@@ -106,7 +108,7 @@ pub(crate) struct Options {
 /// Prints records until there are no more wanted, or to be read, or nobody reads them.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot consume topic \"{}\"", options.topic);
-    let form = options.form(context.format)?;
+    let form = options.form(context)?;
     let client = context.connect(&what).await?;
     if let Some(group) = &options.group {
         let job = Job {
@@ -114,6 +116,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             topic: &options.topic,
             offset: options.offset,
             count: options.count,
+            exits_at_end: options.exit,
             rack: options.rack.as_deref(),
             skips_unreadable: options.skip_unreadable,
             form,
@@ -140,13 +143,16 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         .build()
         .await
         .map_err(|error| explain(&what, &error))?;
-    let progress = progress(&limits);
+    let (progress, has_total) = (progress(&limits), limits.total().is_some());
     let mut interrupts = Interrupts::listen()?;
     let mut printer = Printer::new(io::stdout().lock(), form);
     let activity = || Activity {
         done: progress.position(),
         owed: None,
-        message: "records".into(),
+        message: match has_total {
+            true => "records".into(),
+            false => counted(progress.position(), "record"),
+        },
     };
     let printed = tokio::select! {
         printed = print(consumer, &options.topic, &mut limits, &mut printer, &progress) => printed,
@@ -166,9 +172,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
 }
 
-/// How far reading is. Not shown beside records that go to the terminal: they show it themselves.
+/// How far reading is. Shown only for a file: records in a pipe may reach the terminal.
 fn progress(limits: &ConsumeLimits) -> Progress {
-    if io::stdout().is_terminal() {
+    if !is_stdout_a_file() {
         return Progress::hidden();
     }
     match limits.total() {
@@ -178,17 +184,34 @@ fn progress(limits: &ConsumeLimits) -> Progress {
 }
 
 impl Options {
-    fn form(&self, format: Format) -> Result<Form, Failure> {
-        match (&self.template, format) {
-            (Some(_), Format::Json) => Err(Failure::misuse(
-                "cannot print records",
-                "-f and --format json are two forms of output",
-            )
-            .remedy("leave out one of them")),
-            (None, Format::Json) => Ok(Form::Json),
-            (Some(template), Format::Text) => Ok(Form::Text(template.clone())),
-            (None, Format::Text) => Ok(Form::Text(FormatString::value_per_line())),
+    fn form(&self, context: &CommandContext) -> Result<Form, Failure> {
+        let form = match (&self.template, context.format) {
+            (None, format) => format.into(),
+            (Some(template), Format::Text) => self.form_of_template(template, context),
+            (Some(_), _) => {
+                let why = "-f and --format are two forms of output";
+                return Err(
+                    Failure::misuse("cannot print records", why).remedy("leave out one of them")
+                );
+            }
+        };
+        Ok(match io::stdout().is_terminal() {
+            true => Form::Visible(Box::new(form)),
+            false => form,
+        })
+    }
+
+    /// `-f json` means `--format json`. Other templates are taken as they are, even odd ones.
+    fn form_of_template(&self, template: &FormatString, context: &CommandContext) -> Form {
+        if let Some(text) = template.constant() {
+            match Format::from_str(&String::from_utf8_lossy(text), true) {
+                Ok(format) => return format.into(),
+                Err(_) => context.note(r"the template names no field; for values: -f '%v\n'"),
+            }
+        } else if template.joins_records() && self.count != Some(1) {
+            context.note(r"the template puts nothing between records; for lines, end it with \n");
         }
+        Form::Text(template.clone())
     }
 
     /// Where reading begins in each partition.

@@ -4,6 +4,7 @@
 //! A record is committed once whoever reads stdout is done with it, as far as one can know:
 //! [`reader`] has the rule.
 
+mod backlog;
 mod reader;
 mod writer;
 
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 use highwater_client::{Client, ConsumedRecord, GroupConsumer, Header, OffsetReset, Rebalance};
 use tokio::time::{sleep, timeout};
 
+use self::backlog::Backlog;
 use self::reader::Reader;
 use self::writer::Writer;
 use super::consume::{explain_reading, print_record, tell_of_skipped};
@@ -37,6 +39,8 @@ pub(super) struct Job<'a> {
     pub(super) offset: OffsetSpec,
     /// Stop after this many records.
     pub(super) count: Option<u64>,
+    /// Stop when the group has read what is there now.
+    pub(super) exits_at_end: bool,
     pub(super) rack: Option<&'a str>,
     /// Whether to step over batches that cannot be read.
     pub(super) skips_unreadable: bool,
@@ -84,13 +88,17 @@ pub(super) async fn run(
     client: &Client,
     context: &CommandContext,
 ) -> Result<(), Failure> {
+    let backlog = match job.exits_at_end {
+        true => Some(Backlog::find(client.admin(), &job, what).await?),
+        false => None,
+    };
     let is_leaving = Arc::new(AtomicBool::new(false));
     let mut consumer = join(&job, what, client, Arc::clone(&is_leaving)).await?;
     let mut interrupts = Interrupts::listen()?;
     let cannot_write = |error| Failure::new("cannot write to stdout", error);
     let mut output = Output::start(job.form).map_err(cannot_write)?;
     let mut ended = tokio::select! {
-        ended = print(&mut consumer, job.count, &mut output) => ended,
+        ended = print(&mut consumer, job.count, backlog, &mut output) => ended,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(End::Interrupted)
@@ -153,6 +161,7 @@ async fn join(
     if job.skips_unreadable {
         builder = builder.skip_unreadable(tell_of_skipped);
     }
+    let group = job.group.to_owned();
     let consumer = builder
         .group(job.group)
         .topics([job.topic])
@@ -160,7 +169,7 @@ async fn join(
         .commit_done()
         .on_rebalance(move |rebalance, _| {
             if !is_leaving.load(Ordering::Relaxed) {
-                tell(&format!("{}\n", news(rebalance)));
+                tell(&format!("{}\n", news(rebalance, &group)));
             }
         })
         .build()
@@ -169,23 +178,25 @@ async fn join(
 }
 
 /// What happened to this member's partitions, for the user.
-fn news(rebalance: &Rebalance) -> String {
-    let (partitions, what) = match rebalance {
-        Rebalance::Assigned(partitions) => (partitions, "read here from now on"),
-        Rebalance::Revoked(partitions) => (partitions, "given to another member"),
-        Rebalance::Lost(partitions) => (
-            partitions,
-            "lost: this member was removed from its group, and joins again",
-        ),
-    };
+fn news(rebalance: &Rebalance, group: &str) -> String {
+    let (Rebalance::Assigned(partitions)
+    | Rebalance::Revoked(partitions)
+    | Rebalance::Lost(partitions)) = rebalance;
     let numbers: Vec<_> = partitions
         .iter()
         .map(|each| each.partition.to_string())
         .collect();
-    match &numbers[..] {
-        [] => "no partition is left for this member: it waits".to_owned(),
-        [one] => format!("partition {one} is {what}"),
-        many => format!("partitions {} are {what}", many.join(", ")),
+    let partitions = match &numbers[..] {
+        [] => return "no partition is left for this member: it waits".to_owned(),
+        [one] => format!("partition {one}"),
+        many => format!("partitions {}", many.join(", ")),
+    };
+    match rebalance {
+        Rebalance::Assigned(_) => format!("reading {partitions} as a member of group \"{group}\""),
+        Rebalance::Revoked(_) => format!("gave {partitions} to another member"),
+        Rebalance::Lost(_) => {
+            format!("lost {partitions}: this member was removed from its group, and joins again")
+        }
     }
 }
 
@@ -278,15 +289,21 @@ impl Output {
 async fn print(
     consumer: &mut GroupConsumer,
     count: Option<u64>,
+    mut backlog: Option<Backlog<'_>>,
     output: &mut Output,
 ) -> Result<End, Error> {
     let mut reader_gone = pin!(reader_gone());
     let mut remaining = count.unwrap_or(u64::MAX);
     while remaining > 0 {
+        if let Some(backlog) = &mut backlog
+            && backlog.is_read(consumer).await?
+        {
+            break;
+        }
         let received = tokio::select! {
             received = consumer.recv() => received.map_err(Error::from)?,
             () = &mut reader_gone => return Ok(End::ReaderGone),
-            () = sleep(LOOK_INTERVAL), if output.reader.owes() > 0 => {
+            () = sleep(LOOK_INTERVAL), if output.reader.owes() > 0 || backlog.is_some() => {
                 output.settle(consumer, false);
                 continue;
             }

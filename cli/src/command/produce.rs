@@ -1,6 +1,7 @@
 //! `highwater produce`: the lines of stdin, or of a file, become records.
 
-use std::cell::Cell;
+mod outcome;
+
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -8,51 +9,48 @@ use std::pin::pin;
 use bytes::Bytes;
 use clap::{Args, ValueEnum, ValueHint};
 use futures::FutureExt;
-use highwater_client::{Acks, Compression, Delivery, Error, Header, Producer, Reason};
+use highwater_client::{Acks, Compression, Delivery, Header, Producer, Reason};
 use highwater_terminal::{Progress, counted, parse_partition};
 use tokio::sync::mpsc;
 
-use crate::arguments::Format;
-use crate::broker_watch::{self, Activity};
+use self::outcome::{Counts, Refusal};
+use crate::broker_watch;
 use crate::context::{CommandContext, explain_topic};
 use crate::early_timestamps::EarlyTimestamps;
 use crate::exit_status::ExitStatus;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::input::Input;
+use crate::input::{Chunk, Input, InputOptions};
 use crate::interrupts::Interrupts;
-use crate::json_record;
-use crate::line_record::{self, LineForm, LineParser};
-use crate::lines::{self, Block};
-use crate::pair;
-use crate::separator::Separator;
-use crate::topic_names;
+use crate::record::InputRecord;
+use crate::{pair, positions, topic_names};
+
+/// The highest `max.message.bytes` that a topic can have.
+const BATCH_BYTES_MAX: usize = 16 << 20;
+/// Records above this size have a batch of their own, and may be too large for the topic.
+const LARGE_RECORD_BYTES: usize = 128 << 10;
 
 /// Options of `highwater produce`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater produce flights flights.csv                  each line is a record
+  highwater produce flights flights.log                  each line is a record
   highwater produce flights -K '\\t' < keyed.tsv          the key ends at the first tab of the line
+  highwater produce flights flights.csv --format csv --key-column carrier
   echo hello | highwater produce greetings -k me -H lang:en
   highwater consume a -e --format json | highwater produce b --format json
-With --format json each line is a record as `consume --format json` prints it.")]
+With --format json, csv or tsv the input is what `consume` prints, or any objects or rows.")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     topic: String,
 
-    /// Read the lines of this file instead of stdin
+    /// Read this file; - or none for stdin
     #[arg(value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: Option<PathBuf>,
 
-    /// The key ends at the first SEP of the line, such as '\t'; without it the line is the value
-    #[arg(short = 'K', long, value_name = "SEP", conflicts_with = "key")]
-    key_separator: Option<Separator>,
-
-    /// One key for all records
-    #[arg(short, long)]
-    key: Option<String>,
+    #[command(flatten)]
+    input: InputOptions,
 
     /// A header for all records; may be repeated
     #[arg(
@@ -65,6 +63,7 @@ pub(crate) struct Options {
 
     /// Send to this partition [default: by key, or any without a key]
     #[arg(short, long, allow_hyphen_values = true, value_parser = parse_partition)]
+    #[arg(conflicts_with = "keep_partitions")]
     partition: Option<u32>,
 
     /// Compress batches
@@ -72,7 +71,12 @@ pub(crate) struct Options {
     compression: Codec,
 
     /// When a record is done; with less than quorum it can be lost, and be stored twice
-    #[arg(long, value_name = "WHEN", default_value = "quorum")]
+    #[arg(
+        long,
+        value_name = "WHEN",
+        default_value = "quorum",
+        allow_negative_numbers = true
+    )]
     acks: When,
 }
 
@@ -80,10 +84,13 @@ pub(crate) struct Options {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum When {
     /// On disk on a majority of the replicas
+    #[value(aliases = ["all", "-1"])]
     Quorum,
     /// On the leader's disk
+    #[value(alias = "1")]
     Leader,
     /// Taken in by the leader
+    #[value(alias = "0")]
     None,
 }
 
@@ -122,11 +129,14 @@ impl From<Codec> for Compression {
 /// Sends the lines.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot produce to topic \"{}\"", options.topic);
-    let parser = LineParser::new(options.line_form(context.format)?, options.headers());
+    options.input.check(context.format)?;
     let input = Input::open(options.file.as_deref())?;
     let client = context.connect(&what).await?;
+    let admin = client.admin();
+    positions::partitions(&admin, &what, &options.topic, options.partition.as_slice()).await?;
     let producer = client
         .producer()
+        .max_batch_bytes(BATCH_BYTES_MAX)
         .compression(options.compression.into())
         .acks(options.acks.into())
         .enable_idempotence(options.acks == When::Quorum)
@@ -138,23 +148,24 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let progress = input.progress();
     let input_name = input.name().to_owned();
     let interrupts = Interrupts::listen()?;
-    let blocks = input.read_ahead()?;
+    let chunks = input.read_ahead(options.input.clone(), context.format)?;
 
-    let counts = Counts::default();
+    let counts = Counts::after(options.input.skip_records);
     let mut sending = Sending {
         producer,
         topic: &options.topic,
         partition: options.partition,
-        parser,
+        headers: options.headers(),
+        chunk_ends: VecDeque::new(),
+        largest_bytes: LARGE_RECORD_BYTES,
         unacknowledged: VecDeque::new(),
-        first_refused_line: None,
         counts: &counts,
         progress: &progress,
         early: EarlyTimestamps::default(),
         is_sent_whole: false,
     };
     let ending = tokio::select! {
-        ending = sending.run(blocks, interrupts, context) => ending,
+        ending = sending.run(chunks, interrupts, context) => ending,
         never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => {
             match never {}
         }
@@ -181,30 +192,13 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     match refusal {
         None => Ok(()),
         Some(Refusal::Record(_, error)) if error.reason() == Reason::UnknownTopicOrPartition => {
-            Err(explain_topic(&client.admin(), what, &options.topic, &error).await)
+            Err(explain_topic(&admin, what, &options.topic, &error).await)
         }
         Some(refusal) => Err(refusal.explain(what, &input_name, &options.topic, &counts)),
     }
 }
 
 impl Options {
-    fn line_form(&self, format: Format) -> Result<LineForm, Failure> {
-        match (&self.key_separator, &self.key, format) {
-            (None, None, Format::Json) => Ok(LineForm::Json(json_record::Input::default())),
-            (_, _, Format::Json) => Err(Failure::misuse(
-                "cannot read records as JSON",
-                "-k and -K do not go with --format json",
-            )
-            .remedy(
-                "put the key of each record into its JSON: {\"key\": \"..\", \"value\": \"..\"}",
-            )),
-            (Some(separator), _, Format::Text) => Ok(LineForm::KeyAndValue(separator.clone())),
-            (None, key, Format::Text) => Ok(LineForm::Value {
-                key: key.clone().map(String::into_bytes),
-            }),
-        }
-    }
-
     fn headers(&self) -> Vec<Header> {
         self.headers
             .iter()
@@ -214,17 +208,6 @@ impl Options {
             })
             .collect()
     }
-}
-
-/// Why the input ended before its end.
-#[derive(Debug)]
-enum Refusal {
-    /// It could not be read on.
-    Input(lines::Error),
-    /// A line is no record.
-    Line(u64, line_record::Error),
-    /// A record was refused, or not acknowledged in time.
-    Record(u64, Error),
 }
 
 /// How producing ended.
@@ -238,61 +221,19 @@ enum Ending {
     Interrupted(ExitStatus),
 }
 
-/// What has happened to the lines so far.
-#[derive(Debug, Default)]
-struct Counts {
-    sent: Cell<u64>,
-    acknowledged: Cell<u64>,
-    /// Those of the acknowledged ones that stand behind the first refused line.
-    acknowledged_behind: Cell<u64>,
-    /// Records that were refused or not acknowledged in time.
-    refused: Cell<u64>,
-}
-
-impl Counts {
-    fn outstanding(&self) -> u64 {
-        self.sent.get() - self.acknowledged.get() - self.refused.get()
-    }
-
-    fn activity(&self) -> Activity {
-        let done = self.acknowledged.get() + self.refused.get();
-        let outstanding = self.outstanding();
-        Activity {
-            done,
-            owed: (outstanding > 0)
-                .then(|| format!("{} not acknowledged yet", counted(outstanding, "record"))),
-            message: format!("{} produced", counted(self.acknowledged.get(), "record")),
-        }
-    }
-
-    /// Acknowledgements are waited for in the order of the lines, so their number is that of the
-    /// last stored line.
-    fn where_it_stopped(&self, is_sent_whole: bool) -> String {
-        let stored = match self.acknowledged.get() {
-            0 => "no line is known to be stored".into(),
-            1 => "line 1 is stored".into(),
-            last => format!("lines 1 to {last} are stored"),
-        };
-        match self.outstanding() {
-            0 if is_sent_whole => format!("interrupted: {stored}, which is the whole input"),
-            0 => format!("interrupted: {stored}, the rest was not sent"),
-            unknown => format!(
-                "interrupted: {stored}, {} behind may be",
-                counted(unknown, "line")
-            ),
-        }
-    }
-}
-
 /// Lines on their way to a topic.
 struct Sending<'a> {
     producer: Producer,
     topic: &'a str,
     partition: Option<u32>,
-    parser: LineParser,
+    /// For all records, before their own.
+    headers: Vec<Header>,
+    /// For each chunk that is not stored yet: the records up to its end, and its bytes of input.
+    chunk_ends: VecDeque<(u64, u64)>,
+    /// The size up to which the topic is taken to accept records.
+    largest_bytes: usize,
     /// Deliveries that are not known to be over, with the numbers of their lines, which ascend.
     unacknowledged: VecDeque<(u64, Delivery)>,
-    first_refused_line: Option<u64>,
     counts: &'a Counts,
     progress: &'a Progress,
     early: EarlyTimestamps,
@@ -306,7 +247,7 @@ impl Sending<'_> {
     /// that, wherever it comes; a second one does.
     async fn run(
         &mut self,
-        blocks: mpsc::Receiver<Result<Block, lines::Error>>,
+        chunks: mpsc::Receiver<Chunk>,
         mut interrupts: Interrupts,
         context: &CommandContext,
     ) -> Ending {
@@ -323,7 +264,7 @@ impl Sending<'_> {
             }
         };
         let (sent, mut interrupted) = tokio::select! {
-            sent = self.send(blocks) => (sent, None),
+            sent = self.send(chunks, context) => (sent, None),
             status = interrupts.next() => {
                 tell();
                 (Ok(()), Some(status))
@@ -354,47 +295,49 @@ impl Sending<'_> {
 
     async fn send(
         &mut self,
-        mut blocks: mpsc::Receiver<Result<Block, lines::Error>>,
+        mut chunks: mpsc::Receiver<Chunk>,
+        context: &CommandContext,
     ) -> Result<(), Refusal> {
         loop {
-            let block = tokio::select! {
-                block = blocks.recv() => block,
+            let chunk = tokio::select! {
+                biased;
                 refusal = self.next_refusal() => return Err(refusal),
+                chunk = chunks.recv() => chunk,
             };
-            match block {
-                None => {
-                    self.is_sent_whole = true;
-                    return Ok(());
-                }
-                Some(block) => self.send_block(&block.map_err(Refusal::Input)?).await?,
+            let Some(chunk) = chunk else {
+                self.is_sent_whole = true;
+                return Ok(());
+            };
+            for note in &chunk.notes {
+                self.progress.aside(|| context.note(note));
+            }
+            let end = self.counts.sent.get() + chunk.records.len() as u64;
+            self.chunk_ends.push_back((end, chunk.bytes));
+            for (line, record) in chunk.records {
+                self.send_record(line, record).await?;
+            }
+            if let Some(error) = chunk.error {
+                return Err(Refusal::Input(error));
             }
         }
     }
 
-    async fn send_block(&mut self, block: &Block) -> Result<(), Refusal> {
-        for line in block.lines() {
-            let parsed = self
-                .parser
-                .parse(&line.bytes)
-                .map_err(|error| Refusal::Line(line.number, error))?;
-            self.early.look_at(line.number, parsed.timestamp_ms);
-            let record = parsed.to_topic(self.topic, self.partition);
-            match self.producer.send(record).await {
-                Ok(delivery) => self.unacknowledged.push_back((line.number, delivery)),
-                Err(error) => {
-                    self.first_refused_line = Some(line.number);
-                    return Err(Refusal::Record(line.number, error));
-                }
-            }
-            self.counts.sent.set(self.counts.sent.get() + 1);
+    async fn send_record(&mut self, line: u64, mut record: InputRecord) -> Result<(), Refusal> {
+        self.early.look_at(line, record.timestamp_ms);
+        record.partition = record.partition.or(self.partition);
+        if !self.headers.is_empty() {
+            record.headers.splice(..0, self.headers.iter().cloned());
         }
-        self.progress.advance(block.bytes());
-        // What is over is forgotten now and then, so that the queue grows no longer than the
-        // producer's buffer.
-        match self.next_refusal().now_or_never() {
-            Some(refusal) => Err(refusal),
-            None => Ok(()),
+        let sent = self.producer.send(record.to_topic(self.topic)).await;
+        let delivery = sent.map_err(|error| Refusal::Record(line, error))?;
+        self.unacknowledged.push_back((line, delivery));
+        self.counts.count_sent(line);
+        if record.bytes() <= self.largest_bytes {
+            return Ok(());
         }
+        // If the topic refuses it, nothing after it is stored, and the user can continue here.
+        self.largest_bytes = record.bytes();
+        self.settle().await.map_or(Ok(()), Err)
     }
 
     /// Waits for the acknowledgements in the order of the lines, until one is refused; for ever
@@ -411,16 +354,13 @@ impl Sending<'_> {
         while let Some((line, delivery)) = self.unacknowledged.front_mut() {
             let (line, result) = (*line, delivery.await);
             self.unacknowledged.pop_front();
-            match result {
-                Ok(_) => increment(&self.counts.acknowledged),
-                Err(error) => {
-                    increment(&self.counts.refused);
-                    self.first_refused_line.get_or_insert(line);
-                    return Some(Refusal::Record(line, error));
-                }
+            self.counts.count_answer(&result);
+            if let Err(error) = result {
+                return Some(Refusal::Record(line, error));
             }
-            if self.first_refused_line.is_some_and(|first| line > first) {
-                increment(&self.counts.acknowledged_behind);
+            let stored = self.counts.acknowledged.get();
+            while let Some((_, bytes)) = self.chunk_ends.pop_front_if(|(end, _)| *end <= stored) {
+                self.progress.advance(bytes);
             }
         }
         None
@@ -436,58 +376,5 @@ impl Sending<'_> {
             first_refusal.get_or_insert(refusal);
         }
         first_refusal.map_or(Ok(()), Err)
-    }
-}
-
-fn increment(count: &Cell<u64>) {
-    count.set(count.get() + 1);
-}
-
-impl Refusal {
-    /// Number of the line; what cannot be read comes after all lines.
-    fn line(&self) -> u64 {
-        match self {
-            Self::Line(line, _) | Self::Record(line, _) => *line,
-            Self::Input(_) => u64::MAX,
-        }
-    }
-
-    fn explain(self, what: String, input: &str, topic: &str, counts: &Counts) -> Failure {
-        match self {
-            Self::Input(lines::Error::Read(error)) => {
-                Failure::new(format!("cannot read {input} to its end"), error)
-            }
-            Self::Input(error) => Failure::new(what, error)
-                .remedy("each line becomes a record: is this a file of lines?"),
-            Self::Line(1, error) => Failure::new(format!("{what}, line 1"), error),
-            Self::Line(line, error) => Failure::new(format!("{what}, line {line}"), error).remedy(
-                format!("all earlier lines are stored. Fix this one and continue from line {line}"),
-            ),
-            Self::Record(line, error) => {
-                let mut failure = explain(format!("{what}, line {line}"), &error);
-                if error.reason() == Reason::MessageTooLarge {
-                    failure = failure.remedy(format!(
-                        "allow larger ones: highwater topic alter {topic} -c \
-                         max.message.bytes=BYTES"
-                    ));
-                }
-                failure.remedy(what_became_of_the_others(line, counts))
-            }
-        }
-    }
-}
-
-/// The lines other than the one that was refused first.
-fn what_became_of_the_others(line: u64, counts: &Counts) -> String {
-    let before = match line {
-        1 => "no line stands before it".into(),
-        _ => "the lines before it are stored".to_owned(),
-    };
-    let stored = counts.acknowledged_behind.get();
-    let refused = counts.refused.get().saturating_sub(1);
-    match (stored, refused) {
-        (0, 0) => format!("{before}; nothing behind it was sent"),
-        (_, 0) => format!("{before}, and {} behind it", counted(stored, "line")),
-        _ => format!("{before}; of those behind it, {stored} are stored and {refused} failed, too"),
     }
 }

@@ -58,10 +58,7 @@ impl Profile {
     pub(crate) fn set(&mut self, key: Field, value: &str) -> Result<(), String> {
         let file = || (!value.is_empty()).then(|| PathBuf::from(value));
         match key {
-            Field::Brokers => {
-                let brokers = value.split(',').map(broker_address::parse);
-                self.brokers = brokers.collect::<Result<_, _>>()?;
-            }
+            Field::Brokers => self.brokers = broker_address::parse_list(value)?,
             Field::Tls => {
                 self.tls = value
                     .parse()
@@ -142,7 +139,7 @@ mod tests {
         let mut profile = Profile::default();
         for (key, value) in [
             (Field::Brokers, ""),
-            (Field::Brokers, "a:1,b"),
+            (Field::Brokers, "a:1;b:2"),
             (Field::Tls, "yes"),
         ] {
             assert!(profile.set(key, value).is_err(), "{value}");

@@ -3,7 +3,7 @@
 use std::env;
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +11,7 @@ use tempfile::NamedTempFile;
 
 use super::Profiles;
 use crate::failure::Failure;
+use crate::text_file;
 
 /// A file that is longer is none of profiles, in bytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -54,15 +55,8 @@ fn path_by(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
 
 fn read_from(path: &Path) -> Result<Profiles, Failure> {
     let what = || format!("cannot read profiles from {}", path.display());
-    let mut text = String::new();
-    let read =
-        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text));
-    match read {
-        Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
-            let why = format!("it is longer than {FILE_BYTES_MAX} bytes");
-            Err(Failure::new(what(), why))
-        }
-        Ok(_) => Profiles::parse(&text)
+    match File::open(path).and_then(|file| text_file::read_bounded(file, FILE_BYTES_MAX)) {
+        Ok(text) => Profiles::parse(&text)
             .map_err(|why| Failure::new(what(), why).remedy("correct the file, or remove it")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Profiles::default()),
         Err(error) => Err(Failure::new(what(), error)),

@@ -77,17 +77,22 @@ impl DevBroker {
 
     /// `HOST:PORT` of the first broker's Kafka listener, which it names on stderr once it is ready.
     pub(crate) fn kafka_address(&self) -> String {
+        self.address_after("bootstrap.servers=")
+    }
+
+    /// The first address that follows `label` on its stderr.
+    pub(crate) fn address_after(&self, label: &str) -> String {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let mut log = vec![0; 64 << 10];
             let length = self.log.read_at(&mut log, 0).unwrap();
             let log = String::from_utf8_lossy(&log[..length]);
-            if let Some((_, addresses)) = log.split_once("bootstrap.servers=")
+            if let Some((_, addresses)) = log.split_once(label)
                 && let Some((first, _)) = addresses.split_once([',', '\n'])
             {
                 return first.to_owned();
             }
-            assert!(Instant::now() < deadline, "no Kafka listener: {log}");
+            assert!(Instant::now() < deadline, "no {label}: {log}");
             std::thread::yield_now();
         }
     }

@@ -2,13 +2,14 @@
 
 use clap::Args;
 use highwater_client::Admin;
-use highwater_terminal::{Progress, counted};
+use highwater_terminal::counted;
 
 use super::plan::{Action, Plan, Step};
 use super::report::{by_topic, summary, text};
 use super::request::{Mode, failed, request};
 use super::sources::Sources;
 use super::survey;
+use crate::bulk;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -79,29 +80,43 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     } else {
         options.consent.ask(WHAT, &question)?;
     }
-    let done = carry_out(&admin, plan, context).await;
+    let done = carry_out(&admin, plan, context).await?;
     tell_what_follows(&done, context);
     let topics = by_topic(&done);
     context.answer(|| text(&topics), || &topics)
 }
 
-/// Takes the steps one by one; one that fails is reported, and the others are taken nevertheless.
-async fn carry_out(admin: &Admin, plan: Plan, context: &CommandContext) -> Vec<Step> {
-    let progress = Progress::of_items(plan.steps.len() as u64);
-    let mut done = Vec::new();
-    for mut step in plan.steps {
-        match request(admin, &mut step, Mode::Take).await {
-            Ok(()) => done.push(step),
-            Err(error) => {
-                let failure = explain(failed(WHAT, &step), &error);
-                progress.aside(|| context.report(&failure));
+/// Takes the steps, those of one topic in order. One that fails is reported, and the others are
+/// taken nevertheless.
+async fn carry_out(
+    admin: &Admin,
+    plan: Plan,
+    context: &CommandContext,
+) -> Result<Vec<Step>, Failure> {
+    let take = async |steps: &[Step]| {
+        let (mut done, mut failures) = (Vec::new(), Vec::new());
+        for mut step in steps.iter().cloned() {
+            match request(admin, &mut step, Mode::Take).await {
+                Ok(()) => done.push(step),
+                Err(error) => failures.push(explain(failed(WHAT, &step), &error)),
             }
         }
-        progress.advance(1);
-        progress.draw("steps taken");
-    }
-    progress.finish();
-    done
+        if failures.is_empty() {
+            Ok(done)
+        } else {
+            Err((done, failures))
+        }
+    };
+    let topics: Vec<_> = plan.steps.chunk_by(|a, b| a.topic == b.topic).collect();
+    let answers = bulk::change(context, topics, "topics changed", take).await?;
+    let report = |(done, failures): (Vec<Step>, Vec<Failure>)| {
+        failures.iter().for_each(|failure| context.report(failure));
+        done
+    };
+    Ok(answers
+        .into_iter()
+        .flat_map(|answer| answer.unwrap_or_else(report))
+        .collect())
 }
 
 fn tell_what_follows(done: &[Step], context: &CommandContext) {

@@ -65,6 +65,12 @@ struct Topic {
 
 /// Reads `text`, which is what stands in the file of this name.
 pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Declared>, Failure> {
+    if text.trim().is_empty() {
+        return Err(
+            Failure::new(format!("cannot read {file}, line 1"), "the file is empty")
+                .remedy("for what it should hold, see: highwater diff --help"),
+        );
+    }
     let file = Arc::from(file);
     let document: Document =
         serde_saphyr::from_str(text).map_err(|error| not_understood(&file, &error))?;

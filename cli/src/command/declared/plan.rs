@@ -101,8 +101,9 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// Compares. Where topics that are not declared are to be deleted, `prune` is set.
 pub(super) fn plan(declared: &[Declared], existing: &[Existing], prune: bool) -> Plan {
     let mut plan = Plan::default();
+    let by_name: BTreeMap<_, _> = existing.iter().map(|known| (&known.name, known)).collect();
     for topic in declared {
-        match existing.iter().find(|known| known.name == topic.name) {
+        match by_name.get(&topic.name) {
             None => plan.steps.push(create(topic)),
             Some(known) => plan.alter(topic, known),
         }
@@ -186,7 +187,9 @@ impl Plan {
             let step = &self.steps[index];
             !self.steps[..index]
                 .iter()
-                .any(|earlier| earlier.topic == step.topic && step.depends_on(earlier))
+                .rev()
+                .take_while(|earlier| earlier.topic == step.topic)
+                .any(|earlier| step.depends_on(earlier))
         })
     }
 }
@@ -252,6 +255,7 @@ fn config_changes(topic: &Declared, known: &Existing) -> Vec<ConfigChange> {
 fn is_same_value(known: &str, wanted: &str) -> bool {
     let number = |text: &str| text.trim().parse::<i64>().ok();
     known.trim() == wanted.trim()
+        || (matches!(known, "true" | "false") && known.eq_ignore_ascii_case(wanted.trim()))
         || number(known).is_some_and(|known| number(wanted) == Some(known))
 }
 

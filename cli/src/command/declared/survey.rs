@@ -10,6 +10,7 @@ use super::file::Declared;
 use super::plan::{Existing, Plan, Setting, plan};
 use super::request::{Mode, failed, request};
 use super::sources::Sources;
+use crate::bulk;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -34,12 +35,14 @@ pub(super) async fn find_plan(
         let what = format!("{what}: {}: topic \"{}\"", refusal.place, refusal.topic);
         failures.push(Failure::new(what, &refusal.why));
     }
-    for index in plan.judged_alone().collect::<Vec<_>>() {
-        let step = &mut plan.steps[index];
-        if let Err(error) = request(admin, step, Mode::Check).await {
-            failures.push(explain(failed(what, step), &error));
-        }
-    }
+    let judged: BTreeSet<usize> = plan.judged_alone().collect();
+    let steps = plan.steps.iter_mut().enumerate();
+    let steps: Vec<_> = steps.filter(|(index, _)| judged.contains(index)).collect();
+    let refusals = bulk::ask(steps, "steps checked", |(_, step)| async move {
+        let error = request(admin, step, Mode::Check).await.err()?;
+        Some(explain(failed(what, step), &error))
+    });
+    failures.extend(refusals.await.into_iter().flatten());
     for failure in &failures {
         context.report(failure);
     }

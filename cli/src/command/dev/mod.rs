@@ -15,7 +15,7 @@ use futures::future::{join_all, try_join_all};
 use highwater_broker::{Broker, BrokerBuilder};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::context;
+use crate::context::{self, CommandContext};
 use crate::failure::Failure;
 
 /// Where the data is kept unless something else is said.
@@ -52,6 +52,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_LISTEN)]
     listen: String,
 
+    /// Where probes and Prometheus connect [default: 127.0.0.1:7412; with --listen any free port]
+    #[arg(long, value_name = "HOST:PORT")]
+    http_listen: Option<String>,
+
     #[command(flatten)]
     kafka: kafka::Options,
 
@@ -66,15 +70,19 @@ pub(crate) struct Options {
 }
 
 /// Runs the brokers until Ctrl-C or SIGTERM.
-pub(crate) async fn run(options: Options) -> Result<(), Failure> {
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let mut stop_signals =
         StopSignals::new().map_err(|error| Failure::new("cannot listen for signals", error))?;
     highwater_broker::raise_open_file_limit();
     let listen = resolve(&options.listen).await?;
-    let builders = match options.broker_count {
+    let mut builders = match options.broker_count {
         1 => vec![single(&options, listen)?],
         _ => several(&options, listen)?,
     };
+    if let Some(address) = &options.http_listen {
+        let first = builders.remove(0).http_address(resolve(address).await?);
+        builders.insert(0, first);
+    }
     let builders = options.kafka.open(listen, builders).await?;
     // They found the cluster together: none of them serves before all have started.
     let starting = try_join_all(builders.into_iter().map(BrokerBuilder::start));
@@ -88,7 +96,15 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     context::print(&format!("ready {address}\n"))?;
     context::tell(&others(&brokers));
     context::tell(&kafka::bootstrap_servers(&brokers));
+    for http in brokers.iter().filter_map(|broker| broker.addresses().http) {
+        context.note(&format!("probes and metrics: http://{http}"));
+    }
     context::tell(&next_steps(&program(), &address, brokers.len()));
+    if !options.ephemeral
+        && let Ok(client) = context.client().connect(&address).await
+    {
+        context.note_full_disk(&client.admin()).await;
+    }
     stop_signals.next().await;
     tokio::select! {
         _ = join_all(brokers.into_iter().map(Broker::shutdown)) => Ok(()),

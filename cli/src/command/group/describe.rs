@@ -143,16 +143,18 @@ async fn partitions(
         let place = (topic.clone(), partition);
         let (committed, member) = (committed.get(&place).copied(), members.get(&place).cloned());
         async move {
-            let end = admin
-                .find_offset(&topic, partition, StartOffset::Latest)
-                .await;
-            let end = end.ok().map(|found| found.offset.0);
-            let lag = end
-                .zip(committed)
-                .map(|(end, committed)| end.saturating_sub(committed));
-            let lag_seconds = match (committed, lag) {
+            let find = async |start| {
+                let found = admin.find_offset(&topic, partition, start).await;
+                found.ok().map(|found| found.offset.0)
+            };
+            let (start, end) =
+                futures::join!(find(StartOffset::Earliest), find(StartOffset::Latest));
+            // Without a commit, or with one whose records are gone, all that is there is unread.
+            let next = committed.max(start);
+            let lag = end.zip(next).map(|(end, next)| end.saturating_sub(next));
+            let lag_seconds = match (next, lag) {
                 (Some(_), Some(0)) => Some(0.0),
-                (Some(committed), Some(_)) => waiting(admin, &topic, partition, committed).await,
+                (Some(next), Some(_)) => waiting(admin, &topic, partition, next).await,
                 _ => None,
             };
             Partition {
@@ -273,6 +275,14 @@ impl Described {
             "" => "-",
             name => name,
         };
+        let lag = match self
+            .partitions
+            .iter()
+            .all(|partition| partition.lag.is_some())
+        {
+            true => self.lag.to_string(),
+            false => format!("at least {}", self.lag),
+        };
         let mut summary = Summary::default();
         summary
             .line("GROUP", &self.group)
@@ -281,7 +291,7 @@ impl Described {
             .line("ASSIGNOR", assignor)
             .line("COORDINATOR", self.coordinator)
             .line("MEMBERS", self.members.len())
-            .line("LAG", self.lag)
+            .line("LAG", lag)
             .line("LAG TIME", age(self.lag_seconds));
         if let Some(protocol_type) = &self.classic_protocol_type {
             summary.line("PROTOCOL", format!("classic ({protocol_type})"));

@@ -15,7 +15,7 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::group_names;
-use crate::offset_spec::OffsetSpec;
+use crate::offset_spec::{self, OffsetSpec};
 use crate::positions::{self, Position};
 use crate::text_file;
 use crate::topic_names;
@@ -46,6 +46,7 @@ pub(crate) struct Options {
     /// or @TIME
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(add = offset_spec::completer())]
     #[arg(required_unless_present = "to_file", conflicts_with = "to_file")]
     to: Option<OffsetSpec>,
 

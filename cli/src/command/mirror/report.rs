@@ -78,7 +78,7 @@ impl<'a> Report<'a> {
 
     fn print_line(&self, topics: &[TopicStatus]) -> Result<(), Failure> {
         let line = match self.context.format {
-            Format::Text => lag_line(topics),
+            Format::Text | Format::Csv | Format::Tsv => lag_line(topics),
             Format::Json => serde_json::to_string(&json(topics))
                 .map_err(|error| Failure::new("cannot print the lag as JSON", error))?,
         };

@@ -95,7 +95,7 @@ async fn show(admin: &Admin, interval: Time) -> Result<(), Failure> {
     loop {
         screen.draw(&page).map_err(failed)?;
         let looked = watch.look(admin).await;
-        let room = screen.room();
+        let room = screen::room();
         // The failure stands below the page as it was, the last line is for how to end.
         page = match looked {
             Ok((view, problem)) => {
@@ -143,11 +143,15 @@ async fn print(
         if let Some(error) = problem {
             context.report(&failed(error));
         }
+        let text = || {
+            let room = io::stdout().is_terminal().then(screen::room);
+            format!("{}\n", page::text(&view, room).trim_end())
+        };
         let is_first = printed == 0;
         context::print(&match context.format {
             Format::Json => json_line(&view)?,
-            Format::Text if is_first => page::text(&view, None),
-            Format::Text => format!("\n{}", page::text(&view, None)),
+            _ if is_first => text(),
+            _ => format!("\n{}", text()),
         })?;
         printed += 1;
     }

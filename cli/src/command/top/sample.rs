@@ -1,6 +1,6 @@
 //! The cluster at one moment, as far as it was said.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster at one moment. All lists are by name or id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,20 +52,23 @@ pub(super) struct Group {
     pub(super) id: String,
     pub(super) state: &'static str,
     pub(super) members: u32,
+    /// The partitions that its members have.
+    pub(super) assigned: BTreeSet<(String, u32)>,
     /// Committed offsets by topic and partition.
     pub(super) committed: BTreeMap<(String, u32), u64>,
 }
 
 impl Sample {
-    /// The high watermark of a partition, where it is known.
-    pub(super) fn high_watermark(&self, topic: &str, partition: u32) -> Option<u64> {
+    /// The records that a partition holds from `offset` on, where that is known.
+    pub(super) fn unread(&self, topic: &str, partition: u32, offset: u64) -> Option<u64> {
         let at = |topics: &[Topic]| {
             topics
                 .binary_search_by(|known| known.name.as_str().cmp(topic))
                 .ok()
         };
         let topic = &self.topics[at(&self.topics)?];
-        Some(topic.partition(partition)?.log?.high_watermark)
+        let log = topic.partition(partition)?.log?;
+        Some(log.high_watermark.saturating_sub(offset.max(log.start)))
     }
 }
 

@@ -31,6 +31,17 @@ pub(super) struct Screen {
     modes: Option<Termios>,
 }
 
+/// How much there is room for, now.
+pub(super) fn room() -> Room {
+    match tcgetwinsize(io::stdout()) {
+        Ok(size) if size.ws_row > 0 && size.ws_col > 0 => Room {
+            lines: size.ws_row.into(),
+            columns: size.ws_col.into(),
+        },
+        _ => USUAL_ROOM,
+    }
+}
+
 impl Screen {
     /// Takes the terminal over. Keys come one by one and are not shown; Ctrl-C stays a signal.
     pub(super) fn open() -> io::Result<Self> {
@@ -48,17 +59,6 @@ impl Screen {
         let screen = Self { modes };
         write(ENTER)?;
         Ok(screen)
-    }
-
-    /// How much there is room for, now.
-    pub(super) fn room(&self) -> Room {
-        match tcgetwinsize(io::stdout()) {
-            Ok(size) if size.ws_row > 0 && size.ws_col > 0 => Room {
-                lines: size.ws_row.into(),
-                columns: size.ws_col.into(),
-            },
-            _ => USUAL_ROOM,
-        }
     }
 
     /// Shows a page instead of the one before.

@@ -1,6 +1,6 @@
 //! Asks the cluster how it is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -15,7 +15,7 @@ use super::sample::{Broker, Group, Log, Partition, Sample, Topic};
 use crate::command::group::state_text;
 
 /// Topics and groups that are asked for at a time.
-const ASKED_AT_ONCE: usize = 16;
+const ASKED_AT_ONCE: usize = 64;
 
 /// What a topic or the list of groups is waited for. Beyond it the rest of the page is worth more.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -63,10 +63,32 @@ async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
     };
     let asked = groups?.into_iter().map(|group| async move {
         let offsets = admin.group_offsets(&group.group_id).await?;
-        Ok(joined(group, offsets))
+        let assigned = assigned(admin, &group).await;
+        Ok(Group {
+            assigned,
+            ..joined(group, offsets)
+        })
     });
     let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);
     asked.try_collect().await
+}
+
+/// The partitions that members have. None if the group has gone meanwhile.
+async fn assigned(admin: &Admin, group: &ListedGroup) -> BTreeSet<(String, u32)> {
+    let mut assigned = BTreeSet::new();
+    if group.members > 0
+        && let Ok(described) = admin.describe_group(&group.group_id).await
+    {
+        for topic in described.members.iter().flat_map(|member| &member.assigned) {
+            assigned.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|number| (topic.topic.clone(), *number)),
+            );
+        }
+    }
+    assigned
 }
 
 fn joined(group: ListedGroup, offsets: Vec<CommittedOffset>) -> Group {
@@ -78,6 +100,7 @@ fn joined(group: ListedGroup, offsets: Vec<CommittedOffset>) -> Group {
         state: state_text(group.state()),
         id: group.group_id,
         members: group.members,
+        assigned: BTreeSet::new(),
         committed: committed.collect::<BTreeMap<_, _>>(),
     }
 }

@@ -133,11 +133,14 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
         .collect();
     let view = |group: &Group| {
         let earlier = known.get(group.id.as_str());
-        let (mut lag, mut records) = (None, 0);
+        let uncommitted = group
+            .assigned
+            .iter()
+            .filter(|at| !group.committed.contains_key(at));
+        let offsets = group.committed.iter().chain(uncommitted.map(|at| (at, &0)));
+        let lags = offsets.filter_map(|(at, offset)| after.unread(&at.0, at.1, *offset));
+        let (lag, mut records) = (lags.reduce(u64::saturating_add), 0);
         for (place, &committed) in &group.committed {
-            if let Some(end) = after.high_watermark(&place.0, place.1) {
-                *lag.get_or_insert(0) += end.saturating_sub(committed);
-            }
             if let Some(was) = earlier.and_then(|group| group.committed.get(place)) {
                 records += committed.saturating_sub(*was);
             }
@@ -200,6 +203,7 @@ mod tests {
             id: "g".into(),
             state: "stable",
             members: 2,
+            assigned: [].into(),
             committed: committed.map(place).collect(),
         }
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::selection::{LongSelection, Selection};
 use crate::command::cluster::moves;
-use crate::config_value::with_meaning;
+use crate::config_value::{self, with_meaning};
 use crate::confirm::Consent;
 use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
@@ -37,13 +37,14 @@ pub(crate) struct Options {
         short = 'c',
         long = "config",
         value_name = "NAME=VALUE",
-        value_parser = pair::parse_config
+        value_parser = pair::parse_config,
+        add = config_value::completer("=")
     )]
     #[arg(required_unless_present_any = ["unset", "replicas"])]
     configs: Vec<(String, String)>,
 
     /// Return a config to its default; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", add = config_value::completer(""))]
     unset: Vec<String>,
 
     /// Replicas of each partition from now on; new ones are copied from the others while those

@@ -1,14 +1,16 @@
 //! `highwater topic create`
 
+use std::collections::HashSet;
+
 use clap::Args;
-use highwater_client::NewTopic;
-use highwater_terminal::{Table, parse_at_least_one};
+use highwater_client::{Error, NewTopic, Reason};
+use highwater_terminal::{Table, counted, parse_at_least_one};
 use serde::Serialize;
 
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::pair;
+use crate::{bulk, config_value, pair};
 
 /// Options of `highwater topic create`.
 #[derive(Debug, Args)]
@@ -30,9 +32,14 @@ pub(crate) struct Options {
         short = 'c',
         long = "config",
         value_name = "NAME=VALUE",
-        value_parser = pair::parse_config
+        value_parser = pair::parse_config,
+        add = config_value::completer("=")
     )]
     configs: Vec<(String, String)>,
+
+    /// Leave topics that exist as they are, instead of failing
+    #[arg(long)]
+    if_not_exists: bool,
 
     /// Check whether the topics could be created, and create none
     #[arg(long)]
@@ -51,19 +58,49 @@ struct Created {
 /// Creates the topics, each for itself.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot create topics").await?.admin();
-    let mut created = Vec::new();
-    for name in &options.names {
-        match admin.create_topic(options.topic(name)).await {
+    if let Some(name) = options.names.iter().find(|name| name.starts_with('-')) {
+        context.note(&format!(
+            "\"{name}\" follows `--`, so it is a topic and not an option"
+        ));
+    }
+    let create = |name: &String| admin.create_topic(options.topic(name));
+    let done = if options.dry_run {
+        "topics checked"
+    } else {
+        "topics created"
+    };
+    let answers = bulk::change(context, &options.names, done, create).await?;
+    let is_taken =
+        |error: &Error| options.if_not_exists && error.reason() == Reason::TopicAlreadyExists;
+    // A name is also taken by one that differs in `.` and `_`, and then the topic does not exist.
+    let mut existing = HashSet::new();
+    if answers
+        .iter()
+        .any(|answer| answer.as_ref().is_err_and(is_taken))
+    {
+        let topics = context.overview(&admin, "cannot list topics").await?.topics;
+        existing.extend(topics.into_iter().map(|topic| topic.name));
+    }
+    let (mut created, mut kept) = (Vec::new(), 0);
+    for (name, answer) in options.names.iter().zip(answers) {
+        match answer {
             Ok(topic) => created.push(Created {
                 topic: name.clone(),
                 topic_id: topic.id.map(|id| id.to_string()),
                 partitions: topic.partitions,
                 replicas: topic.replication_factor,
             }),
+            Err(error) if is_taken(&error) && existing.contains(name) => kept += 1,
             Err(error) => {
                 context.report(&explain(format!("cannot create topic \"{name}\""), &error));
             }
         }
+    }
+    if kept > 0 {
+        context.note(&format!("{} existed already", counted(kept, "topic")));
+    }
+    if !created.is_empty() {
+        context.note_full_disk(&admin).await;
     }
     if options.dry_run {
         context.note("dry run: nothing was changed");

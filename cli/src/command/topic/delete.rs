@@ -2,13 +2,14 @@
 
 use clap::Args;
 use highwater_client::{Admin, TopicId};
-use highwater_terminal::{Progress, Table, counted};
+use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
 use super::selection::Selection;
-use super::{held_records, id_text};
+use super::{held_records, id_text, report_failures};
+use crate::bulk;
 use crate::confirm::Consent;
-use crate::context::{CommandContext, explain_topic};
+use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// What fails, when all of it does.
@@ -53,51 +54,40 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             .consent
             .ask_of_cluster(context, WHAT, &deed(&doomed))?;
     }
-    let deleted = delete(&admin, doomed, context).await;
+    let deleted = delete(&admin, doomed, context).await?;
     context.answer(|| text(&deleted), || &deleted)
 }
 
 /// What is to be deleted, as it is now. Topics that do not exist are reported.
 async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> Vec<Deleted> {
-    let mut found = Vec::new();
-    for name in names {
-        match admin.describe_topic(name).await {
-            Ok(topic) => found.push(Deleted {
-                topic: name.clone(),
-                topic_id: id_text(&topic.topic_id),
-                partitions: topic.partitions.len(),
-                records: held_records(&topic),
-                id: TopicId::from_slice(&topic.topic_id),
-            }),
-            Err(error) => {
-                let what = format!("cannot delete topic \"{name}\"");
-                context.report(&explain_topic(admin, what, name, &error).await);
-            }
-        }
-    }
-    found
+    let look_up = async |name: &String| {
+        let topic = admin.describe_topic(name).await?;
+        Ok(Deleted {
+            topic: name.clone(),
+            topic_id: id_text(&topic.topic_id),
+            partitions: topic.partitions.len(),
+            records: held_records(&topic),
+            id: TopicId::from_slice(&topic.topic_id),
+        })
+    };
+    let answers = bulk::ask(names, "topics found", look_up).await;
+    report_failures(admin, context, "delete", names.iter().zip(answers)).await
 }
 
 /// Deletes the topics that were looked at, not others that somebody may have created meanwhile
 /// under their names.
-async fn delete(admin: &Admin, doomed: Vec<Deleted>, context: &CommandContext) -> Vec<Deleted> {
-    let progress = Progress::of_items(doomed.len() as u64);
-    let mut deleted = Vec::new();
-    for topic in doomed {
-        let name = &topic.topic;
-        match admin.delete_topic(name, topic.id).await {
-            Ok(()) => deleted.push(topic),
-            Err(error) => {
-                let what = format!("cannot delete topic \"{name}\"");
-                let failure = explain_topic(admin, what, name, &error).await;
-                progress.aside(|| context.report(&failure));
-            }
-        }
-        progress.advance(1);
-        progress.draw("topics deleted");
-    }
-    progress.finish();
-    deleted
+async fn delete(
+    admin: &Admin,
+    doomed: Vec<Deleted>,
+    context: &CommandContext,
+) -> Result<Vec<Deleted>, Failure> {
+    let names: Vec<String> = doomed.iter().map(|topic| topic.topic.clone()).collect();
+    let delete = |topic: Deleted| async move {
+        admin.delete_topic(&topic.topic, topic.id).await?;
+        Ok(topic)
+    };
+    let answers = bulk::change(context, doomed, "topics deleted", delete).await?;
+    Ok(report_failures(admin, context, "delete", names.iter().zip(answers)).await)
 }
 
 /// Names up to three topics, and counts the others.

@@ -1,5 +1,7 @@
 //! `highwater topic describe`
 
+use std::collections::HashMap;
+
 use clap::Args;
 use highwater_client::protocol::{
     ConfigSource, DescribeTopicResponse, PartitionDescription, TopicConfig,
@@ -8,9 +10,10 @@ use highwater_terminal::{Summary, Table, human_bytes, section};
 use serde::Serialize;
 
 use super::selection::Selection;
-use super::{held_records, id_text};
+use super::{held_records, id_text, report_failures};
+use crate::bulk;
 use crate::command::cluster::moves::{Moving, moving_table};
-use crate::context::{CommandContext, explain_topic};
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::view::View;
@@ -59,32 +62,34 @@ struct Partition {
 /// Describes the topics, each for itself.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot describe topics").await?.admin();
-    let mut described = Vec::new();
-    let mut view = View::new(&admin, context);
-    for name in options.selection.names_seen(&admin, context).await? {
-        match view.topic(&name).await {
-            Ok(topic) => described.push(Described {
-                moves: moves(&mut view, &name, context).await,
-                ..Described::from(topic)
-            }),
-            Err(error) => {
-                let what = format!("cannot describe topic \"{name}\"");
-                context.report(&explain_topic(&admin, what, &name, &error).await);
-            }
-        }
-    }
+    let view = View::new(&admin, context);
+    let names = options.selection.names_seen(&admin, context).await?;
+    let describe = async |name: &String| view.topic(name).await.map(Described::from);
+    let answers = bulk::ask(&names, "topics described", describe).await;
+    let mut described =
+        report_failures(&admin, context, "describe", names.iter().zip(answers)).await;
+    add_moves(&view, &mut described, context).await;
     context.answer(|| text(&described), || &described)
 }
 
-/// The moves of a topic's replicas. Without them the rest of the description is still worth
-/// showing.
-async fn moves(view: &mut View<'_>, name: &str, context: &CommandContext) -> Vec<Moving> {
-    match view.moves(Some(name)).await {
-        Ok(moves) => moves.into_iter().map(Moving::from).collect(),
-        Err(error) => {
-            let what = format!("cannot list the moves of topic \"{name}\"");
-            context.report(&explain(what, &error));
-            Vec::new()
+/// Adds the moves of the topics' replicas. Without them the rest is still worth showing.
+async fn add_moves(view: &View<'_>, described: &mut [Described], context: &CommandContext) {
+    let moves = match &*described {
+        [] => return,
+        [only] => view.moves(Some(&only.topic)).await,
+        _ => view.moves(None).await,
+    };
+    let moves = match moves {
+        Ok(moves) => moves,
+        Err(error) => return context.report(&explain("cannot list the moves of replicas", &error)),
+    };
+    let topics = described
+        .iter_mut()
+        .map(|topic| (&topic.topic, &mut topic.moves));
+    let mut topics: HashMap<_, _> = topics.collect();
+    for moving in moves {
+        if let Some(moves) = topics.get_mut(&moving.topic) {
+            moves.push(moving.into());
         }
     }
 }

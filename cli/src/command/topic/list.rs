@@ -1,14 +1,20 @@
 //! `highwater topic list`
 
+use std::collections::HashSet;
+use std::io::{self, IsTerminal};
+
 use clap::Args;
 use highwater_terminal::Table;
 use serde::Serialize;
 
-use super::id_text;
 use super::selection::OptionalSelection;
+use super::{SUGGESTIONS_MAX, id_text};
 use crate::context::CommandContext;
 use crate::explain::unknown_topic;
 use crate::failure::Failure;
+
+/// A longer list gets its totals below it.
+const ROWS_AT_A_GLANCE: usize = 20;
 
 /// Options of `highwater topic list`.
 #[derive(Debug, Args)]
@@ -35,13 +41,19 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let selected = match options.selection.into_selection() {
         None => known,
         Some(selection) => {
-            for name in selection.unknown(&known) {
+            for (count, name) in selection.unknown(&known).into_iter().enumerate() {
+                let known = if count < SUGGESTIONS_MAX {
+                    &known[..]
+                } else {
+                    &[]
+                };
                 let what = format!("cannot list topic \"{name}\"");
                 context.report(&unknown_topic(what, name, known.iter().copied()));
             }
             selection.select(known)?
         }
     };
+    let selected: HashSet<&str> = selected.into_iter().collect();
     let listed: Vec<Listed> = topics
         .iter()
         .filter(|topic| selected.contains(&topic.name.as_str()))
@@ -55,7 +67,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
                 .map_or(0, |partition| partition.replica_broker_ids.len()),
         })
         .collect();
-    context.answer(|| text(&listed), || &listed)
+    context.answer(|| text(&listed), || &listed)?;
+    if listed.len() > ROWS_AT_A_GLANCE && io::stdout().is_terminal() {
+        let partitions: usize = listed.iter().map(|topic| topic.partitions).sum();
+        context.note(&format!("{} topics, {partitions} partitions", listed.len()));
+    }
+    Ok(())
 }
 
 fn text(listed: &[Listed]) -> String {

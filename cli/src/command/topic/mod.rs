@@ -11,10 +11,11 @@ mod selection;
 mod trim;
 
 use clap::Subcommand;
-use highwater_client::TopicId;
 use highwater_client::protocol::DescribeTopicResponse;
+use highwater_client::{Admin, Error, Reason, TopicId};
 
-use crate::context::CommandContext;
+use crate::context::{CommandContext, known_topics};
+use crate::explain::missing_topic;
 use crate::failure::Failure;
 
 /// The commands about topics.
@@ -50,6 +51,41 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::AddPartitions(options) => add_partitions::run(options, context).await,
         Command::Trim(options) => trim::run(options, context).await,
     }
+}
+
+/// Near names are looked for after so many failures at most: each search reads all topics.
+const SUGGESTIONS_MAX: usize = 10;
+
+/// Returns the answers that succeeded, and reports the others as failures to `verb` their topic.
+async fn report_failures<T>(
+    admin: &Admin,
+    context: &CommandContext,
+    verb: &str,
+    answers: impl IntoIterator<Item = (&String, Result<T, Error>)>,
+) -> Vec<T> {
+    let (mut succeeded, mut missing) = (Vec::new(), 0);
+    for (name, answer) in answers {
+        let what = format!("cannot {verb} topic \"{name}\"");
+        match answer {
+            Ok(answer) => succeeded.push(answer),
+            Err(error) if error.reason() == Reason::UnknownTopicOrPartition => {
+                missing += 1;
+                let known = match missing <= SUGGESTIONS_MAX {
+                    true => known_topics(admin).await,
+                    false => Vec::new(),
+                };
+                let known = known.iter().map(String::as_str);
+                context.report(&missing_topic(
+                    what,
+                    name,
+                    known,
+                    "see what there is: highwater topic list",
+                ));
+            }
+            Err(error) => context.report(&crate::explain::explain(what, &error)),
+        }
+    }
+    succeeded
 }
 
 /// A topic's id as text; nothing where it is none.

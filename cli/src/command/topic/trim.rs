@@ -11,7 +11,7 @@ use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::offset_spec::{Doubt, OffsetSpec};
+use crate::offset_spec::{self, Doubt, OffsetSpec};
 use crate::positions::{self, Position};
 
 /// What fails, when all of it does.
@@ -41,6 +41,7 @@ pub(crate) struct Options {
         allow_hyphen_values = true
     )]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
     /// Partitions to trim, with commas between them [default: all]

@@ -1,0 +1,62 @@
+//! The end of `consume -g -e`: the group has read what the topic held when the command started.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use highwater_client::{Admin, Error, GroupConsumer};
+
+use super::{Job, LOOK_INTERVAL};
+use crate::failure::Failure;
+use crate::offset_spec::OffsetSpec;
+use crate::positions;
+
+/// The partitions that the group has not read to their ends yet.
+pub(super) struct Backlog<'a> {
+    admin: Admin,
+    group: &'a str,
+    topic: &'a str,
+    ends: BTreeMap<u32, u64>,
+    asked_at: Instant,
+}
+
+impl<'a> Backlog<'a> {
+    pub(super) async fn find(admin: Admin, job: &Job<'a>, what: &str) -> Result<Self, Failure> {
+        let found = positions::find(&admin, what, job.topic, &[], OffsetSpec::End).await?;
+        // A group that starts at the end must get to commit that, even in an empty partition.
+        let is_open = |at: &&positions::Position| {
+            at.held.start < at.held.end || job.offset == OffsetSpec::End
+        };
+        Ok(Self {
+            admin,
+            group: job.group,
+            topic: job.topic,
+            ends: found
+                .iter()
+                .filter(is_open)
+                .map(|at| (at.partition, at.held.end))
+                .collect(),
+            asked_at: Instant::now(),
+        })
+    }
+
+    /// Whether each partition was read to its end here, or committed by another member. So the
+    /// partitions of a member that died are waited for.
+    pub(super) async fn is_read(&mut self, consumer: &GroupConsumer) -> Result<bool, Error> {
+        let position = |partition: &u32| consumer.position(self.topic, *partition);
+        self.ends
+            .retain(|partition, end| position(partition).is_none_or(|at| at.0 < *end));
+        let depends_on_others = self
+            .ends
+            .keys()
+            .any(|partition| position(partition).is_none());
+        if depends_on_others && self.asked_at.elapsed() >= LOOK_INTERVAL {
+            for (at, offset) in self.admin.committed_offsets(self.group).await? {
+                if *at.topic == *self.topic && self.ends.get(&at.partition) <= Some(&offset.0) {
+                    self.ends.remove(&at.partition);
+                }
+            }
+            self.asked_at = Instant::now();
+        }
+        Ok(self.ends.is_empty())
+    }
+}

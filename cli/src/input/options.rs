@@ -1,0 +1,87 @@
+//! The options of `produce` that say how its input is read.
+
+use clap::Args;
+use highwater_terminal::parse_count;
+
+use crate::arguments::Format;
+use crate::failure::Failure;
+use crate::separator::Separator;
+
+/// How the input becomes records.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct InputOptions {
+    /// The key ends at the first SEP of the line, such as '\t'; without it the line is the value
+    #[arg(short = 'K', long, value_name = "SEP", conflicts_with = "key")]
+    pub(super) key_separator: Option<Separator>,
+
+    /// One key for all records
+    #[arg(short, long)]
+    pub(super) key: Option<String>,
+
+    /// Send empty values as null
+    #[arg(short = 'Z', long)]
+    pub(super) empty_as_null: bool,
+
+    /// Text: drop a byte-order mark, convert UTF-16, and take \r\n and \r as line ends
+    #[arg(long)]
+    pub(super) normalize: bool,
+
+    /// CSV, TSV, JSON: the column or field that holds the key
+    #[arg(long, visible_alias = "key-field", value_name = "NAME")]
+    pub(super) key_column: Option<String>,
+
+    /// CSV, TSV, JSON: the column or field that holds the value [default: all, as a JSON object]
+    #[arg(long, visible_alias = "value-field", value_name = "NAME")]
+    pub(super) value_column: Option<String>,
+
+    /// CSV, TSV: the names of the columns, for input without a header row
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub(super) columns: Vec<String>,
+
+    /// Send each record to the partition that `consume` printed for it
+    #[arg(long)]
+    pub(super) keep_partitions: bool,
+
+    /// Ignore the first lines, such as a title
+    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = parse_count)]
+    pub(super) skip_lines: u64,
+
+    /// Leave out the first records, to continue after a failure
+    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = parse_count)]
+    pub(crate) skip_records: u64,
+}
+
+impl InputOptions {
+    /// Refuses options that mean nothing in `format`.
+    pub(crate) fn check(&self, format: Format) -> Result<(), Failure> {
+        let is_text = format == Format::Text;
+        let (why, remedy) = if !is_text && (self.key.is_some() || self.key_separator.is_some()) {
+            (
+                "-k and -K are for text",
+                "name where the key is: --key-column NAME",
+            )
+        } else if is_text && (self.names_fields() || self.keep_partitions) {
+            (
+                "text has no columns, fields or partitions",
+                "add --format csv, tsv or json",
+            )
+        } else if format.delimiter().is_none() && !self.columns.is_empty() {
+            (
+                "--columns is for tables",
+                "use --format csv or --format tsv",
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Failure::misuse("cannot read records", why).remedy(remedy))
+    }
+
+    /// Whether the user says where key or value are, so that no name has a meaning of its own.
+    pub(super) fn names_fields(&self) -> bool {
+        self.key_column.is_some() || self.value_column.is_some()
+    }
+
+    pub(super) fn takes_any_line(&self, format: Format) -> bool {
+        format == Format::Text && self.key_separator.is_none()
+    }
+}

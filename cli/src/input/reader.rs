@@ -1,0 +1,199 @@
+//! Turns a stream of bytes into records, a chunk at a time.
+
+use std::cell::Cell;
+use std::io::{self, Read};
+use std::rc::Rc;
+
+use highwater_terminal::counted;
+
+use super::json::JsonDecoder;
+use super::options::InputOptions;
+use super::table::TableDecoder;
+use super::text::TextDecoder;
+use crate::arguments::Format;
+use crate::lines::{self, BlockReader, Line};
+use crate::record::InputRecord;
+use crate::text_file;
+
+/// What one read of the input brought.
+#[derive(Debug, Default)]
+pub(crate) struct Chunk {
+    /// Each with the number of the line in which it begins.
+    pub(crate) records: Vec<(u64, InputRecord)>,
+    /// How much of the input it took.
+    pub(crate) bytes: u64,
+    /// What the user should know of how the input was read.
+    pub(crate) notes: Vec<String>,
+    /// Why the input ends after these records.
+    pub(crate) error: Option<Error>,
+    pub(super) blank_lines: u64,
+}
+
+impl Chunk {
+    pub(super) fn unreadable(error: io::Error) -> Self {
+        Self {
+            error: Some(Error::Input(lines::Error::Read(error))),
+            ..Self::default()
+        }
+    }
+}
+
+/// Why the input is refused.
+#[derive(Debug)]
+pub(crate) enum Error {
+    /// It cannot be read, or cut into lines.
+    Input(lines::Error),
+    /// The line of this number is not a record, for this reason.
+    Line(u64, String),
+}
+
+/// Makes records of the lines of one form.
+pub(super) trait Decoder {
+    /// Takes the next line, which was ended by `line_end`.
+    fn decode(&mut self, line: Line, line_end: &str, chunk: &mut Chunk) -> Result<(), Error>;
+
+    /// Refuses an input that ends inside a record.
+    fn finish(&self) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+/// The text of a line, for the forms that are made of text.
+pub(super) fn utf8(line: &Line) -> Result<&str, Error> {
+    let refused = |_| Error::Line(line.number, format!("it is {}", text_file::NOT_UTF8));
+    std::str::from_utf8(&line.bytes).map_err(refused)
+}
+
+/// The chunks of an input. The last one has the error, if there is one. If it comes with the first
+/// records, these are dropped: the form is probably the wrong one.
+pub(super) struct Reader<'a> {
+    blocks: BlockReader<Box<dyn Read + 'a>>,
+    bytes_read: Rc<Cell<u64>>,
+    decoder: Box<dyn Decoder + 'a>,
+    options: &'a InputOptions,
+    normalizes: bool,
+    /// Lines that a `\r` alone has ended, which `blocks` does not count.
+    extra_lines: u64,
+    records: u64,
+    blank_lines: u64,
+    has_dropped_partitions: bool,
+    is_over: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(source: impl Read + 'a, options: &'a InputOptions, format: Format) -> Self {
+        let bytes_read = Rc::default();
+        let source = Counting(source, Rc::clone(&bytes_read));
+        let normalizes = options.normalize || format != Format::Text;
+        let source: Box<dyn Read> = match normalizes {
+            true => Box::new(text_file::to_utf8(source)),
+            false => Box::new(source),
+        };
+        Self {
+            blocks: BlockReader::new(source),
+            bytes_read,
+            decoder: match format.delimiter() {
+                Some(delimiter) => Box::new(TableDecoder::new(options, delimiter)),
+                None if format == Format::Json => Box::new(JsonDecoder::new(options)),
+                None => Box::new(TextDecoder::new(options)),
+            },
+            options,
+            normalizes,
+            extra_lines: 0,
+            records: 0,
+            blank_lines: 0,
+            has_dropped_partitions: false,
+            is_over: false,
+        }
+    }
+
+    fn fill(&mut self, chunk: &mut Chunk) -> Result<(), Error> {
+        let Some(block) = self.blocks.next_block().map_err(Error::Input)? else {
+            self.is_over = true;
+            self.decoder.finish()?;
+            self.note_omissions(chunk);
+            return Ok(());
+        };
+        for mut line in block.lines() {
+            let mut line_end = "\n";
+            while self.normalizes
+                && let Some(at) = memchr::memchr(b'\r', &line.bytes)
+            {
+                let rest = line.bytes.split_off(at).slice(1..);
+                if rest.is_empty() {
+                    line_end = "\r\n";
+                } else {
+                    let bytes = std::mem::replace(&mut line.bytes, rest);
+                    self.decode(Line { bytes, ..line }, "\r", chunk)?;
+                    self.extra_lines += 1;
+                }
+            }
+            self.decode(line, line_end, chunk)?;
+        }
+        Ok(())
+    }
+
+    fn decode(&mut self, mut line: Line, line_end: &str, chunk: &mut Chunk) -> Result<(), Error> {
+        line.number += self.extra_lines;
+        if line.number <= self.options.skip_lines {
+            return Ok(());
+        }
+        self.decoder.decode(line, line_end, chunk)
+    }
+
+    /// Applies the options that hold for every form. Whether the record is to be sent.
+    fn adjust(&mut self, record: &mut InputRecord) -> bool {
+        record
+            .value
+            .take_if(|value| self.options.empty_as_null && value.is_empty());
+        if !self.options.keep_partitions {
+            self.has_dropped_partitions |= record.partition.take() > Some(0);
+        }
+        self.records += 1;
+        self.records > self.options.skip_records
+    }
+
+    fn note_omissions(&self, chunk: &mut Chunk) {
+        if self.blank_lines > 0 {
+            chunk.notes.push(format!(
+                "{} left out",
+                counted(self.blank_lines, "blank line")
+            ));
+        }
+        if self.has_dropped_partitions {
+            let note = "the partitions in the input are ignored; to keep them: --keep-partitions";
+            chunk.notes.push(note.to_owned());
+        }
+    }
+}
+
+impl Iterator for Reader<'_> {
+    type Item = Chunk;
+
+    fn next(&mut self) -> Option<Chunk> {
+        if self.is_over {
+            return None;
+        }
+        let mut chunk = Chunk::default();
+        chunk.error = self.fill(&mut chunk).err();
+        self.is_over |= chunk.error.is_some();
+        if chunk.error.is_some() && self.records == 0 {
+            chunk.records.clear();
+        }
+        chunk.records.retain_mut(|(_, record)| self.adjust(record));
+        chunk.bytes = self.bytes_read.take();
+        self.blank_lines += chunk.blank_lines;
+        Some(chunk)
+    }
+}
+
+/// Counts the bytes of a source before they are converted.
+struct Counting<R>(R, Rc<Cell<u64>>);
+
+impl<R: Read> Read for Counting<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.0.read(target)?;
+        self.1.update(|count| count + bytes as u64);
+        Ok(bytes)
+    }
+}
