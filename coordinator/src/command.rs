@@ -1,6 +1,6 @@
 //! What a coordinator can be asked, and what it answers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use super::dialect::Dialect;
 use super::member::Epoch;
 use super::offsets::CommittedOffset;
 use super::subscription::Subscription;
+use super::tasks::{TaskId, Tasks};
 use super::view::{GroupSummary, GroupView};
 
 /// A request to the leader of a coordinator.
@@ -120,6 +121,10 @@ pub struct Heartbeat {
     pub subscription: Option<Subscription>,
     /// How it wants partitions to be shared out.
     pub assignor: Option<Assignor>,
+    /// Its stages; taken together with `subscription`.
+    pub tasks: Tasks,
+    /// The tasks whose state it has, with how many records each copy is behind.
+    pub task_lags: BTreeMap<TaskId, u64>,
     /// Everything that it owns.
     pub owned: BTreeSet<TopicIdPartition>,
     /// What of it its user has paused.
@@ -234,6 +239,8 @@ pub enum Response {
         revoke_within_ms: Option<u32>,
         /// Whether it has exactly its target.
         is_settled: bool,
+        /// The tasks for which it is a standby.
+        standbys: Vec<TaskId>,
     },
     /// The answer to a request of the classic protocol.
     Classic(classic::Answer),

@@ -74,6 +74,7 @@ impl GroupUpdate {
                 has_changed = true;
                 let member = Member {
                     topics,
+                    tasks: record.member.tasks.resolved(catalog),
                     ..record.member.as_ref().clone()
                 };
                 self.record(Change::MemberSet(Arc::new(member)));
@@ -124,7 +125,19 @@ impl GroupUpdate {
             topics: &group.topics,
             catalog,
         };
-        for (member, target) in assignor_of(&group).assign(&input) {
+        let (targets, mut standbys) = assignor_of(&group).assign(&input);
+        for MemberRecord { member, .. } in group.records.values() {
+            let tasks = member
+                .tasks
+                .with_standbys(&standbys.remove(&member.id).unwrap_or_default());
+            if tasks != member.tasks {
+                self.set_member(Member {
+                    tasks,
+                    ..member.as_ref().clone()
+                });
+            }
+        }
+        for (member, target) in targets {
             if group
                 .record(&member)
                 .is_none_or(|record| *record.target != target)
@@ -142,6 +155,7 @@ fn subscription(record: &MemberRecord) -> MemberSubscription<'_> {
         target: &record.target,
         instance: record.member.instance.as_deref(),
         rack: record.member.rack.as_deref(),
+        tasks: &record.member.tasks,
     }
 }
 

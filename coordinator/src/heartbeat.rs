@@ -1,5 +1,6 @@
 //! Joining, staying and leaving: what a heartbeat, or the end of a member's time, does to a group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_proto::TopicIdPartition;
@@ -13,6 +14,7 @@ use super::group_update::GroupUpdate;
 use super::machine::Limits;
 use super::member::{CurrentAssignment, Epoch, Member, MemberRecord};
 use super::subscription::Resolver;
+use super::tasks::Tasks;
 
 /// Decides about a heartbeat. `update` holds the events afterwards; on an error they do not
 /// count.
@@ -156,6 +158,7 @@ fn join(
         topics: Resolver::new(&heartbeat.catalog).topics(subscription),
         subscription: subscription.clone(),
         assignor: heartbeat.assignor,
+        tasks: tasks_of(heartbeat),
     };
     let mut must_retarget = update.look_up(&heartbeat.catalog);
     match (replaced, update.group().record(&member.id)) {
@@ -217,7 +220,29 @@ fn take_over(update: &mut GroupUpdate, old: &MemberRecord, member: Member, now_m
 
 /// Whether partitions are to be shared out anew because a member says another thing of itself.
 fn wants_otherwise(before: &Member, now: &Member) -> bool {
-    before.topics != now.topics || before.assignor != now.assignor || before.rack != now.rack
+    before.topics != now.topics
+        || before.assignor != now.assignor
+        || before.rack != now.rack
+        || before.tasks != now.tasks
+}
+
+fn tasks_of(heartbeat: &Heartbeat) -> Tasks {
+    heartbeat
+        .tasks
+        .resolved(&heartbeat.catalog)
+        .with_copies(&heartbeat.task_lags)
+}
+
+/// Runs the assignor again if a member's copies of state have come, gone or caught up.
+fn note_copies(update: &mut GroupUpdate, member: &Member, heartbeat: &Heartbeat) {
+    let tasks = member.tasks.with_copies(&heartbeat.task_lags);
+    if tasks != member.tasks {
+        update.set_member(Member {
+            tasks,
+            ..member.clone()
+        });
+        update.retarget(Some(&heartbeat.catalog));
+    }
 }
 
 fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result<(), Error> {
@@ -239,15 +264,18 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
     {
         return Err(Error::NotItsPartition);
     }
+    let before = Arc::clone(&record.member);
     let Some(subscription) = &heartbeat.subscription else {
+        note_copies(update, &before, heartbeat);
         return Ok(());
     };
     if subscription.is_empty() && heartbeat.dialect == Dialect::Native {
         let problem = "`subscription` is empty: leave the group instead";
         return Err(Error::Invalid { problem });
     }
-    let before = Arc::clone(&record.member);
-    let is_same = *subscription == before.subscription && heartbeat.assignor == before.assignor;
+    let is_same = *subscription == before.subscription
+        && heartbeat.assignor == before.assignor
+        && tasks_of(heartbeat) == before.tasks.with_standbys(&BTreeSet::new());
     if is_same {
         return Ok(());
     }
@@ -258,6 +286,7 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
         topics: Resolver::new(&heartbeat.catalog).topics(subscription),
         subscription: subscription.clone(),
         assignor: heartbeat.assignor,
+        tasks: tasks_of(heartbeat),
         ..before.as_ref().clone()
     };
     let must_retarget = wants_otherwise(&before, &member);
@@ -334,5 +363,6 @@ fn answer(
         session_timeout_ms: record.member.session_timeout_ms,
         revoke_within_ms: (!held.revoking.is_empty()).then_some(record.member.rebalance_timeout_ms),
         is_settled: record.is_settled(),
+        standbys: record.member.tasks.standby_tasks(),
     }
 }

@@ -58,6 +58,7 @@ mod size;
 mod snapshot;
 mod state;
 mod subscription;
+mod tasks;
 mod view;
 mod wire;
 
@@ -81,6 +82,7 @@ pub use published::CoordinatorView;
 pub use replica::CoordinatorReplica;
 pub use snapshot::BadSnapshot;
 pub use subscription::Subscription;
+pub use tasks::{Stage, TaskId, Tasks};
 pub use view::{
     ClassicBytes, GroupKind, GroupState, GroupSummary, GroupView, MemberClock, MemberState,
     MemberView, PausedPartition,

@@ -300,7 +300,7 @@ impl CoordinatorMachine {
         dialect::complete(update.group(), &mut heartbeat)?;
         let response = heartbeat::decide(&mut update, &heartbeat, &self.limits, now.0)?;
         let decision = self.propose(update.into_events(), response);
-        if heartbeat.presence == HeartbeatKind::Join {
+        if heartbeat.presence == HeartbeatKind::Join || !heartbeat.tasks.stages.is_empty() {
             self.check_bytes(&decision)?;
         }
         Ok(decision)

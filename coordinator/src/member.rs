@@ -8,6 +8,7 @@ use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::assignor::Assignor;
 use super::subscription::Subscription;
+use super::tasks::Tasks;
 
 /// A count of a group's changes. A member's epoch is that of the last change which gave it
 /// anything; 0 is before the first.
@@ -43,6 +44,7 @@ pub(super) struct Member {
     pub(super) assignor: Option<Assignor>,
     /// The topics that the subscription means, by the group's catalog version.
     pub(super) topics: BTreeSet<TopicId>,
+    pub(super) tasks: Tasks,
 }
 
 /// What a member has.

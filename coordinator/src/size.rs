@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use highwater_proto::TopicIdPartition;
+use prost::Message as _;
 
 use super::classic::group::{Change, ClassicGroup};
 use super::group::Group;
@@ -92,6 +93,10 @@ fn of_member(member: &Member) -> usize {
         + option(member.subscription.regex.as_deref())
         + assignor
         + member.topics.len() * TOPIC_ID
+        + member
+            .tasks
+            .encode()
+            .map_or(0, |tasks| SMALL + tasks.encoded_len())
 }
 
 fn of_target(target: &BTreeSet<TopicIdPartition>) -> usize {

@@ -16,6 +16,7 @@ use super::event::{Change, Event};
 use super::member::{CurrentAssignment, Epoch, Member};
 use super::offsets::{CommittedOffset, PartitionOffset};
 use super::subscription::Subscription;
+use super::tasks::Tasks;
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
@@ -176,7 +177,8 @@ pub(super) fn encode_member(member: &Member) -> wire::CoordinatedMember {
             .assignor
             .map(|assignor| assignor.name().to_owned())
             .unwrap_or_default(),
-        tasks: None,
+        // Older brokers refuse such a member, because they do not know its assignor.
+        tasks: member.tasks.encode(),
         topic_ids: member.topics.iter().map(|id| encode_topic(*id)).collect(),
     }
 }
@@ -200,6 +202,7 @@ pub(super) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, S
             regex: text(member.topic_regex),
         },
         assignor: assignor.transpose()?,
+        tasks: Tasks::decode(member.tasks.unwrap_or_default())?,
         topics: member
             .topic_ids
             .iter()
@@ -334,11 +337,11 @@ fn partition(topic_id: &[u8], index: u32) -> Result<TopicIdPartition, String> {
     })
 }
 
-fn encode_topic(id: TopicId) -> Bytes {
+pub(super) fn encode_topic(id: TopicId) -> Bytes {
     Bytes::copy_from_slice(id.as_bytes())
 }
 
-fn decode_topic(bytes: &[u8]) -> Result<TopicId, String> {
+pub(super) fn decode_topic(bytes: &[u8]) -> Result<TopicId, String> {
     TopicId::from_slice(bytes).ok_or_else(|| format!("a topic id has {} bytes", bytes.len()))
 }
 
@@ -364,6 +367,7 @@ mod tests {
         let (one, two) = (partition(1, 0), partition(2, 300));
         let member: Arc<str> = "m".into();
         let said = Member {
+            tasks: Tasks::default(),
             id: Arc::clone(&member),
             instance: Some("i".into()),
             rack: Some("r".to_owned()),

@@ -56,6 +56,27 @@ fn identities(named: &[v1::TopicPartitions]) -> Result<Vec<TopicIdPartition>, Ap
     Ok(partitions)
 }
 
+fn task_report(request: &v1::HeartbeatRequest) -> ops::TaskReport {
+    let wanted = request.subscription.as_ref();
+    let stages = wanted
+        .iter()
+        .flat_map(|wanted| &wanted.stages)
+        .map(|stage| {
+            let names = stage.topics.iter().cloned().collect();
+            (
+                stage.name.clone(),
+                ops::Stage::new(names, stage.format, stage.keeps_state),
+            )
+        });
+    let lag =
+        |state: &v1::TaskState| ((state.stage.clone(), state.partition), state.behind_records);
+    ops::TaskReport {
+        stages: stages.collect(),
+        standbys: wanted.map_or(0, |wanted| wanted.standbys),
+        lags: request.task_states.iter().map(lag).collect(),
+    }
+}
+
 fn subscription(wanted: &v1::Subscription) -> Subscription {
     let regex = &wanted.topic_regex;
     Subscription {
@@ -93,6 +114,7 @@ impl GroupsService for Groups {
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             subscription: request.subscription.as_ref().map(subscription),
             assignor: &request.assignor,
+            tasks: task_report(&request),
             owned: identities(&request.owned)?,
             paused: identities(&request.paused)?,
             max_wait_ms: request.max_wait_ms,
@@ -113,7 +135,11 @@ impl GroupsService for Groups {
             heartbeat_interval_ms: membership.heartbeat_interval_ms,
             assignment,
             session_timeout_ms: membership.session_timeout_ms,
-            ..Default::default()
+            standbys: membership
+                .standbys
+                .into_iter()
+                .map(|(stage, partition)| v1::Task { stage, partition })
+                .collect(),
         }))
     }
 

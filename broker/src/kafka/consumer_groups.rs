@@ -79,6 +79,7 @@ async fn answer(
         subscription: (!(omitted.names && omitted.regex)).then_some(subscription),
         assignor: request.server_assignor.as_deref().unwrap_or_default(),
         owned,
+        tasks: crate::ops::TaskReport::default(),
         paused: Vec::new(),
         max_wait_ms: 0,
     };

@@ -9,6 +9,7 @@ mod classic;
 mod connections;
 mod identity;
 mod intake;
+mod tasks;
 mod unchecked_commit;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use crate::coordinator::{
 
 use connections::MemberConnections;
 pub(crate) use intake::{client_host, is_about_regex};
+pub(crate) use tasks::{Stage, TaskReport};
 pub(crate) use unchecked_commit::OffsetChange;
 
 /// Time kept back from a call's deadline, so that the answer still gets out.
@@ -67,6 +69,7 @@ pub(crate) struct Heartbeat<'a> {
     /// `None`: the same as before.
     pub(crate) subscription: Option<Subscription>,
     pub(crate) assignor: &'a str,
+    pub(crate) tasks: TaskReport,
     pub(crate) owned: Vec<TopicIdPartition>,
     pub(crate) paused: Vec<TopicIdPartition>,
     /// How long it waits for news.
@@ -88,6 +91,8 @@ pub(crate) struct Membership {
     pub(crate) session_timeout_ms: u32,
     /// Whether it has exactly the partitions that it is to have in the end.
     pub(crate) is_settled: bool,
+    /// The tasks for which it is a standby.
+    pub(crate) standbys: Vec<coordinator::TaskId>,
 }
 
 /// Who asks about the offsets of a group.
@@ -174,6 +179,7 @@ impl Groups {
         for topic in topics {
             caller.may(Permission::Read, Resource::Topic(topic))?;
         }
+        self.require_assignor(&heartbeat).await?;
         let heartbeat_interval_ms = self.heartbeat_interval_ms(heartbeat.session_timeout_ms);
         let wait = beat.max_wait_ms.min(heartbeat_interval_ms);
         let mut answer_by = Instant::now() + Duration::from_millis(u64::from(wait));
@@ -189,6 +195,7 @@ impl Groups {
                 assignment,
                 session_timeout_ms,
                 is_settled,
+                standbys,
                 ..
             } = response
             else {
@@ -198,6 +205,7 @@ impl Groups {
                     assignment: None,
                     session_timeout_ms: 0,
                     is_settled: true,
+                    standbys: Vec::new(),
                 });
             };
             let is_news =
@@ -218,6 +226,7 @@ impl Groups {
                     assignment,
                     session_timeout_ms,
                     is_settled,
+                    standbys,
                 });
             }
             response = self.pass_on(&place, heartbeat.clone(), beat.bytes).await?;

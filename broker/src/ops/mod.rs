@@ -42,7 +42,8 @@ pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::partition_findings;
 pub(crate) use groups::{
-    Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, client_host, is_about_regex,
+    Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stage, TaskReport, client_host,
+    is_about_regex,
 };
 pub(crate) use limits::within;
 pub(crate) use long_poll::{PollLimits, Polled};

@@ -5,6 +5,7 @@
 //! the same answer.
 
 mod range;
+mod task;
 mod uniform;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 
 use super::catalog::Catalog;
+use super::tasks::{TaskId, Tasks};
 
 /// How partitions are shared out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,6 +26,8 @@ pub enum Assignor {
     Uniform,
     /// Neighbours together: the first members have the first partitions of each topic.
     Range,
+    /// For programs with state: whole tasks, which move when their next owner has caught up.
+    Task,
 }
 
 impl Assignor {
@@ -32,14 +36,16 @@ impl Assignor {
         match self {
             Self::Uniform => "uniform",
             Self::Range => "range",
+            Self::Task => "task",
         }
     }
 
     /// What each member is to have.
-    pub(super) fn assign(self, input: &AssignmentInput<'_>) -> Targets {
+    pub(super) fn assign(self, input: &AssignmentInput<'_>) -> (Targets, Standbys) {
         match self {
-            Self::Uniform => uniform::assign(input),
-            Self::Range => range::assign(input),
+            Self::Uniform => (uniform::assign(input), Standbys::new()),
+            Self::Range => (range::assign(input), Standbys::new()),
+            Self::Task => task::assign(input),
         }
     }
 }
@@ -54,7 +60,7 @@ impl FromStr for Assignor {
     type Err = ();
 
     fn from_str(name: &str) -> Result<Self, ()> {
-        let all = [Self::Uniform, Self::Range];
+        let all = [Self::Uniform, Self::Range, Self::Task];
         all.into_iter()
             .find(|assignor| assignor.name() == name)
             .ok_or(())
@@ -63,6 +69,9 @@ impl FromStr for Assignor {
 
 /// What each member is to have.
 pub(super) type Targets = BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>;
+
+/// The tasks whose state each member is to keep without running them.
+pub(super) type Standbys = BTreeMap<Arc<str>, BTreeSet<TaskId>>;
 
 /// A member as an assignor sees it.
 #[derive(Clone, Debug)]
@@ -74,6 +83,7 @@ pub(super) struct MemberSubscription<'a> {
     /// Its name among those that come back under another id.
     pub(super) instance: Option<&'a str>,
     pub(super) rack: Option<&'a str>,
+    pub(super) tasks: &'a Tasks,
 }
 
 /// What an assignor is asked.

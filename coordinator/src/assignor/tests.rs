@@ -61,6 +61,7 @@ impl Scene {
     fn assign(&mut self, assignor: Assignor) -> usize {
         let before = std::mem::take(&mut self.targets);
         let none = BTreeSet::new();
+        let tasks = Tasks::default();
         let subscription = |(id, reader): (&Arc<str>, &'_ Reader)| (Arc::clone(id), reader.clone());
         let readers: BTreeMap<_, _> = self.readers.iter().map(subscription).collect();
         let subscriptions = readers.iter().map(|(id, reader)| {
@@ -69,6 +70,7 @@ impl Scene {
                 target: before.get(id).unwrap_or(&none),
                 instance: reader.instance.as_deref(),
                 rack: reader.rack.as_deref(),
+                tasks: &tasks,
             };
             (Arc::clone(id), subscription)
         });
@@ -77,10 +79,10 @@ impl Scene {
             topics: &self.topics,
             catalog: Some(&self.catalog),
         };
-        self.targets = assignor.assign(&input);
+        self.targets = assignor.assign(&input).0;
         assert_eq!(
             self.targets,
-            assignor.assign(&input),
+            assignor.assign(&input).0,
             "one question has one answer"
         );
         let lost = |(id, had): (&Arc<str>, &BTreeSet<TopicIdPartition>)| {

@@ -7,7 +7,7 @@ mod stage;
 
 use std::path::Path;
 
-use self::stage::Coordinator;
+pub(crate) use self::stage::Coordinator;
 
 #[test]
 fn every_script_ends_as_written() {

@@ -319,6 +319,8 @@ impl Coordinator {
             session_timeout_ms: 100,
             subscription: None,
             assignor: None,
+            tasks: crate::Tasks::default(),
+            task_lags: BTreeMap::new(),
             paused: BTreeSet::new(),
             owned: BTreeSet::new(),
             catalog: self.catalog(),

@@ -25,11 +25,11 @@ const MAX_PROTOCOLS: usize = 32;
 /// The fact by which an error names the regular expression as its cause.
 const ABOUT_REGEX: (&str, &str) = ("field", "topic_regex");
 
-fn invalid(problem: impl Into<String>) -> ApiError {
+pub(super) fn invalid(problem: impl Into<String>) -> ApiError {
     ApiError::new(Reason::InvalidRequest, problem)
 }
 
-fn is_name(text: &str) -> bool {
+pub(super) fn is_name(text: &str) -> bool {
     !text.is_empty() && text.len() <= MAX_NAME_BYTES && !text.chars().any(char::is_control)
 }
 
@@ -113,7 +113,7 @@ pub(super) fn heartbeat(
         name => Some(name.parse::<Assignor>().map_err(|()| {
             ApiError::new(
                 Reason::UnsupportedAssignor,
-                "unknown `assignor`: use `uniform` or `range`",
+                "unknown `assignor`: use `uniform`, `range` or `task`",
             )
         })?),
     };
@@ -136,6 +136,8 @@ pub(super) fn heartbeat(
         },
         subscription: beat.subscription.clone(),
         assignor,
+        tasks: super::tasks::stages(beat, assignor)?,
+        task_lags: super::tasks::lags(&beat.tasks, config)?,
         owned: partitions("owned", &beat.owned, config)?,
         paused: partitions("paused", &beat.paused, config)?,
         catalog: Arc::<Catalog>::default(),

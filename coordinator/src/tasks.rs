@@ -1,0 +1,156 @@
+//! What the assignor `task` knows about a member: its stages, and its copies of their state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_proto::TopicId;
+use highwater_proto::internal::v1 as wire;
+
+use super::catalog::Catalog;
+use super::wire::{decode_topic, encode_topic};
+
+/// A copy that is at most this many records behind is restored quickly enough to take over.
+const CAUGHT_UP_RECORDS: u64 = 10_000;
+
+/// The name of a stage and a partition number.
+pub type TaskId = (String, u32);
+
+/// The stages of a member. Empty for members that use another assignor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tasks {
+    /// By name.
+    pub stages: BTreeMap<String, Stage>,
+    /// How many standbys the member wants for each task with state.
+    pub standbys: u32,
+}
+
+/// Topics that are processed together, partition number by partition number.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stage {
+    pub(crate) names: BTreeSet<String>,
+    pub(crate) format: u64,
+    pub(crate) keeps_state: bool,
+    /// The ids of those of `names` that exist.
+    pub(crate) topics: BTreeSet<TopicId>,
+    /// The lag class of each partition number whose state the member has.
+    pub(crate) copies: BTreeMap<u32, u32>,
+    /// The partition numbers for which the member is a standby.
+    pub(crate) standbys: BTreeSet<u32>,
+}
+
+impl Stage {
+    /// A stage over the topics with these names, whose state has the version `format`.
+    pub fn new(names: BTreeSet<String>, format: u64, keeps_state: bool) -> Self {
+        Self {
+            names,
+            format,
+            keeps_state,
+            ..Self::default()
+        }
+    }
+
+    /// The names of its topics.
+    pub fn names(&self) -> &BTreeSet<String> {
+        &self.names
+    }
+}
+
+impl Tasks {
+    /// The same with the topic ids of `catalog`.
+    pub(crate) fn resolved(&self, catalog: &Catalog) -> Self {
+        self.changed(|_, stage| {
+            stage.topics = stage
+                .names
+                .iter()
+                .filter_map(|name| catalog.id_of(name))
+                .collect();
+        })
+    }
+
+    /// The same with the copies that a heartbeat reports, each with its lag in records.
+    pub(crate) fn with_copies(&self, lags: &BTreeMap<TaskId, u64>) -> Self {
+        self.changed(|name, stage| {
+            let of_stage = lags.range((name.clone(), 0)..=(name.clone(), u32::MAX));
+            stage.copies = of_stage
+                .map(|(task, lag)| (task.1, lag_class(*lag)))
+                .collect();
+        })
+    }
+
+    /// The same with other standby tasks.
+    pub(crate) fn with_standbys(&self, tasks: &BTreeSet<TaskId>) -> Self {
+        self.changed(|name, stage| {
+            let of_stage = tasks.range((name.clone(), 0)..=(name.clone(), u32::MAX));
+            stage.standbys = of_stage.map(|task| task.1).collect();
+        })
+    }
+
+    /// The tasks for which the member is a standby.
+    pub(crate) fn standby_tasks(&self) -> Vec<TaskId> {
+        let tasks = self.stages.iter().flat_map(|(name, stage)| {
+            stage
+                .standbys
+                .iter()
+                .map(|partition| (name.clone(), *partition))
+        });
+        tasks.collect()
+    }
+
+    pub(crate) fn encode(&self) -> Option<wire::MemberTasks> {
+        let copy = |(partition, lag_class): (&u32, &u32)| wire::StateCopy {
+            partition: *partition,
+            lag_class: *lag_class,
+        };
+        let stages = self.stages.iter().map(|(name, stage)| wire::MemberStage {
+            name: name.clone(),
+            topic_names: stage.names.iter().cloned().collect(),
+            format: stage.format,
+            keeps_state: stage.keeps_state,
+            topic_ids: stage.topics.iter().copied().map(encode_topic).collect(),
+            copies: stage.copies.iter().map(copy).collect(),
+            standby_partitions: stage.standbys.iter().copied().collect(),
+        });
+        (*self != Self::default()).then(|| wire::MemberTasks {
+            stages: stages.collect(),
+            standbys: self.standbys,
+        })
+    }
+
+    pub(crate) fn decode(tasks: wire::MemberTasks) -> Result<Self, String> {
+        let stages = tasks.stages.into_iter().map(|stage| {
+            let topics = stage.topic_ids.iter().map(|id| decode_topic(id));
+            let decoded = Stage {
+                names: stage.topic_names.into_iter().collect(),
+                format: stage.format,
+                keeps_state: stage.keeps_state,
+                topics: topics.collect::<Result<_, _>>()?,
+                copies: stage
+                    .copies
+                    .iter()
+                    .map(|copy| (copy.partition, copy.lag_class))
+                    .collect(),
+                standbys: stage.standby_partitions.into_iter().collect(),
+            };
+            Ok((stage.name, decoded))
+        });
+        Ok(Self {
+            stages: stages.collect::<Result<_, String>>()?,
+            standbys: tasks.standbys,
+        })
+    }
+
+    fn changed(&self, change: impl Fn(&String, &mut Stage)) -> Self {
+        let mut tasks = self.clone();
+        for (name, stage) in &mut tasks.stages {
+            change(name, stage);
+        }
+        tasks
+    }
+}
+
+/// 0 for a copy that is caught up, and one more for each factor of ten. Only this is stored, so
+/// that most heartbeats write nothing to the log.
+fn lag_class(records: u64) -> u32 {
+    (records.saturating_sub(1) / CAUGHT_UP_RECORDS)
+        .checked_ilog10()
+        .map_or(0, |log| log + 1)
+}
