@@ -10,7 +10,7 @@
 
 use std::fmt;
 
-use highwater_topic::config_keys::{Overrides, suits_first_feature_level};
+use highwater_topic::config_keys::{OWNER, Overrides, suits_first_feature_level};
 
 /// The level of a new cluster, which every version understands.
 pub const FIRST_FEATURE_LEVEL: u32 = 1;
@@ -40,6 +40,9 @@ impl Feature {
     /// take every topic that begins with `__` for the group coordinators.
     #[must_use]
     pub fn needed_by_topic(name: &str, configs: &Overrides) -> Option<Self> {
+        if configs.contains_key(OWNER.name) {
+            return Some(Self::Streams);
+        }
         (name.starts_with("__") || !suits_first_feature_level(configs)).then_some(Self::KafkaTopics)
     }
 

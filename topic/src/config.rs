@@ -33,6 +33,8 @@ pub struct TopicConfig {
     pub min_insync_replicas: u32,
     /// Acknowledge when a majority holds the batch in memory, as Kafka does, instead of on disk.
     pub write_caching: bool,
+    /// The consumer group that alone may write to the topic.
+    pub owner: Option<String>,
 }
 
 impl TopicConfig {
@@ -65,6 +67,7 @@ impl Default for TopicConfig {
             timestamp_after_max_ms: HOUR_MS,
             min_insync_replicas: 1,
             write_caching: false,
+            owner: None,
         }
     }
 }

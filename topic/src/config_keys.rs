@@ -5,8 +5,8 @@ mod value;
 
 use std::collections::BTreeMap;
 
-pub use self::table::KEYS;
 use self::table::{FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
+pub use self::table::{KEYS, OWNER};
 use self::value::{Kind, Value};
 pub use self::value::{ValueType, list_items};
 use crate::{CleanupPolicy, TopicConfig};
@@ -81,7 +81,7 @@ fn suggest(suggestion: Option<&'static str>) -> String {
 
 /// Every config that a topic may set.
 pub fn all() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter().chain(KAFKA_ONLY)
+    KEYS.iter().chain(KAFKA_ONLY).chain([&OWNER])
 }
 
 /// The config of this name.
@@ -172,7 +172,9 @@ pub fn describe(overrides: &Overrides) -> Vec<Setting> {
         is_override: is_set(&key),
         documentation: key.documentation,
     };
-    let keys = KEYS.iter().chain(KAFKA_ONLY.iter().filter(is_set));
+    let keys = KEYS
+        .iter()
+        .chain(KAFKA_ONLY.iter().chain([&OWNER]).filter(is_set));
     let mut settings: Vec<_> = keys.map(setting).collect();
     settings.sort_by_key(|setting| setting.name);
     settings
@@ -308,6 +310,7 @@ mod tests {
             timestamp_after_max_ms: 8,
             min_insync_replicas: 2,
             write_caching: true,
+            owner: None,
         };
         assert_eq!(parse(&overrides), Ok(expected));
         assert_eq!(

@@ -13,8 +13,8 @@ use super::decode::{caller, optional_topic_id, partition};
 use super::encode::{broker_ids, item_error, millis, topic_id};
 use crate::metrics::Metrics;
 use crate::ops::{
-    AddPartitions, AlterTopic, DeleteTopic, LocalReplica, NewTopic, PartitionDescription,
-    ReplicaStanding, TopicDescription, Topics,
+    AddPartitions, AlterTopic, DeleteTopic, LocalReplica, NewTopic, Ownership,
+    PartitionDescription, ReplicaStanding, TopicDescription, Topics,
 };
 
 /// The admin service.
@@ -75,7 +75,8 @@ impl AdminService for Admin {
             unset: request.unset,
             validate_only: request.validate_only,
         };
-        self.topics.alter(&caller, change).await?;
+        let ownership = Ownership::overridden_if(request.override_owner);
+        self.topics.alter(&caller, change, ownership).await?;
         Ok(Response::new(v1::AlterTopicResponse {}))
     }
 
@@ -89,7 +90,8 @@ impl AdminService for Admin {
             name: request.name,
             topic_id: optional_topic_id(&request.topic_id)?,
         };
-        let deleted = self.topics.delete(&caller, topic).await?;
+        let ownership = Ownership::overridden_if(request.override_owner);
+        let deleted = self.topics.delete(&caller, topic, ownership).await?;
         Ok(Response::new(v1::DeleteTopicResponse {
             topic_id: topic_id(deleted),
         }))
@@ -109,7 +111,8 @@ impl AdminService for Admin {
             assignments: Vec::new(),
             validate_only: request.validate_only,
         };
-        self.topics.add_partitions(&caller, add).await?;
+        let ownership = Ownership::overridden_if(request.override_owner);
+        self.topics.add_partitions(&caller, add, ownership).await?;
         Ok(Response::new(v1::AddPartitionsResponse {}))
     }
 
@@ -118,7 +121,8 @@ impl AdminService for Admin {
         request: Request<v1::TrimPartitionsRequest>,
     ) -> Result<Response<v1::TrimPartitionsResponse>, Status> {
         let caller = caller(&request)?;
-        let items = request.into_inner().items;
+        let request = request.into_inner();
+        let items = request.items;
         let wanted: Vec<_> = items
             .iter()
             .map(|item| {
@@ -126,7 +130,8 @@ impl AdminService for Admin {
                 (named, item.before_offset.map(Offset))
             })
             .collect();
-        let trimmed = self.topics.trim(&caller, &wanted).await?;
+        let ownership = Ownership::overridden_if(request.override_owner);
+        let trimmed = self.topics.trim(&caller, &wanted, ownership).await?;
         drop(wanted);
         let outcomes = items.into_iter().zip(trimmed).map(|(item, trimmed)| {
             let error = |error| item_error(&self.metrics, "TrimPartitions", error);

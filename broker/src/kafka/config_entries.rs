@@ -33,7 +33,9 @@ pub(super) fn of_topic(overrides: &Overrides) -> Vec<Entry> {
             ..entry(in_force, key.value_type())
         }
     };
-    sorted(config_keys::all().map(of_key))
+    let is_listed =
+        |key: &&Key| key.name != config_keys::OWNER.name || overrides.contains_key(key.name);
+    sorted(config_keys::all().filter(is_listed).map(of_key))
 }
 
 /// The defaults of topics, and the settings of this broker that Kafka has a name for, by name.

@@ -20,7 +20,7 @@ use super::items::{self, PartitionKey, invalid_request};
 use super::reassignments::broker_ids;
 use super::{config_entries, configs, ids};
 use crate::api_error::COLLIDING_TOPIC;
-use crate::ops::{AddPartitions, Cluster, DeleteTopic, NewTopic, Topics};
+use crate::ops::{AddPartitions, Cluster, DeleteTopic, NewTopic, Ownership, Topics};
 use crate::topic::config_keys;
 
 /// Leaves the number of partitions or replicas to the broker.
@@ -167,7 +167,9 @@ pub(super) async fn add_partitions(
             avoid: BTreeSet::new(),
             validate_only: request.validate_only,
         };
-        topics.add_partitions(&call.caller, add).await
+        topics
+            .add_partitions(&call.caller, add, Ownership::Respect)
+            .await
     };
     let outcomes = items::for_each(&topics.config, wanted, add).await;
     let results = outcomes.into_iter().map(|(name, outcome)| {
@@ -211,7 +213,13 @@ pub(super) async fn delete(
             name: name.clone(),
             topic_id,
         };
-        Ok((Some(name), topics.delete(&call.caller, topic).await?.0))
+        Ok((
+            Some(name),
+            topics
+                .delete(&call.caller, topic, Ownership::Respect)
+                .await?
+                .0,
+        ))
     };
     let outcomes = items::for_each(&topics.config, wanted, delete).await;
     let results = outcomes.into_iter().map(|(asked, outcome)| {
@@ -278,6 +286,8 @@ async fn trim(
         }
     };
     let item = (Ok(ids::partition(&name, index)), before);
-    let mut outcomes = topics.trim(&call.caller, &[item]).await?;
+    let mut outcomes = topics
+        .trim(&call.caller, &[item], Ownership::Respect)
+        .await?;
     outcomes.pop().expect("there is one outcome for each item")
 }

@@ -16,6 +16,7 @@ mod lookup;
 mod metadata;
 mod named;
 mod offsets;
+mod ownership;
 mod placement;
 mod position;
 mod produce;
@@ -50,6 +51,7 @@ pub(crate) use long_poll::{PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use named::Named;
 pub(crate) use offsets::{FoundOffset, OffsetAt};
+pub(crate) use ownership::Ownership;
 pub(crate) use placement::{CopyProgress, Election, Move, Placement};
 pub(crate) use produce::{
     Acks, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written, not_in_time,

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::limits::within;
 use super::named::{self, Named};
+use super::ownership::Ownership;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::cluster::{ControllerClient, Partitions, unexpected};
@@ -122,9 +123,15 @@ impl Topics {
     ///
     /// # Errors
     /// What the controller refuses.
-    pub(crate) async fn alter(&self, caller: &Caller, change: AlterTopic) -> Result<(), ApiError> {
+    pub(crate) async fn alter(
+        &self,
+        caller: &Caller,
+        change: AlterTopic,
+        ownership: Ownership,
+    ) -> Result<(), ApiError> {
         let deadline = self.in_force_by(caller);
         caller.may(Permission::Alter, Resource::Topic(&change.name))?;
+        self.check_owner(&change.name, ownership)?;
         self.check_configs(change.set.len())?;
         self.check_configs(change.unset.len())?;
         let alter = |validate_only| {
@@ -152,9 +159,11 @@ impl Topics {
         &self,
         caller: &Caller,
         topic: DeleteTopic,
+        ownership: Ownership,
     ) -> Result<TopicId, ApiError> {
         let deadline = self.in_force_by(caller);
         caller.may(Permission::Delete, Resource::Topic(&topic.name))?;
+        self.check_owner(&topic.name, ownership)?;
         let name = topic.name.clone();
         let deleting = self.controller.ask(Command::DeleteTopic(topic));
         let controller::Response::TopicDeleted { topic_id } = deleting.await? else {
@@ -174,9 +183,11 @@ impl Topics {
         &self,
         caller: &Caller,
         add: AddPartitions,
+        ownership: Ownership,
     ) -> Result<(), ApiError> {
         let deadline = self.in_force_by(caller);
         caller.may(Permission::Alter, Resource::Topic(&add.name))?;
+        self.check_owner(&add.name, ownership)?;
         self.check_assignments(&add.assignments).await?;
         let (name, total, validate_only) = (add.name.clone(), add.total, add.validate_only);
         self.controller.ask(Command::AddPartitions(add)).await?;
@@ -208,6 +219,7 @@ impl Topics {
         &self,
         caller: &Caller,
         items: &[(Named<'_>, Option<Offset>)],
+        ownership: Ownership,
     ) -> Result<Vec<Result<Offset, ApiError>>, ApiError> {
         let most = self.config.admin.max_items;
         within(items.len(), "partitions", "admin.max_items", most)?;
@@ -231,7 +243,7 @@ impl Topics {
         let mut outcomes = Vec::with_capacity(found.len());
         for (partition, before) in found {
             outcomes.push(match partition {
-                Ok(partition) => self.trim_one(&partition, before).await,
+                Ok(partition) => self.trim_one(&partition, before, ownership).await,
                 Err(error) => Err(error),
             });
         }
@@ -242,7 +254,9 @@ impl Topics {
         &self,
         partition: &HostedPartition,
         before: Option<Offset>,
+        ownership: Ownership,
     ) -> Result<Offset, ApiError> {
+        self.check_owner(&partition.topic.name, ownership)?;
         let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
         let by = Instant::now() + self.config.requests.timeout();
         let trimming = partition.execute(partition::Command::Trim { to }, TRIM_BYTES, by);
@@ -282,6 +296,13 @@ impl Topics {
             return Ok(());
         }
         self.controller.check_support(Feature::KafkaTopics).await
+    }
+
+    fn check_owner(&self, name: &str, ownership: Ownership) -> Result<(), ApiError> {
+        let image = self.partitions.cluster.image();
+        image
+            .topic_named(name)
+            .map_or(Ok(()), |topic| ownership.check(name, &topic.config, None))
     }
 
     fn check_configs(&self, count: usize) -> Result<(), ApiError> {

@@ -24,6 +24,20 @@ const FLUSH: &str = "Stored only: acknowledged records are on disk, unless `writ
 const THROTTLE: &str = "Stored only: replication is not throttled by topic.";
 const TIERED: &str = "Stored only: there is no tiered storage, all records stay on the brokers.";
 
+/// A config that Kafka does not have. Descriptions list it only if it is set.
+pub static OWNER: Key = Key {
+    name: "owner",
+    broker_name: None,
+    documentation: "The consumer group of the app that manages the topic. Only transactions of \
+                    its members write to it, and it cannot be altered, extended, trimmed or \
+                    deleted, unless a request overrides the owner.",
+    kind: Kind::GroupId,
+    effect: Effect::Honoured {
+        get: |config| Value::text(config.owner.as_deref().unwrap_or_default()),
+        set: |config, value| config.owner = Some(value.to_string()).filter(|id| !id.is_empty()),
+    },
+};
+
 /// The configs that every description of a topic lists, by name.
 pub static KEYS: &[Key] = &[
     Key {

@@ -4,6 +4,8 @@ use std::fmt;
 
 /// Longest value in bytes: the longest string that every version of Kafka's protocol can carry.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
+/// Longest id of a consumer group.
+const MAX_GROUP_ID_BYTES: usize = 249;
 
 /// The type of a config, as Kafka's tools show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +47,8 @@ pub(super) enum Kind {
     ListOf(&'static [&'static str]),
     /// `*`, or a list of `PARTITION:BROKER`.
     Replicas,
+    /// The id of a consumer group, or nothing.
+    GroupId,
 }
 
 impl Kind {
@@ -54,7 +58,7 @@ impl Kind {
             Self::Long(_) => ValueType::Long,
             Self::Ratio => ValueType::Double,
             Self::Flag => ValueType::Boolean,
-            Self::OneOf(_) => ValueType::String,
+            Self::OneOf(_) | Self::GroupId => ValueType::String,
             Self::ListOf(_) | Self::Replicas => ValueType::List,
         }
     }
@@ -84,6 +88,8 @@ impl Kind {
                 .all(|item| words.contains(&item))
                 .then(list),
             Self::Replicas => (text == "*" || list_items(text).all(is_replica)).then(list),
+            Self::GroupId => (text.len() <= MAX_GROUP_ID_BYTES && !text.contains(char::is_control))
+                .then(|| Value::text(text)),
         }
     }
 }
@@ -99,6 +105,7 @@ impl fmt::Display for Kind {
             Self::Flag => f.write_str("`true` or `false`"),
             Self::OneOf(words) => write!(f, "one of {}", words.join(", ")),
             Self::ListOf(words) => write!(f, "a list of any of {}", words.join(", ")),
+            Self::GroupId => write!(f, "a group id of at most {MAX_GROUP_ID_BYTES} bytes"),
             Self::Replicas => write!(
                 f,
                 "`*`, or a list of PARTITION:BROKER of at most {MAX_VALUE_BYTES} bytes"

@@ -11,6 +11,7 @@ use super::Topics;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::controller::AlterTopic;
+use crate::ops::Ownership;
 use crate::topic::config_keys::{self, Key, Overrides, ValueType, list_items};
 
 /// Changes of the configs of one topic.
@@ -79,7 +80,7 @@ impl Topics {
             unset,
             validate_only: change.validate_only,
         };
-        self.alter(caller, change).await
+        self.alter(caller, change, Ownership::Respect).await
     }
 }
 
