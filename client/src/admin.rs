@@ -8,10 +8,10 @@ use highwater_proto::{ApiError, BrokerId, Offset, Reason, TopicId, v1};
 use v1::admin_service_client::AdminServiceClient;
 use v1::cluster_service_client::ClusterServiceClient;
 
-use crate::Error;
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
 use crate::metadata;
 use crate::offsets::{self, FoundOffset, StartOffset};
+use crate::{Error, Isolation};
 
 /// A topic to create with [`Admin::create_topic`].
 ///
@@ -157,6 +157,8 @@ impl ConfigChanges {
 #[derive(Clone)]
 pub struct Admin {
     pub(crate) cluster: Arc<Cluster>,
+    override_owner: bool,
+    isolation: Isolation,
 }
 
 impl std::fmt::Debug for Admin {
@@ -194,6 +196,7 @@ mod recovery;
 mod slow_log;
 mod topic;
 mod topology;
+mod transactions;
 
 pub use cluster::{BrokerDescription, BrokerStatus, ClusterDescription, Finding};
 pub use connections::ClientConnection;
@@ -203,10 +206,46 @@ pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
 pub use slow_log::SlowOperation;
 pub use topic::{PartitionDescription, TopicDescription, TopicSummary};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
+pub use transactions::{TransactionDescription, TransactionState};
 
 impl Admin {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster }
+        Self {
+            cluster,
+            override_owner: false,
+            isolation: Isolation::Committed,
+        }
+    }
+
+    /// An admin that also alters, extends, trims and deletes topics with the config `owner`.
+    #[must_use]
+    pub fn override_owner(&self) -> Self {
+        Self {
+            override_owner: true,
+            ..self.clone()
+        }
+    }
+
+    /// An admin whose [`Admin::find_offset`] answers for consumers with this isolation. The default
+    /// is committed, with which the latest offset is the last stable offset.
+    #[must_use]
+    pub fn isolation(&self, isolation: Isolation) -> Self {
+        Self {
+            isolation,
+            ..self.clone()
+        }
+    }
+
+    /// The offset after a partition's last record, including those of open transactions.
+    ///
+    /// # Errors
+    /// As [`Admin::find_offset`].
+    pub async fn high_watermark(&self, topic: &str, partition: u32) -> Result<Offset, Error> {
+        let admin = self.isolation(Isolation::Uncommitted);
+        Ok(admin
+            .find_offset(topic, partition, StartOffset::Latest)
+            .await?
+            .offset)
     }
 
     /// Creates a topic.
@@ -451,6 +490,7 @@ impl Admin {
             set: changes.set.into_iter().collect(),
             unset: changes.unset,
             validate_only: changes.validate_only,
+            override_owner: self.override_owner,
             ..v1::AlterTopicRequest::default()
         };
         ask!(self, AdminServiceClient.alter_topic, request, Repeat::Safe).map(drop)
@@ -465,7 +505,7 @@ impl Admin {
         let request = v1::DeleteTopicRequest {
             name: name.to_owned(),
             topic_id: id_bytes(id),
-            ..Default::default()
+            override_owner: self.override_owner,
         };
         let deleted = ask!(
             self,
@@ -487,6 +527,7 @@ impl Admin {
         let request = v1::AddPartitionsRequest {
             name: name.to_owned(),
             total_partitions: total,
+            override_owner: self.override_owner,
             ..v1::AddPartitionsRequest::default()
         };
         ask!(
@@ -507,6 +548,7 @@ impl Admin {
             name: name.to_owned(),
             total_partitions: total,
             validate_only: true,
+            override_owner: self.override_owner,
             ..v1::AddPartitionsRequest::default()
         };
         ask!(
@@ -538,7 +580,7 @@ impl Admin {
                 }),
                 before_offset: before.map(u64::from),
             }],
-            ..Default::default()
+            override_owner: self.override_owner,
         };
         let trim = |channel| {
             let request = self.cluster.request(request.clone());
@@ -571,7 +613,7 @@ impl Admin {
         partition: u32,
         start: StartOffset,
     ) -> Result<FoundOffset, Error> {
-        offsets::find(&self.cluster, topic, partition, start).await
+        offsets::find(&self.cluster, topic, partition, start, self.isolation).await
     }
 
     /// Finds the first record at or after an offset, with its timestamp if it has one. `None` if no

@@ -1,11 +1,11 @@
 //! Asking the coordinator of a consumer group, wherever it is.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason, v1};
 use tonic::Code;
 
 use crate::Error;
@@ -17,12 +17,15 @@ const HINT: &str = "coordinator_broker_id";
 /// How many hints in a row are followed at once: brokers that name each other are waited for.
 const HINTS_AT_ONCE: u32 = 2;
 
+/// What one broker lists, and the coordinators that it does not lead.
+type Listed<T> = tonic::Response<(Vec<T>, Vec<v1::ElsewhereCoordinated>)>;
+
 /// The addresses of brokers that answered for groups.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinators(Mutex<HashMap<String, String>>);
 
 impl Coordinators {
-    fn get(&self, group: &str) -> Option<String> {
+    pub(crate) fn get(&self, group: &str) -> Option<String> {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -117,6 +120,59 @@ impl Cluster {
             tokio::time::sleep(wait).await;
         }
         Err(Error::Closed)
+    }
+
+    /// Collects a list from all coordinators, trying again until the request timeout has passed.
+    /// Items of a coordinator that moves meanwhile may be listed twice.
+    pub(crate) async fn ask_all_coordinators<T, F>(
+        &self,
+        call: impl Fn(Line) -> F,
+    ) -> Result<Vec<T>, Error>
+    where
+        F: Future<Output = Result<Listed<T>, tonic::Status>>,
+    {
+        let give_up_at = Instant::now() + self.settings.request_timeout;
+        let mut failures = 0;
+        loop {
+            let error = match self.try_all_coordinators(&call).await {
+                Err(error) if error.is_retriable() => error,
+                listed => return listed,
+            };
+            failures += 1;
+            let wait = self.settings.backoff.wait(failures, rand::random());
+            if Instant::now() + wait > give_up_at {
+                return Err(error);
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// Asks one broker, and then the brokers that it names for the other coordinators.
+    async fn try_all_coordinators<T, F>(&self, call: impl Fn(Line) -> F) -> Result<Vec<T>, Error>
+    where
+        F: Future<Output = Result<Listed<T>, tonic::Status>>,
+    {
+        let (mut items, mut missing) = self.ask(Repeat::Safe, &call).await?;
+        let brokers: BTreeSet<u32> = missing.iter().filter_map(|share| share.broker_id).collect();
+        for broker in brokers {
+            let metadata = self.refresh(&[]).await?;
+            let Some(address) = metadata.address(BrokerId(broker)) else {
+                continue;
+            };
+            let (more, elsewhere) = call(self.channel(address)?).await?.into_inner();
+            missing.retain(|share| {
+                elsewhere
+                    .iter()
+                    .any(|other| other.coordinator == share.coordinator)
+            });
+            items.extend(more);
+        }
+        if missing.is_empty() {
+            return Ok(items);
+        }
+        let problem =
+            "some coordinators have no leader at the moment: the list would be incomplete";
+        Err(ApiError::new(Reason::CoordinatorNotAvailable, problem).into())
     }
 
     /// The broker that answered last, or the next one behind that which failed.

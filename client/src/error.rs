@@ -123,6 +123,15 @@ pub enum Error {
         source: ApiError,
     },
 
+    /// The transaction is aborted, for this cause. The producer can begin the next one.
+    #[error("the transaction was aborted: {0}")]
+    Aborted(Arc<Error>),
+
+    /// A transactional producer cannot continue, usually because another one took over its id or
+    /// its member was removed from the group. A commit that was in flight may have succeeded.
+    #[error("the producer cannot run any more transactions: {0}")]
+    Fenced(Arc<Error>),
+
     /// A setting is out of range, or contradicts another one.
     #[error("{name}: {problem}")]
     Config {
@@ -193,6 +202,10 @@ impl Error {
             Self::Api(error)
             | Self::Delivery { source: error, .. }
             | Self::Partition { source: error, .. } => error.is_retriable(),
+            Self::Aborted(cause) => {
+                cause.is_retriable() || cause.reason() == Reason::TransactionAbortable
+            }
+            Self::Fenced(_) => false,
             Self::Tls { problem, .. } => {
                 matches!(problem, TlsProblem::NotYetValid | TlsProblem::Other(_))
             }
@@ -216,6 +229,8 @@ impl Error {
     pub fn is_definite(&self) -> bool {
         match self {
             Self::Api(error) | Self::Partition { source: error, .. } => error.is_definite(),
+            Self::Aborted(_) => true,
+            Self::Fenced(_) => false,
             Self::Delivery { maybe_stored, .. } | Self::DeliveryTimeout { maybe_stored, .. } => {
                 !maybe_stored
             }
@@ -241,6 +256,7 @@ impl Error {
             Self::Api(error)
             | Self::Delivery { source: error, .. }
             | Self::Partition { source: error, .. } => error.reason,
+            Self::Aborted(cause) | Self::Fenced(cause) => cause.reason(),
             Self::Connect { .. } | Self::Tls { .. } => Reason::BrokerNotAvailable,
             Self::DeliveryTimeout { .. } => Reason::RequestTimedOut,
             Self::Record(error) => error.reason(),

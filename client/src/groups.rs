@@ -1,10 +1,8 @@
 //! Administering consumer groups and their offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
 
-use highwater_proto::{ApiError, BrokerId, Offset, Reason, v1};
+use highwater_proto::{ApiError, Offset, v1};
 use v1::groups_service_client::GroupsServiceClient;
 
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
@@ -42,12 +40,13 @@ macro_rules! ask_coordinator {
                 let request = cluster.request(message.clone());
                 async move {
                     let answer = client(channel).$method(request).await;
-                    Ok(answer.map_err(ApiError::from)?.into_inner())
+                    Ok(answer?.into_inner())
                 }
             })
             .await
     }};
 }
+pub(crate) use ask_coordinator;
 
 impl Admin {
     /// Lists all consumer groups as [`Admin::groups`] does, in the protocol's messages.
@@ -56,74 +55,16 @@ impl Admin {
     /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete when the request timeout has
     /// passed.
     pub async fn list_groups(&self) -> Result<Vec<v1::ListedGroup>, Error> {
-        let give_up_at = Instant::now() + self.cluster.settings.request_timeout;
-        let mut failures = 0;
-        loop {
-            let error = match self.try_list_groups().await {
-                Ok(groups) => return Ok(groups),
-                Err(error) if !error.is_retriable() => return Err(error),
-                Err(error) => error,
-            };
-            failures += 1;
-            let wait = self.cluster.settings.backoff.wait(failures, rand::random());
-            if Instant::now() + wait > give_up_at {
-                return Err(error);
-            }
-            tokio::time::sleep(wait).await;
-        }
-    }
-
-    /// Asks one broker, and for what that does not coordinate those that it names.
-    async fn try_list_groups(&self) -> Result<Vec<v1::ListedGroup>, Error> {
-        let request = || self.cluster.request(v1::ListGroupsRequest {});
-        let ask = |channel| async move { client(channel).list_groups(request()).await };
-        let first = self.cluster.ask(Repeat::Safe, ask).await?;
-        let mut groups: BTreeMap<_, _> = first
-            .groups
-            .into_iter()
-            .map(|group| (group.group_id.clone(), group))
-            .collect();
-        let mut missing: BTreeSet<u32> = first
-            .elsewhere
-            .iter()
-            .map(|share| share.coordinator)
-            .collect();
-        let brokers: BTreeSet<u32> = first
-            .elsewhere
-            .iter()
-            .filter_map(|share| share.broker_id)
-            .collect();
-        for broker in brokers {
-            let metadata = self.cluster.refresh(&[]).await?;
-            let Some(address) = metadata.address(BrokerId(broker)) else {
-                continue;
-            };
-            let answer = client(self.cluster.channel(address)?)
-                .list_groups(request())
-                .await?
-                .into_inner();
-            let not_there: BTreeSet<u32> = answer
-                .elsewhere
-                .iter()
-                .map(|share| share.coordinator)
-                .collect();
-            missing.retain(|coordinator| not_there.contains(coordinator));
-            groups.extend(
-                answer
-                    .groups
-                    .into_iter()
-                    .map(|group| (group.group_id.clone(), group)),
-            );
-        }
-        if missing.is_empty() {
-            return Ok(groups.into_values().collect());
-        }
-        let problem =
-            "some groups have no coordinator at the moment: the list would not be complete";
-        Err(Error::Api(ApiError::new(
-            Reason::CoordinatorNotAvailable,
-            problem,
-        )))
+        let listed = self.cluster.ask_all_coordinators(|line| async move {
+            let answer = client(line)
+                .list_groups(self.cluster.request(v1::ListGroupsRequest {}))
+                .await?;
+            Ok(answer.map(|answer| (answer.groups, answer.elsewhere)))
+        });
+        let mut groups = listed.await?;
+        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        groups.dedup_by(|a, b| a.group_id == b.group_id);
+        Ok(groups)
     }
 
     /// The groups that one broker coordinates, and how many coordinators are elsewhere or nowhere.
@@ -241,7 +182,7 @@ impl Admin {
     }
 }
 
-fn named(topic: &str, partition: u32) -> v1::TopicPartition {
+pub(crate) fn named(topic: &str, partition: u32) -> v1::TopicPartition {
     v1::TopicPartition {
         topic: topic.to_owned(),
         topic_id: bytes::Bytes::new(),

@@ -38,12 +38,12 @@
 //!   [`Rebalance`], [`Commits`]. See there how to commit before a partition moves.
 //! - To keep offsets in your own database, use [`GroupConsumerBuilder::start_at`].
 //! - To tell an idle client from one that is cut off, use [`Client::health`] or [`Client::events`].
+//! - To write atomically, use [`TransactionalProducer`]. To process each record exactly once, use
+//!   [`GroupConsumer::commit_and_produce`].
 //! - To manage topics, groups and brokers, use [`Admin`]. See there which method does what.
 //!
 //! The client finds the leaders of partitions and follows them when they move. Every [`Error`] says
 //! whether trying again can help, and whether it is safe.
-//!
-//! Transactions are not supported.
 
 mod address;
 mod admin;
@@ -69,6 +69,7 @@ mod raw;
 mod recovery;
 mod retry;
 mod tls;
+mod transaction;
 mod watch;
 
 pub use admin::{
@@ -76,27 +77,32 @@ pub use admin::{
     CopyProgress, CreatedTopic, Finding, GroupDescription, GroupState, GroupSummary,
     MemberDescription, Moves, NewTopic, OngoingMove, PartitionDescription, PartitionPlacement,
     PlannedMove, Reassignment, SlowOperation, TopicDescription, TopicPlacement, TopicSummary,
-    Topology,
+    Topology, TransactionDescription, TransactionState,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
-    Assignment, ByKey, ConsumedRecord, Consumer, ConsumerBuilder, OffsetReset, Processed,
-    ProcessingError,
+    Assignment, BatchConsumer, BatchEvent, ByKey, ConsumedRecord, Consumer, ConsumerBuilder,
+    OffsetReset, Processed, ProcessingError,
 };
 pub use error::Error;
 pub use group::{
-    Commits, Committed, GroupByKey, GroupConsumer, GroupConsumerBuilder, GroupPartition,
-    HandlerError, Rebalance, Worker,
+    Commits, Committed, GroupByKey, GroupConsumer, GroupConsumerBuilder, GroupMember,
+    GroupPartition, HandlerError, MemberEvent, MemberHandle, Rebalance, Stage, TaskId, Worker,
 };
 pub use health::{Event, Health, Problem, ProblemKind, Statistics};
-pub use highwater_proto::batch::{Compression, Header, Headers};
+pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
 pub use offsets::{FoundOffset, StartOffset};
-pub use producer::{Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata};
+pub use producer::{
+    Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata, partition_of_key,
+};
 #[doc(hidden)]
 pub use raw::RawClient;
 pub use recovery::{OfflinePartition, RemainingReplica, SilentBroker};
 pub use tls::{Tls, TlsProblem};
+pub use transaction::{
+    Isolation, OffsetCommit, Transaction, TransactionOwner, TransactionalProducer,
+};
 
 /// The messages of the protocol, which some methods of [`Admin`] return.
 pub use highwater_proto::v1 as protocol;

@@ -1,16 +1,43 @@
-//! Committing offsets of a consumer group. Each is refused or taken by itself.
+//! Committing and fetching offsets of a consumer group. Each is refused or taken by itself.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater_proto::{ApiError, v1};
+use highwater_proto::{ApiError, Reason, v1};
 use v1::groups_service_client::GroupsServiceClient;
 
 use crate::Error;
-use crate::cluster::{Cluster, Repeat};
+use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
 use crate::coordinator::is_passing;
 
 impl Cluster {
+    /// The committed offsets of partitions, in order. Waits for transactions that commit them.
+    pub(crate) async fn fetch_offsets(
+        &self,
+        group: &str,
+        partitions: Vec<v1::TopicPartition>,
+    ) -> Result<Vec<v1::CommittedOffset>, Error> {
+        let request = &v1::FetchOffsetsRequest {
+            group_id: group.to_owned(),
+            partitions,
+            ..Default::default()
+        };
+        let call = |line| async move {
+            let mut client =
+                GroupsServiceClient::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES);
+            let answer = client.fetch_offsets(self.request(request.clone())).await?;
+            let offsets = answer.into_inner().offsets;
+            let mut errors = offsets
+                .iter()
+                .filter_map(|offset| offset.error.clone())
+                .map(ApiError::from);
+            let unstable = errors.find(|error| error.reason == Reason::UnstableOffsetCommit);
+            unstable.map_or(Ok(offsets), Err)
+        };
+        self.ask_coordinator(group, Repeat::Safe, self.settings.request_timeout, call)
+            .await
+    }
+
     /// Commits all offsets of a request. Those of a partition that has no leader at the moment are
     /// asked for again, until the request timeout has passed.
     pub(crate) async fn commit_offsets(

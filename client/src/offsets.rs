@@ -7,10 +7,10 @@ use highwater_proto::{ApiError, Offset, Reason, v1};
 use v1::offset_spec::Spec;
 use v1::offsets_service_client::OffsetsServiceClient;
 
-use crate::Error;
 use crate::cluster::Cluster;
 use crate::line::Line;
 use crate::retry::wants_metadata;
+use crate::{Error, Isolation};
 
 /// A position in a partition: where to start reading, or what to look up with
 /// [`Admin::find_offset`](crate::Admin::find_offset).
@@ -50,6 +50,7 @@ pub(crate) async fn find(
     topic: &str,
     partition: u32,
     start: StartOffset,
+    isolation: Isolation,
 ) -> Result<FoundOffset, Error> {
     let spec = match start {
         StartOffset::Earliest => Spec::Earliest(v1::EarliestOffset {}),
@@ -64,7 +65,7 @@ pub(crate) async fn find(
     };
     // Of a time that no record is as late as, the end.
     for spec in [spec, Spec::Latest(v1::LatestOffset {})] {
-        if let Some(found) = list(cluster, topic, partition, spec).await? {
+        if let Some(found) = list(cluster, topic, partition, spec, isolation).await? {
             return Ok(found);
         }
     }
@@ -83,7 +84,14 @@ pub(crate) async fn record_at(
     partition: u32,
     offset: Offset,
 ) -> Result<Option<FoundOffset>, Error> {
-    list(cluster, topic, partition, Spec::AtOffset(offset.0)).await
+    list(
+        cluster,
+        topic,
+        partition,
+        Spec::AtOffset(offset.0),
+        Isolation::Committed,
+    )
+    .await
 }
 
 /// Asks the partition's leader; `None` when there is no such offset.
@@ -92,9 +100,10 @@ async fn list(
     topic: &str,
     partition: u32,
     spec: Spec,
+    isolation: Isolation,
 ) -> Result<Option<FoundOffset>, Error> {
     at_leader(cluster, topic, partition, |channel| {
-        ask(cluster, channel, topic, partition, spec)
+        ask(cluster, channel, topic, partition, spec, isolation)
     })
     .await
 }
@@ -168,6 +177,7 @@ async fn ask(
     topic: &str,
     partition: u32,
     spec: Spec,
+    isolation: Isolation,
 ) -> Result<Option<FoundOffset>, ApiError> {
     let metadata = cluster.metadata();
     let known = metadata.topic(topic);
@@ -181,7 +191,8 @@ async fn ask(
             }),
             spec: Some(v1::OffsetSpec { spec: Some(spec) }),
         }],
-        ..Default::default()
+        isolation: v1::Isolation::from(isolation).into(),
+        accepts_gaps: true,
     });
     let answer = OffsetsServiceClient::new(channel)
         .list_offsets(request)

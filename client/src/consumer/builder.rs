@@ -6,13 +6,14 @@ use futures::task::AtomicWaker;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::batches::BatchConsumer;
 use super::core::{Core, OffsetReset, Rules};
 use super::task::Task;
 use super::{Assignment, Consumer, Shared, Skipped};
 use crate::cluster::{Cluster, current_runtime};
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::Topic;
-use crate::{Error, StartOffset};
+use crate::{Error, Isolation, StartOffset};
 
 /// Sets up a [`Consumer`], or with [`ConsumerBuilder::group`] a
 /// [`GroupConsumer`](crate::GroupConsumer). Made by
@@ -40,6 +41,8 @@ pub struct ConsumerBuilder {
     rack: Option<Arc<str>>,
     max_decompressed_bytes: usize,
     skipped: Option<Skipped>,
+    isolation: Isolation,
+    reports_end: bool,
 }
 
 impl std::fmt::Debug for ConsumerBuilder {
@@ -69,6 +72,8 @@ impl ConsumerBuilder {
             rack: None,
             max_decompressed_bytes: 64 << 20,
             skipped: None,
+            isolation: Isolation::Committed,
+            reports_end: false,
         }
     }
 
@@ -173,6 +178,21 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Which records of transactions are received; [`Isolation::Committed`] unless set.
+    pub fn isolation(mut self, isolation: Isolation) -> Self {
+        self.isolation = isolation;
+        self
+    }
+
+    /// Makes a consumer that returns whole batches, and says when a partition is read to its end.
+    ///
+    /// # Errors
+    /// As [`ConsumerBuilder::build`].
+    pub async fn build_batches(mut self) -> Result<BatchConsumer, Error> {
+        self.reports_end = true;
+        self.build().await.map(BatchConsumer)
+    }
+
     /// Makes the consumer, which starts to fetch records. Must be called inside a Tokio runtime,
     /// which then runs it.
     ///
@@ -194,6 +214,8 @@ impl ConsumerBuilder {
         }
         let shared = Arc::new(Shared {
             core: Mutex::new(core),
+            isolation: self.isolation,
+            reports_end: self.reports_end,
             wake: Notify::new(),
             arrived: AtomicWaker::new(),
             is_closed: false.into(),

@@ -787,6 +787,7 @@ mod tests {
 
     pub(super) fn fetched(batches: Vec<Bytes>) -> Result<Fetched, ApiError> {
         Ok(Fetched {
+            at_end: None,
             batches,
             next_offset: Offset(0),
         })

@@ -76,8 +76,13 @@ impl Consumer {
         let mut lookups = Vec::new();
         for (_, of) in self.partitions() {
             lookups.push(async move {
-                let end =
-                    offsets::find(&self.cluster, &of.topic, of.partition, StartOffset::Latest);
+                let end = offsets::find(
+                    &self.cluster,
+                    &of.topic,
+                    of.partition,
+                    StartOffset::Latest,
+                    self.shared.isolation,
+                );
                 let end = end.await?.offset;
                 Ok::<_, Error>((of, end))
             });

@@ -1,5 +1,6 @@
 //! Reading records.
 
+mod batches;
 mod broker_subscription;
 mod builder;
 mod by_key;
@@ -25,6 +26,7 @@ use highwater_proto::{Offset, TopicId};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::batches::{BatchConsumer, BatchEvent};
 pub use self::builder::ConsumerBuilder;
 pub(crate) use self::by_key::RunningHandlers;
 pub use self::by_key::{ByKey, Processed, ProcessingError};
@@ -34,7 +36,7 @@ use self::plan::Cursor;
 use self::prefetched::{Content, Item};
 use crate::cluster::Cluster;
 use crate::metadata::Topic;
-use crate::{Error, Problem, ProblemKind, Reason, StartOffset};
+use crate::{Error, Isolation, Problem, ProblemKind, Reason, StartOffset};
 
 /// A record that a consumer received.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +72,9 @@ pub struct Assignment {
 /// What the consumer and the task that talks to brokers share.
 struct Shared {
     core: Mutex<Core>,
+    isolation: Isolation,
+    /// Whether the end of a partition is passed on.
+    reports_end: bool,
     /// There may be something new to do for the task.
     wake: Notify,
     /// There may be something to receive.
@@ -511,6 +516,7 @@ impl Consumer {
         let batch = match item.content {
             Content::Batch(batch) => batch,
             Content::Gap(next) => return Some(self.pass(cursor.place, next)),
+            Content::End { .. } => return None,
             // Reading has ended there.
             Content::Failure(error) => {
                 return Some(match (&self.skipped, error.unreadable()) {

@@ -104,4 +104,6 @@ pub(crate) struct PushedPartition {
 pub(crate) struct Fetched {
     pub(crate) batches: Vec<Bytes>,
     pub(crate) next_offset: Offset,
+    /// The high watermark, if `next_offset` is the end and the consumer wants to know that.
+    pub(crate) at_end: Option<Offset>,
 }

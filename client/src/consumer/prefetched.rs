@@ -21,6 +21,11 @@ pub(crate) enum Content {
     Batch(Batch),
     /// There is nothing any more up to this offset, from where reading goes on.
     Gap(Offset),
+    /// The broker had nothing to read from this offset on.
+    End {
+        offset: Offset,
+        has_open_transaction: bool,
+    },
     /// What ended the reading of the partition.
     Failure(Error),
 }

@@ -15,6 +15,7 @@ use v1::subscribe_request::Request as Asked;
 use super::Shared;
 use super::broker_subscription::SubscriptionId;
 use super::plan::{Ask, Fetched, Open, Pushed, PushedPartition, Read};
+use crate::Isolation;
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES};
 
 /// See the module.
@@ -66,7 +67,7 @@ impl Subscription {
         let mut messages = client.subscribe(asks).await?.into_inner();
         while let Some(message) = messages.message().await? {
             self.take_hints(&message);
-            let pushed = pushed(message);
+            let pushed = pushed(message, &self.shared);
             let had_errors = pushed.partitions.iter().any(|p| p.result.is_err());
             let has_room = {
                 let mut core = self.shared.core();
@@ -106,14 +107,14 @@ fn asks(
         loop {
             let ask = shared.core().ask(subscription);
             match ask {
-                Some(ask) => return Some((request(ask), (shared, news))),
+                Some(ask) => return Some((request(ask, &shared), (shared, news))),
                 None => news.notified().await,
             }
         }
     })
 }
 
-fn request(ask: Ask) -> v1::SubscribeRequest {
+fn request(ask: Ask, shared: &Shared) -> v1::SubscribeRequest {
     let request = match ask {
         Ask::Assign {
             id,
@@ -124,7 +125,9 @@ fn request(ask: Ask) -> v1::SubscribeRequest {
             partitions: reads.iter().map(fetch_partition).collect(),
             format: v1::RecordFormat::Batches.into(),
             allow_follower,
-            ..Default::default()
+            isolation: v1::Isolation::from(shared.isolation).into(),
+            accepts_gaps: true,
+            report_end: shared.reports_end,
         }),
         Ask::Credit { bytes } => Asked::Credit(v1::SubscribeCredit { bytes }),
     };
@@ -146,29 +149,29 @@ fn fetch_partition(read: &Read) -> v1::FetchPartition {
     }
 }
 
-fn pushed(message: v1::SubscribeResponse) -> Pushed {
+fn pushed(message: v1::SubscribeResponse, shared: &Shared) -> Pushed {
     Pushed {
         assignment_id: message.assignment_id,
         credit_used_bytes: message.credit_used_bytes,
         partitions: message
             .partitions
             .into_iter()
-            .filter_map(pushed_partition)
+            .filter_map(|fetched| pushed_partition(fetched, shared))
             .collect(),
     }
 }
 
 /// `None`: it does not say of what partition.
-fn pushed_partition(fetched: v1::FetchedPartition) -> Option<PushedPartition> {
+fn pushed_partition(fetched: v1::FetchedPartition, shared: &Shared) -> Option<PushedPartition> {
     let named = fetched.partition.as_ref()?;
     Some(PushedPartition {
         topic_id: TopicId::from_slice(&named.topic_id)?,
         partition: named.partition,
-        result: result(fetched),
+        result: result(fetched, shared),
     })
 }
 
-fn result(fetched: v1::FetchedPartition) -> Result<Fetched, ApiError> {
+fn result(fetched: v1::FetchedPartition, shared: &Shared) -> Result<Fetched, ApiError> {
     if let Some(error) = fetched.error {
         return Err(error.into());
     }
@@ -180,7 +183,12 @@ fn result(fetched: v1::FetchedPartition) -> Result<Fetched, ApiError> {
             return Err(ApiError::new(Reason::UnknownServerError, problem));
         }
     };
+    let stable = fetched
+        .last_stable_offset
+        .filter(|_| shared.isolation == Isolation::Committed);
+    let is_at_end = fetched.next_offset >= stable.unwrap_or(fetched.high_watermark);
     Ok(Fetched {
+        at_end: (shared.reports_end && is_at_end).then_some(Offset(fetched.high_watermark)),
         batches,
         next_offset: Offset(fetched.next_offset),
     })

@@ -201,7 +201,14 @@ async fn pending_or<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
 }
 
 async fn locate(shared: Arc<Shared>, cluster: Arc<Cluster>, locate: Locate) {
-    let found = offsets::find(&cluster, &locate.topic, locate.partition, locate.start).await;
+    let found = offsets::find(
+        &cluster,
+        &locate.topic,
+        locate.partition,
+        locate.start,
+        shared.isolation,
+    )
+    .await;
     let result = found
         .map(|found| found.offset)
         .map_err(|error| match error {

@@ -13,7 +13,9 @@ use super::processed::Processed;
 use super::start_lookup::StartLookup;
 use super::starts::Starts;
 use super::task::{Shared, Task};
-use super::{Commits, GroupConsumer, GroupPartition, Listener, Rebalance};
+use super::{
+    Commits, GroupConsumer, GroupMember, GroupPartition, Listener, MemberHandle, Rebalance, Stage,
+};
 use crate::cluster::Cluster;
 use crate::{ConsumerBuilder, Error, OffsetReset, StartOffset};
 
@@ -102,6 +104,35 @@ impl GroupConsumerBuilder {
     pub fn assignor(mut self, name: &str) -> Self {
         name.clone_into(&mut self.settings.assignor);
         self
+    }
+
+    /// Subscribes to the topics of these stages, with the assignor `task`. It gives one member the
+    /// same partition number of all topics of a stage. A task with state moves from a live member
+    /// only after its next owner [reports](MemberHandle::report) that it has caught up.
+    pub fn stages(mut self, stages: impl IntoIterator<Item = Stage>) -> Self {
+        for stage in stages {
+            self.settings.topics.extend(stage.topics.iter().cloned());
+            self.settings.stages.push(highwater_proto::v1::Stage {
+                name: stage.name,
+                topics: stage.topics,
+                format: stage.format,
+                keeps_state: stage.keeps_state,
+            });
+        }
+        self.assignor("task")
+    }
+
+    /// With [`GroupConsumerBuilder::stages`]: how many other members keep a copy of each task's
+    /// state. None unless set.
+    pub fn standbys(mut self, count: u32) -> Self {
+        self.settings.standbys = count;
+        self
+    }
+
+    /// Commits only through [`GroupConsumer::commit_and_produce`], together with the results.
+    pub fn exactly_once(mut self) -> Self {
+        self.settings.is_transactional = true;
+        self.commit_done().no_auto_commit()
     }
 
     /// How long the group waits for a heartbeat before it removes the member and gives its
@@ -237,15 +268,55 @@ impl GroupConsumerBuilder {
     /// # Errors
     /// [`Error::Config`] if no topic was named.
     pub async fn build(self) -> Result<GroupConsumer, Error> {
+        let mut consumer = self.consumer.clone().build().await?;
+        consumer.warns_if_empty = false;
+        let GroupMember {
+            handle,
+            heartbeats,
+            presence,
+        } = self.start()?;
+        Ok(GroupConsumer {
+            consumer,
+            cluster: self.cluster,
+            shared: handle.shared,
+            exactly_once: self.settings.is_transactional.then(Default::default),
+            owned: BTreeMap::new(),
+            auto_commit: self.auto_commit,
+            committed_at: Instant::now(),
+            listener: self.listener,
+            processed: Processed::new(self.commits_done),
+            committing: None,
+            asking: Asking::default(),
+            requested: Requested::default(),
+            leaving: Vec::new(),
+            departing: Vec::new(),
+            start_lookup: self.start_lookup,
+            commit_timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            heartbeats,
+            presence,
+        })
+    }
+
+    /// Joins the group without reading or committing anything; see [`GroupMember`]. Settings for
+    /// those have no effect.
+    ///
+    /// # Errors
+    /// As [`GroupConsumerBuilder::build`].
+    pub fn join(mut self) -> Result<GroupMember, Error> {
+        self.reset = OffsetReset::Earliest;
+        self.exactly_once().start()
+    }
+
+    /// Starts the heartbeats.
+    fn start(&self) -> Result<GroupMember, Error> {
         if self.settings.topics.is_empty() && self.settings.topic_regex.is_empty() {
             return Err(Error::config(
                 "topics",
                 "name at least one, or an expression",
             ));
         }
-        let mut consumer = self.consumer.build().await?;
-        consumer.warns_if_empty = false;
-        let shared = Arc::new(Shared::new(Membership::new(self.settings)));
+        let runtime = crate::cluster::current_runtime()?;
+        let shared = Arc::new(Shared::new(Membership::new(self.settings.clone())));
         let task = Task {
             slot: self.cluster.member_slot(),
             shared: Arc::clone(&shared),
@@ -264,26 +335,15 @@ impl GroupConsumerBuilder {
             .runtime()?
             .spawn(task.run(stop.clone()));
         let stop = stop.drop_guard();
-        let presence = tokio::spawn(async move {
+        let presence = runtime.spawn(async move {
             let _stop = stop;
             std::future::pending().await
         });
-        Ok(GroupConsumer {
-            consumer,
-            cluster: self.cluster,
-            shared,
-            owned: BTreeMap::new(),
-            auto_commit: self.auto_commit,
-            committed_at: Instant::now(),
-            listener: self.listener,
-            processed: Processed::new(self.commits_done),
-            committing: None,
-            asking: Asking::default(),
-            requested: Requested::default(),
-            leaving: Vec::new(),
-            departing: Vec::new(),
-            start_lookup: self.start_lookup,
-            commit_timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+        Ok(GroupMember {
+            handle: MemberHandle {
+                cluster: Arc::clone(&self.cluster),
+                shared,
+            },
             heartbeats,
             presence: AbortOnDropHandle::new(presence),
         })

@@ -8,7 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::membership::{self, Owned};
 use super::task::{Shared, named};
-use super::{GroupConsumer, Offsets, beginning};
+use super::{GroupConsumer, Offsets};
 use crate::Error;
 use crate::cluster::Cluster;
 
@@ -25,15 +25,11 @@ pub(super) async fn commit(
     let Some((member_id, member_epoch)) = identity else {
         return Err(removed());
     };
-    let at_first = shared.at_first().clone();
     let to_commit = |(owned, offset): &(Owned, Offset)| v1::OffsetToCommit {
         partition: Some(named(owned)),
         offset: offset.0,
         leader_epoch: None,
-        metadata: match at_first.get(&owned.topic_id) {
-            Some(partitions) => beginning::note(*partitions),
-            None => String::new(),
-        },
+        metadata: shared.offset_note(owned),
     };
     let request = v1::CommitOffsetsRequest {
         group_id: group,
@@ -147,7 +143,7 @@ impl GroupConsumer {
         offsets
     }
 
-    fn note_committed(&mut self, offsets: &[(Owned, Offset)]) {
+    pub(super) fn note_committed(&mut self, offsets: &[(Owned, Offset)]) {
         for (owned, offset) in offsets {
             if let Some(progress) = self.owned.get_mut(&owned.key()) {
                 progress.committed = Some(*offset);

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::{ApiError, Reason, TopicId, v1};
+use highwater_proto::{ApiError, Reason, TopicId, TopicPartition, v1};
+
+use super::TaskId;
 
 /// The epoch of who is no member yet.
 const JOINING: i64 = 0;
@@ -32,6 +34,10 @@ pub(crate) struct Settings {
     pub(crate) topics: BTreeSet<String>,
     pub(crate) topic_regex: String,
     pub(crate) assignor: String,
+    pub(crate) stages: Vec<v1::Stage>,
+    pub(crate) standbys: u32,
+    /// Whether it may commit in transactions.
+    pub(crate) is_transactional: bool,
 }
 
 /// A partition by the id of its topic.
@@ -65,6 +71,8 @@ pub(crate) struct News {
     pub(crate) taken: Vec<Owned>,
     /// To be let go.
     pub(crate) leaving: Vec<Owned>,
+    /// All standby tasks, if they have changed.
+    pub(crate) standbys: Option<Vec<TaskId>>,
 }
 
 /// What a failure means.
@@ -87,6 +95,10 @@ pub(crate) struct Membership {
     leaving: BTreeSet<Key>,
     /// What of it is not read at the moment because the caller does not want it.
     paused: BTreeSet<Key>,
+    task_states: Vec<v1::TaskState>,
+    standbys: Vec<TaskId>,
+    /// How often it has changed its id.
+    incarnation: u64,
     interval: Duration,
     session: Duration,
 }
@@ -100,6 +112,9 @@ impl Membership {
             owned: BTreeMap::new(),
             leaving: BTreeSet::new(),
             paused: BTreeSet::new(),
+            task_states: Vec::new(),
+            standbys: Vec::new(),
+            incarnation: 0,
             interval: Duration::ZERO,
             session,
         }
@@ -125,9 +140,26 @@ impl Membership {
         }
     }
 
+    pub(crate) fn member_id(&self) -> String {
+        match self.incarnation {
+            0 => self.settings.member_id.clone(),
+            number => format!("{}-{number}", self.settings.member_id),
+        }
+    }
+
+    pub(crate) fn find(&self, named: &TopicPartition) -> Option<&Owned> {
+        self.owned
+            .values()
+            .find(|owned| owned.is(&named.topic, named.partition))
+    }
+
+    pub(crate) fn report(&mut self, task_states: Vec<v1::TaskState>) {
+        self.task_states = task_states;
+    }
+
     /// The member and its epoch, for commits; `None` before it has joined.
     pub(crate) fn identity(&self) -> Option<(String, i64)> {
-        (self.epoch > JOINING).then(|| (self.settings.member_id.clone(), self.epoch))
+        (self.epoch > JOINING).then(|| (self.member_id(), self.epoch))
     }
 
     /// How long to wait between two heartbeats.
@@ -165,7 +197,7 @@ impl Membership {
         let waits = !joins && !self.is_leaving_some();
         v1::HeartbeatRequest {
             group_id: settings.group.clone(),
-            member_id: settings.member_id.clone(),
+            member_id: self.member_id(),
             member_epoch: self.epoch,
             instance_id: settings.instance_id.clone(),
             rack: settings.rack.clone(),
@@ -175,13 +207,14 @@ impl Membership {
             subscription: joins.then(|| v1::Subscription {
                 topics: settings.topics.iter().cloned().collect(),
                 topic_regex: settings.topic_regex.clone(),
-                ..Default::default()
+                stages: settings.stages.clone(),
+                standbys: settings.standbys,
             }),
             assignor: settings.assignor.clone(),
             owned: by_topic(self.owned.values()),
             paused: by_topic(self.paused.iter().filter_map(|key| self.owned.get(key))),
             max_wait_ms: if waits { millis(self.interval) } else { 0 },
-            ..Default::default()
+            task_states: self.task_states.clone(),
         }
     }
 
@@ -225,6 +258,14 @@ impl Membership {
         };
         self.interval = Duration::from_millis(u64::from(answer.heartbeat_interval_ms));
         self.session = Duration::from_millis(u64::from(answer.session_timeout_ms));
+        let standbys = answer.standbys.into_iter();
+        let standbys: Vec<_> = standbys
+            .map(|v1::Task { stage, partition }| TaskId { stage, partition })
+            .collect();
+        if standbys != self.standbys {
+            self.standbys.clone_from(&standbys);
+            news.standbys = Some(standbys);
+        }
         let Some(assignment) = answer.assignment else {
             return news;
         };
@@ -278,6 +319,12 @@ impl Membership {
 
     /// The member takes itself for removed: its partitions may be others' by now. What it owned.
     pub(crate) fn give_up(&mut self) -> Vec<Owned> {
+        // A commit may still be in flight. Under a new id, the member gets its partitions back only
+        // after the coordinator has removed the old one, which fences that commit.
+        if self.settings.is_transactional && self.has_joined() {
+            self.incarnation += 1;
+        }
+        self.standbys.clear();
         self.epoch = JOINING;
         self.leaving.clear();
         self.paused.clear();

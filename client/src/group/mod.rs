@@ -5,6 +5,8 @@ mod builder;
 mod by_key;
 mod commit;
 mod commits;
+mod exactly_once;
+mod member;
 mod membership;
 mod processed;
 mod rebalance;
@@ -32,6 +34,8 @@ pub use self::by_key::GroupByKey;
 use self::commit::nothing_else;
 use self::commits::{Asking, Requested};
 pub use self::commits::{Commits, Committed};
+use self::exactly_once::ExactlyOnce;
+pub use self::member::{GroupMember, MemberEvent, MemberHandle, Stage, TaskId};
 use self::membership::{Key, Owned};
 use self::processed::Processed;
 pub use self::rebalance::{GroupPartition, Rebalance};
@@ -138,6 +142,7 @@ pub struct GroupConsumer {
     listener: Option<Listener>,
     /// What of the records given out may be committed.
     processed: Processed,
+    exactly_once: Option<ExactlyOnce>,
     /// The commit under way: one at a time, since two could arrive in the other order.
     committing: Option<AbortOnDropHandle<Result<Offsets, Error>>>,
     /// Who in the listener asked for it.
@@ -352,11 +357,7 @@ impl GroupConsumer {
     /// anyway, if it can reach the coordinator.
     pub async fn close(mut self) -> Result<(), Error> {
         let committed = self.give_up_all().await;
-        let has_joined = self.shared.membership().has_joined();
-        drop(self.presence);
-        if has_joined && let Err(error) = self.heartbeats.await {
-            tracing::debug!(%error, "the member did not leave; its session will expire");
-        }
+        leave(&self.shared, self.presence, self.heartbeats).await;
         committed
     }
 
@@ -373,5 +374,14 @@ impl Stream for GroupConsumer {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.processed.next_is_asked();
         self.poll_record(context).map(Some)
+    }
+}
+
+/// Stops the heartbeats, and waits until the member has left its group.
+async fn leave(shared: &Shared, presence: AbortOnDropHandle<()>, heartbeats: JoinHandle<()>) {
+    let has_joined = shared.membership().has_joined();
+    drop(presence);
+    if has_joined && let Err(error) = heartbeats.await {
+        tracing::debug!(%error, "the member did not leave; its session will expire");
     }
 }

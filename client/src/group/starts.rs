@@ -8,14 +8,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
 use tokio::time::timeout;
-use v1::groups_service_client::GroupsServiceClient;
 
 use super::beginning::{self, Partitions};
 use super::commit;
 use super::membership::Owned;
 use super::task::{Shared, named};
-use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
-use crate::{Admin, Error, OffsetReset, StartOffset, offsets};
+use crate::cluster::Cluster;
+use crate::{Admin, Error, Isolation, OffsetReset, StartOffset, offsets};
 
 /// How long may be spent, and twice in a row, on what reading can begin without. No heartbeat is
 /// sent meanwhile.
@@ -178,7 +177,14 @@ async fn settle(
     let lookups = begun.into_iter().map(|(owned, start)| {
         let cluster = Arc::clone(&cluster);
         async move {
-            let found = offsets::find(&cluster, &owned.topic, owned.partition, start).await?;
+            let found = offsets::find(
+                &cluster,
+                &owned.topic,
+                owned.partition,
+                start,
+                Isolation::Committed,
+            )
+            .await?;
             Ok::<_, Error>((owned, found.offset))
         }
     });
@@ -217,25 +223,8 @@ async fn committed(
     partitions: &[Owned],
 ) -> Result<Vec<Option<u64>>, Error> {
     let group = shared.membership().group().to_owned();
-    let request = v1::FetchOffsetsRequest {
-        group_id: group.clone(),
-        partitions: partitions.iter().map(named).collect(),
-        ..Default::default()
-    };
-    let time = cluster.settings.request_timeout;
-    let answer = cluster.ask_coordinator(&group, Repeat::Safe, time, |channel| {
-        let request = cluster.request(request.clone());
-        async move {
-            let mut client =
-                GroupsServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-            let answer = client
-                .fetch_offsets(request)
-                .await
-                .map_err(ApiError::from)?;
-            Ok(answer.into_inner())
-        }
-    });
-    let offsets = answer.await?.offsets.into_iter().zip(partitions);
+    let answer = cluster.fetch_offsets(&group, partitions.iter().map(named).collect());
+    let offsets = answer.await?.into_iter().zip(partitions);
     let offset = |(found, owned): (v1::CommittedOffset, &Owned)| match found.error {
         None => Ok(found.offset),
         Some(error) => Err(Error::Partition {

@@ -41,6 +41,8 @@ pub(super) enum Event {
     Leaving(Vec<Owned>),
     /// Stop reading these at once: others may read them.
     Lost(Vec<Owned>),
+    /// Keep the state of these tasks up to date.
+    Standbys(Vec<super::TaskId>),
     /// It cannot go on as a member.
     Failed(Error),
 }
@@ -93,6 +95,17 @@ impl Shared {
     pub(super) fn has_event(&self) -> bool {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         !events.is_empty()
+    }
+
+    pub(super) fn has_unseen_loss(&self) -> bool {
+        let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        events.iter().any(|event| matches!(event, Event::Lost(_)))
+    }
+
+    /// The text to store with a partition's offset.
+    pub(super) fn offset_note(&self, owned: &Owned) -> String {
+        let at_first = self.at_first().get(&owned.topic_id).copied();
+        at_first.map(super::beginning::note).unwrap_or_default()
     }
 
     pub(super) fn next_event(&self) -> Option<Event> {
@@ -288,11 +301,13 @@ impl Task {
         if !news.leaving.is_empty() {
             self.shared.tell(Event::Leaving(news.leaving));
         }
-        if news.taken.is_empty() {
-            return Ok(());
+        if !news.taken.is_empty() {
+            let taken = self.starts.of(news.taken).await?;
+            self.shared.tell(Event::Taken(taken));
         }
-        let taken = self.starts.of(news.taken).await?;
-        self.shared.tell(Event::Taken(taken));
+        if let Some(standbys) = news.standbys {
+            self.shared.tell(Event::Standbys(standbys));
+        }
         Ok(())
     }
 

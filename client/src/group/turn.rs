@@ -118,6 +118,9 @@ impl GroupConsumer {
                 Ok(Some(Turn::Revoked(leaving)))
             }
             Event::Lost(lost) => {
+                if let Some(state) = &mut self.exactly_once {
+                    state.producer = None;
+                }
                 self.leaving.clear();
                 self.departing.clear();
                 self.release(&lost);
@@ -129,6 +132,7 @@ impl GroupConsumer {
                 }
                 Ok(Some(Turn::Lost(lost)))
             }
+            Event::Standbys(_) => Ok(None),
             Event::Failed(error) => Err(error),
         }
     }
@@ -225,6 +229,7 @@ impl GroupConsumer {
 
     fn release(&mut self, partitions: &[Owned]) {
         for owned in partitions {
+            self.note_release(owned);
             self.consumer.release(&owned.topic, owned.partition);
             self.processed.forget(&owned.topic, owned.partition);
             self.owned.remove(&owned.key());

@@ -177,6 +177,39 @@ impl Accumulator {
         }
     }
 
+    /// Takes the records out of `batch` and queues them as a complete batch.
+    pub(crate) fn append_batch(
+        &mut self,
+        now: Instant,
+        lane: Lane,
+        batch: &mut BatchBuilder,
+        outcome: &Arc<Outcome>,
+    ) -> Result<(), Refused> {
+        if batch.is_empty() {
+            return Err(Refused::Record(batch::Error::Empty { found: 0 }));
+        }
+        let buffered_bytes = batch.batch_bytes();
+        check_first(buffered_bytes, &self.gathering)?;
+        if self.buffered_bytes + buffered_bytes > self.gathering.buffer_bytes {
+            return Err(Refused::Full { completed: false });
+        }
+        self.buffered_bytes += buffered_bytes;
+        self.complete(lane);
+        self.queue(lane).complete.push_back(Gathered {
+            builder: std::mem::take(batch),
+            outcome: Arc::clone(outcome),
+            opened_at: now,
+            buffered_bytes,
+        });
+        Ok(())
+    }
+
+    /// Takes the lane's open batch if no other is before it.
+    pub(crate) fn take_only(&mut self, lane: Lane) -> Option<Gathered> {
+        let queue = self.queue(lane);
+        queue.open.take_if(|_| queue.complete.is_empty())
+    }
+
     /// Counts what the lane's open batch has grown by, and completes it when it is full.
     fn note(&mut self, lane: Lane, appended: Appended) -> Appended {
         let queue = &mut self.lanes[lane.topic][lane.partition as usize];

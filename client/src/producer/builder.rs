@@ -12,8 +12,8 @@ use super::core::{Core, Rules};
 use super::pipeline::Numbering;
 use super::task::Task;
 use super::{Producer, Running, Shared};
-use crate::Error;
 use crate::cluster::{Cluster, current_runtime};
+use crate::{Error, MemberHandle, TransactionOwner, TransactionalProducer, transaction};
 
 /// When a record counts as acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -52,6 +52,8 @@ pub struct ProducerBuilder {
     rules: Rules,
     compression: Compression,
     acks: Acks,
+    transaction_timeout: Duration,
+    override_owner: bool,
 }
 
 impl std::fmt::Debug for ProducerBuilder {
@@ -84,6 +86,8 @@ impl ProducerBuilder {
             rules,
             compression: Compression::None,
             acks: Acks::Quorum,
+            transaction_timeout: Duration::ZERO,
+            override_owner: false,
         }
     }
 
@@ -161,12 +165,64 @@ impl ProducerBuilder {
         self
     }
 
+    /// How long a transaction may stay open before the broker aborts it; 60 s unless set. If the
+    /// program dies and is not restarted, readers wait this long.
+    pub fn transaction_timeout(mut self, timeout: Duration) -> Self {
+        self.transaction_timeout = timeout.max(Duration::from_millis(1));
+        self
+    }
+
+    /// Also writes to topics with the config `owner`.
+    pub fn override_owner(mut self) -> Self {
+        self.override_owner = true;
+        self
+    }
+
+    /// Makes a producer that sends in transactions. It fences any earlier producer with the same
+    /// id and aborts its open transaction, so give each instance of a program its own stable id.
+    ///
+    /// # Errors
+    /// As [`ProducerBuilder::build`]; `INVALID_TRANSACTION_TIMEOUT`; the coordinator cannot be
+    /// reached.
+    pub async fn transactional(self, id: &str) -> Result<TransactionalProducer, Error> {
+        if id.is_empty() {
+            return Err(Error::config("transactional id", "must not be empty"));
+        }
+        self.build_for(TransactionOwner::Id(id.to_owned()), None)
+            .await
+    }
+
+    pub(crate) async fn build_for(
+        self,
+        owner: TransactionOwner,
+        member: Option<MemberHandle>,
+    ) -> Result<TransactionalProducer, Error> {
+        if self.rules.numbering == Numbering::Off {
+            return Err(Error::config(
+                "enable_idempotence",
+                "transactions require it",
+            ));
+        }
+        let settings = transaction::Settings {
+            owner,
+            timeout: self.transaction_timeout,
+            override_owner: self.override_owner,
+        };
+        let cluster = Arc::clone(&self.cluster);
+        let producer = self.start(Some(settings.owner.message()))?;
+        TransactionalProducer::start(cluster, producer, settings, member).await
+    }
+
     /// Makes the producer. Must be called inside a Tokio runtime, on which it runs.
     ///
     /// # Errors
     /// [`Error::Config`] naming the setting that is out of range, or contradicts another:
     /// idempotence requires acks=quorum and at most 16 batches in flight.
     pub fn build(self) -> Result<Producer, Error> {
+        self.start(None)
+    }
+
+    fn start(self, transaction: Option<v1::TransactionOwner>) -> Result<Producer, Error> {
         self.check()?;
         let runtime = current_runtime()?;
         let rules = Rules {
@@ -175,13 +231,15 @@ impl ProducerBuilder {
         };
         let core = Core::new(rules, Box::new(rand::random));
         let shared = Shared::new(core, &self.cluster.monitor);
-        let task = Task::new(
+        let mut task = Task::new(
             Arc::clone(&shared),
             Arc::clone(&self.cluster),
             self.compression,
             self.acks,
             &rules,
         );
+        task.transaction = transaction;
+        task.override_owner = self.override_owner;
         let task = AbortOnDropHandle::new(runtime.spawn(task.run()));
         let running = Arc::new(Running {
             shared: Arc::clone(&shared),

@@ -7,6 +7,7 @@
 
 mod sending;
 mod stalls;
+mod whole_batches;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -12,6 +12,8 @@ pub(super) struct Failures {
     batches: Vec<Failed>,
     /// All records that have ever failed, reported or not.
     pub(super) records: u64,
+    /// The first failure since the current transaction began, reported or not.
+    pub(super) first: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -27,6 +29,7 @@ impl Failures {
             self.prune();
         }
         self.records += u64::from(records);
+        self.first.get_or_insert_with(|| error.clone());
         self.batches.push(Failed {
             outcome: Arc::clone(outcome),
             records,

@@ -10,13 +10,14 @@ mod pipeline;
 mod plan;
 mod queue;
 mod task;
+mod transactional;
 
 use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use highwater_proto::batch::{Header, Headers, NewRecord};
+use highwater_proto::batch::{BatchBuilder, Header, Headers, NewRecord};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,6 +25,8 @@ pub use self::builder::{Acks, ProducerBuilder};
 use self::core::Core;
 pub(crate) use self::core::no_such_partition;
 pub use self::outcome::{Delivery, RecordMetadata};
+pub use self::partitioner::partition_of_key;
+pub(crate) use self::pipeline::Identity;
 use self::plan::{NotAppended, Resolutions};
 use self::queue::Queue;
 use crate::cluster::Cluster;
@@ -277,12 +280,42 @@ impl Producer {
                 appended = self
                     .shared
                     .queue
-                    .in_turn(self.append_when_it_fits(&record))
+                    .in_turn(self.when_it_fits(|| self.append(&record)))
                     .await;
             }
             match appended {
                 Ok(delivery) => return Ok(delivery),
                 Err(refusal) => self.overcome(refusal, record.topic).await?,
+            }
+        }
+    }
+
+    /// Sends a batch that the program has filled, without copying its records. The delivery
+    /// gives the offset of the first one. Waits while the buffer is full.
+    ///
+    /// # Errors
+    /// As [`Producer::send`]; the batch is empty.
+    pub async fn send_batch(
+        &self,
+        topic: &str,
+        partition: u32,
+        mut batch: BatchBuilder,
+    ) -> Result<Delivery, Error> {
+        let timestamp_ms = batch.first_timestamp_ms();
+        loop {
+            let append = || {
+                let outcome = self.shared.core().append_batch(
+                    Instant::now(),
+                    topic,
+                    partition,
+                    &mut batch,
+                )?;
+                self.shared.wake.notify_one();
+                Ok(Delivery::new(outcome, 0, timestamp_ms))
+            };
+            match self.shared.queue.in_turn(self.when_it_fits(append)).await {
+                Ok(delivery) => return Ok(delivery),
+                Err(refusal) => self.overcome(refusal, topic).await?,
             }
         }
     }
@@ -330,11 +363,14 @@ impl Producer {
         }
     }
 
-    async fn append_when_it_fits(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
+    async fn when_it_fits(
+        &self,
+        mut append: impl FnMut() -> Result<Delivery, NotAppended>,
+    ) -> Result<Delivery, NotAppended> {
         loop {
             // Made before the attempt, so that it hears of room that is freed meanwhile.
             let room = self.shared.room.notified();
-            match self.append(record) {
+            match append() {
                 Err(NotAppended::Full { .. }) => room.await,
                 appended => return appended,
             }

@@ -28,7 +28,11 @@ pub(crate) fn murmur2(bytes: &[u8]) -> u32 {
 ///
 /// # Panics
 /// When `partitions` is 0.
-pub(crate) fn partition_of_key(key: &[u8], partitions: u32) -> u32 {
+///
+/// # Panics
+/// If `partitions` is 0.
+#[must_use]
+pub fn partition_of_key(key: &[u8], partitions: u32) -> u32 {
     (murmur2(key) & 0x7fff_ffff) % partitions
 }
 

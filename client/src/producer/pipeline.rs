@@ -41,7 +41,21 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    fn stamp(self, sequence: Sequence) -> ProducerStamp {
+    /// Checks what a broker returned.
+    pub(crate) fn parse(id: i64, epoch: i32) -> Result<Self, Error> {
+        match i16::try_from(epoch) {
+            Ok(epoch) if id >= 0 && epoch >= 0 => Ok(Self {
+                id: ProducerId(id),
+                epoch: ProducerEpoch(epoch),
+            }),
+            _ => Err(Error::Api(ApiError::new(
+                Reason::UnknownServerError,
+                "the broker returned an invalid producer id",
+            ))),
+        }
+    }
+
+    pub(crate) fn stamp(self, sequence: Sequence) -> ProducerStamp {
         ProducerStamp {
             id: self.id,
             epoch: self.epoch,
@@ -162,6 +176,19 @@ impl Pipeline {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
+    }
+
+    /// Forgets the previous transaction.
+    pub(crate) fn reset(&mut self) {
+        *self = Self {
+            leader_epoch: self.leader_epoch,
+            ..Self::new(self.numbering)
+        };
+    }
+
+    /// Whether nothing was sent in this transaction.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.numbered == 0
     }
 
     pub(crate) fn failures(&self) -> u32 {

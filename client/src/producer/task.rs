@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use highwater_proto::batch::{self, BatchBuilder, Compression, Compressor};
-use highwater_proto::{ApiError, BrokerId, ProducerEpoch, ProducerId, Reason, v1};
+use highwater_proto::{ApiError, BrokerId, Reason, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
@@ -25,6 +25,7 @@ use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
 use crate::metadata::Metadata;
 use crate::monitor::{self, Alarm};
 use crate::retry::Backoff;
+use crate::transaction::{aborted, interrupted};
 use crate::watch::Watch;
 use crate::{Error, Problem, ProblemKind};
 
@@ -76,6 +77,9 @@ pub(super) struct Task {
     cluster: Arc<Cluster>,
     compressor: Compressor,
     acks: v1::Acks,
+    /// Set if all batches are transactional.
+    pub(super) transaction: Option<v1::TransactionOwner>,
+    pub(super) override_owner: bool,
     request_timeout: Duration,
     backoff: Backoff,
     connections: HashMap<BrokerId, Connection>,
@@ -101,6 +105,8 @@ impl Task {
             cluster,
             compressor: Compressor::new(compression),
             acks: acks.into(),
+            transaction: None,
+            override_owner: false,
             request_timeout: rules.request_timeout,
             backoff: rules.backoff,
             connections: HashMap::new(),
@@ -199,7 +205,14 @@ impl Task {
             let connection = &self.connections[&broker];
             connection.has_room().then_some(connection.id)
         };
-        core.poll(now, &metadata, &mut connect)
+        let mut plan = core.poll(now, &metadata, &mut connect);
+        // A transaction cannot continue under another identity.
+        if self.transaction.is_some() && std::mem::take(&mut plan.wants_identity) {
+            let lost = || interrupted("a partition lost its earlier records");
+            let cause = core.transaction_failure().map_or_else(lost, aborted);
+            plan.resolutions.extend(core.close(cause));
+        }
+        plan
     }
 
     fn open(&mut self, address: &str) -> Connection {
@@ -242,7 +255,7 @@ impl Task {
         let mut made = Vec::new();
         let mut requests = Requests::new(self.acks, self.request_timeout);
         for send in sends {
-            match encode(send.body, &mut self.compressor) {
+            match encode(send.body, &mut self.compressor, self.transaction.is_some()) {
                 Ok(encoded) => {
                     let payload = encoded.payload.clone();
                     let item = item(
@@ -269,7 +282,9 @@ impl Task {
             core.encoded(correlation, payload, builder);
         }
         drop(core);
-        for (connection, request) in requests.finished() {
+        for (connection, mut request) in requests.finished() {
+            request.transaction.clone_from(&self.transaction);
+            request.override_owner = self.override_owner;
             let of_id = |c: &&mut Connection| c.id == connection;
             if let Some(connection) = self.connections.values_mut().find(of_id) {
                 connection.outbox.push_back(request);
@@ -340,16 +355,7 @@ async fn init_producer_id(cluster: Arc<Cluster>, backoff: Backoff) -> Result<Ide
             }
         })
         .await?;
-    match i16::try_from(answer.producer_epoch) {
-        Ok(epoch) if answer.producer_id >= 0 && epoch >= 0 => Ok(Identity {
-            id: ProducerId(answer.producer_id),
-            epoch: ProducerEpoch(epoch),
-        }),
-        _ => Err(Error::Api(ApiError::new(
-            Reason::UnknownServerError,
-            "the broker returned an invalid producer id",
-        ))),
-    }
+    Identity::parse(answer.producer_id, answer.producer_epoch)
 }
 
 struct Encoded {
@@ -359,10 +365,19 @@ struct Encoded {
     builder: Option<BatchBuilder>,
 }
 
-fn encode(body: Body, compressor: &mut Compressor) -> Result<Encoded, batch::Error> {
+fn encode(
+    body: Body,
+    compressor: &mut Compressor,
+    is_transactional: bool,
+) -> Result<Encoded, batch::Error> {
     match body {
         Body::Gathered(mut builder, stamp) => Ok(Encoded {
-            payload: builder.finish_with(compressor, stamp)?,
+            payload: match stamp {
+                Some(stamp) if is_transactional => {
+                    builder.finish_transactional(compressor, stamp)?
+                }
+                _ => builder.finish_with(compressor, stamp)?,
+            },
             is_new: true,
             builder: Some(builder),
         }),

@@ -76,6 +76,12 @@ impl BatchBuilder {
         self.record_count
     }
 
+    /// The timestamp of the first record; meaningless while the builder is empty.
+    #[must_use]
+    pub fn first_timestamp_ms(&self) -> i64 {
+        self.base_timestamp_ms
+    }
+
     /// Whether nothing was appended since the last `finish`.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -31,6 +31,20 @@ impl Core {
         if fetched.next_offset > self.partitions[place].offset {
             self.move_on(place, fetched.next_offset, Content::Gap);
         }
+        if let Some(high_watermark) = fetched.at_end {
+            self.move_on(place, self.partitions[place].offset, |offset| {
+                Content::End {
+                    offset,
+                    has_open_transaction: offset < high_watermark,
+                }
+            });
+        }
+    }
+
+    /// Whether a partition is in a subscription, with no failure since its broker last answered.
+    pub(crate) fn is_connected(&self, place: usize) -> bool {
+        let partition = &self.partitions[place];
+        matches!(partition.state, State::Reading { .. }) && partition.failures == 0
     }
 
     fn take_up_batch(&mut self, place: usize, broker: BrokerId, next: Offset, bytes: Bytes) {
@@ -102,7 +116,7 @@ mod tests {
                     records => vec![batch(base_offset, records, 10)],
                 };
                 let next_offset = Offset(next_offset);
-                core.take_up(0, BrokerId(1), Fetched { batches, next_offset });
+                core.take_up(0, BrokerId(1), Fetched { batches, next_offset, at_end: None });
                 while let Some(item) = core.take(|_| true) {
                     let next = match item.content {
                         Content::Batch(batch) => {
@@ -110,7 +124,7 @@ mod tests {
                             BatchHeader::parse(&batch.bytes).unwrap().next_offset()
                         }
                         Content::Gap(next) => next,
-                        Content::Failure(error) => panic!("{error}"),
+                        other => panic!("{other:?}"),
                     };
                     prop_assert!(next > position);
                     position = next;

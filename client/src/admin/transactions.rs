@@ -1,0 +1,178 @@
+//! Listing, describing and aborting transactions.
+
+use std::time::Duration;
+
+use highwater_proto::{TopicPartition, v1};
+use v1::transaction_owner::Owner;
+use v1::transactions_service_client::TransactionsServiceClient;
+
+use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::groups::ask_coordinator;
+use crate::line::Line;
+use crate::{Admin, Error, TransactionOwner};
+
+/// The state of an owner's current or last transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransactionState {
+    /// The producer has not begun a transaction.
+    Empty,
+    /// It has records and no decision yet.
+    Open,
+    /// The commit is decided, and the partitions are being told.
+    Committing,
+    /// The abort is decided, and the partitions are being told.
+    Aborting,
+    /// It is committed in all partitions.
+    Committed,
+    /// It is aborted in all partitions.
+    Aborted,
+}
+
+impl std::fmt::Display for TransactionState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Empty => "empty",
+            Self::Open => "open",
+            Self::Committing => "committing",
+            Self::Aborting => "aborting",
+            Self::Committed => "committed",
+            Self::Aborted => "aborted",
+        })
+    }
+}
+
+/// An owner's current or last transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionDescription {
+    /// Whose it is.
+    pub owner: TransactionOwner,
+    /// The owner's producer id.
+    pub producer_id: i64,
+    /// The owner's producer epoch.
+    pub producer_epoch: i32,
+    /// Its state.
+    pub state: TransactionState,
+    /// How long it may stay open.
+    pub timeout: Duration,
+    /// The time since it began; `None` if it is empty or complete.
+    pub age: Option<Duration>,
+    /// The partitions that it holds back.
+    pub partitions: Vec<TopicPartition>,
+    /// The broker that coordinates it.
+    pub coordinator: u32,
+}
+
+impl From<v1::DescribedTransaction> for TransactionDescription {
+    fn from(described: v1::DescribedTransaction) -> Self {
+        use v1::TransactionState as Wire;
+        let producer = described.producer.unwrap_or_default();
+        let partitions = described.partitions.iter().flat_map(|of| {
+            of.partitions.iter().map(|partition| TopicPartition {
+                topic: of.topic.as_str().into(),
+                partition: *partition,
+            })
+        });
+        Self {
+            state: match described.state() {
+                Wire::Unspecified | Wire::Empty => TransactionState::Empty,
+                Wire::Ongoing => TransactionState::Open,
+                Wire::PrepareCommit => TransactionState::Committing,
+                Wire::PrepareAbort => TransactionState::Aborting,
+                Wire::CompleteCommit => TransactionState::Committed,
+                Wire::CompleteAbort => TransactionState::Aborted,
+            },
+            owner: match described.owner.and_then(|owner| owner.owner) {
+                Some(Owner::Member(member)) => TransactionOwner::Member {
+                    group: member.group_id,
+                    member_id: member.member_id,
+                    lane: member.lane,
+                },
+                Some(Owner::TransactionalId(id)) => TransactionOwner::Id(id),
+                None => TransactionOwner::Id(String::new()),
+            },
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch,
+            timeout: Duration::from_millis(described.timeout_ms.into()),
+            age: described.age_ms.map(Duration::from_millis),
+            partitions: partitions.collect(),
+            coordinator: described.coordinator_broker_id,
+        }
+    }
+}
+
+fn client(line: Line) -> TransactionsServiceClient<Line> {
+    TransactionsServiceClient::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES)
+}
+
+impl Admin {
+    /// Lists the current or last transaction of every owner, sorted by owner.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete after the request timeout.
+    pub async fn transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
+        self.list_transactions(false).await
+    }
+
+    /// Lists the transactions that are not complete, and so hold back readers.
+    ///
+    /// # Errors
+    /// As [`Admin::transactions`].
+    pub async fn open_transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
+        self.list_transactions(true).await
+    }
+
+    async fn list_transactions(
+        &self,
+        open_only: bool,
+    ) -> Result<Vec<TransactionDescription>, Error> {
+        let listed = self.cluster.ask_all_coordinators(|line| async move {
+            let request = self
+                .cluster
+                .request(v1::ListTransactionsRequest { open_only });
+            let answer = client(line).list_transactions(request).await?;
+            Ok(answer.map(|answer| (answer.transactions, answer.elsewhere)))
+        });
+        let mut listed: Vec<TransactionDescription> =
+            listed.await?.into_iter().map(Into::into).collect();
+        listed.sort_by(|a, b| a.owner.cmp(&b.owner));
+        listed.dedup_by(|a, b| a.owner == b.owner);
+        Ok(listed)
+    }
+
+    /// Describes an owner's current or last transaction.
+    ///
+    /// # Errors
+    /// `TRANSACTIONAL_ID_NOT_FOUND`.
+    pub async fn transaction(
+        &self,
+        owner: &TransactionOwner,
+    ) -> Result<TransactionDescription, Error> {
+        let request = v1::DescribeTransactionRequest {
+            owner: Some(owner.message()),
+        };
+        let key = owner.coordinator_key();
+        let answer = ask_coordinator!(self, key, describe_transaction, request, Repeat::Safe)?;
+        Ok(answer.transaction.unwrap_or_default().into())
+    }
+
+    /// Aborts a transaction as its timeout would. Returns `false` if it is no longer open.
+    ///
+    /// # Errors
+    /// `TRANSACTIONAL_ID_NOT_FOUND`.
+    pub async fn abort_transaction(
+        &self,
+        transaction: &TransactionDescription,
+    ) -> Result<bool, Error> {
+        let request = v1::AbortTransactionRequest {
+            owner: Some(transaction.owner.message()),
+            producer: Some(v1::ProducerIdentity {
+                producer_id: transaction.producer_id,
+                producer_epoch: transaction.producer_epoch,
+            }),
+        };
+        let key = transaction.owner.coordinator_key();
+        Ok(ask_coordinator!(self, key, abort_transaction, request, Repeat::Unsafe)?.aborted)
+    }
+}

@@ -1,0 +1,162 @@
+//! Committing what a member has read together with what it made of it.
+
+use std::sync::Arc;
+
+use highwater_proto::TopicPartition;
+
+use super::membership::{Owned, is_removal};
+use super::{GroupConsumer, MemberHandle, Offsets};
+use crate::{Error, ProducerBuilder, Record, StartOffset, TransactionalProducer};
+
+/// The state of [`GroupConsumer::commit_and_produce`].
+#[derive(Debug, Default)]
+pub(super) struct ExactlyOnce {
+    /// Made at the first commit after each join.
+    pub(super) producer: Option<TransactionalProducer>,
+    /// A partition went away with records that were received and not committed. Its next owner
+    /// processes them again, so their results must not be committed here.
+    is_stale: bool,
+    /// A commit was started, and its outcome has not been seen.
+    is_in_doubt: bool,
+}
+
+impl GroupConsumer {
+    /// Produces `records` and commits all records received so far, in one transaction. Requires
+    /// [`GroupConsumerBuilder::exactly_once`](crate::GroupConsumerBuilder::exactly_once).
+    ///
+    /// ```no_run
+    /// # use highwater_client::{Client, Error, Record};
+    /// # async fn example(client: Client) -> Result<(), Error> {
+    /// let group = client.consumer().group("billing").topics(["orders"]);
+    /// let mut consumer = group.exactly_once().build().await?;
+    /// loop {
+    ///     let order = consumer.recv().await?;
+    ///     let invoice = format!("invoice for order {}", order.offset);
+    ///     consumer.commit_and_produce([Record::to("invoices").value(&invoice)]).await?;
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// Returns `true` once the transaction is committed, and `false` if a rebalance or a failover
+    /// interrupted it. In both cases, discard `records` and keep receiving: any input whose results
+    /// were not committed is delivered again, to this member or another.
+    ///
+    /// This takes one round trip if the group's coordinator leads the records' partitions. For
+    /// throughput, collect many records with [`GroupConsumer::try_recv`] for each call.
+    ///
+    /// # Errors
+    /// A record cannot be produced. Nothing is committed, and the call can be repeated with other
+    /// records. If the future is dropped before it completes, all later calls fail, because the
+    /// consumer cannot tell which input is committed: close it.
+    pub async fn commit_and_produce<'a>(
+        &mut self,
+        records: impl IntoIterator<Item = Record<'a>>,
+    ) -> Result<bool, Error> {
+        let state = self.exactly_once()?;
+        if state.is_in_doubt {
+            let problem = "an earlier call was cancelled; close the consumer and build a new one";
+            return Err(Error::config("commit_and_produce", problem));
+        }
+        if std::mem::take(&mut state.is_stale) {
+            return self.rewind().map(|()| false);
+        }
+        state.is_in_doubt = true;
+        let offsets = self.received();
+        let committed = self.transact(records.into_iter().collect(), &offsets).await;
+        self.exactly_once()?.is_in_doubt = false;
+        match committed {
+            Ok(()) => {
+                self.note_committed(&offsets);
+                for (owned, _) in &offsets {
+                    self.processed.forget(&owned.topic, owned.partition);
+                }
+                Ok(true)
+            }
+            // The producer stays fenced until the member has joined again.
+            Err(error) if is_removal(error.reason()) => {
+                self.shared.wants_heartbeat.notify_one();
+                self.rewind().map(|()| false)
+            }
+            Err(error)
+                if error.is_retriable() && error.reason().code() != tonic::Code::NotFound =>
+            {
+                tracing::warn!(%error, "the transaction failed; its input is read again");
+                self.rewind().map(|()| false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Notes that a partition is about to go away.
+    pub(super) fn note_release(&mut self, owned: &Owned) {
+        if let Some(state) = &mut self.exactly_once {
+            let first = self
+                .processed
+                .first_unprocessed(&owned.topic, owned.partition);
+            state.is_stale |= first.is_some();
+        }
+    }
+
+    fn exactly_once(&mut self) -> Result<&mut ExactlyOnce, Error> {
+        let problem = "build the consumer with `exactly_once()`";
+        self.exactly_once
+            .as_mut()
+            .ok_or_else(|| Error::config("commit_and_produce", problem))
+    }
+
+    /// The positions that differ from the committed offsets.
+    fn received(&self) -> Offsets {
+        let positions = self.owned.values().filter_map(|progress| {
+            let owned = &progress.owned;
+            let position = self.consumer.position(&owned.topic, owned.partition)?;
+            let is_pending = self
+                .processed
+                .first_unprocessed(&owned.topic, owned.partition);
+            let has_moved = is_pending.is_some() || progress.committed != Some(position);
+            has_moved.then(|| (owned.clone(), position))
+        });
+        positions.collect()
+    }
+
+    async fn transact(&mut self, records: Vec<Record<'_>>, offsets: &Offsets) -> Result<(), Error> {
+        let mut transaction = self.producer().await?.transaction().await?;
+        for record in records {
+            drop(transaction.send(record).await?);
+        }
+        let group = self.shared.membership().group().to_owned();
+        let offsets = offsets.iter().map(|(owned, offset)| crate::OffsetCommit {
+            partition: TopicPartition::from(owned),
+            offset: *offset,
+            metadata: self.shared.offset_note(owned),
+        });
+        transaction.commit_offsets(&group, offsets);
+        transaction.commit_in_one_request().await
+    }
+
+    async fn producer(&mut self) -> Result<TransactionalProducer, Error> {
+        if let Some(producer) = &self.exactly_once()?.producer {
+            return Ok(producer.clone());
+        }
+        let member = MemberHandle {
+            cluster: Arc::clone(&self.cluster),
+            shared: Arc::clone(&self.shared),
+        };
+        let producer = member
+            .lane(0, ProducerBuilder::new(Arc::clone(&self.cluster)))
+            .await?;
+        Ok(self.exactly_once()?.producer.insert(producer).clone())
+    }
+
+    /// Reads again what was received and is not committed.
+    fn rewind(&mut self) -> Result<(), Error> {
+        for progress in self.owned.values() {
+            let (topic, partition) = (&progress.owned.topic, progress.owned.partition);
+            if let Some(first) = self.processed.first_unprocessed(topic, partition) {
+                self.processed.forget(topic, partition);
+                self.consumer
+                    .seek(topic, partition, StartOffset::Offset(first))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,340 @@
+//! Transactions: records and offsets that are committed together or not at all.
+
+mod session;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_proto::batch::BatchBuilder;
+use highwater_proto::{ApiError, Offset, Reason, TopicPartition, v1};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use self::session::Session;
+use crate::cluster::Cluster;
+use crate::{Delivery, Error, MemberHandle, Producer, Record};
+
+/// Which records of transactions a consumer receives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// Only committed ones. Reading waits at the first record of an open transaction.
+    #[default]
+    Committed,
+    /// Also those of open and aborted transactions.
+    Uncommitted,
+}
+
+impl From<Isolation> for v1::Isolation {
+    fn from(isolation: Isolation) -> Self {
+        match isolation {
+            Isolation::Committed => Self::Committed,
+            Isolation::Uncommitted => Self::Uncommitted,
+        }
+    }
+}
+
+/// Whom a transaction belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TransactionOwner {
+    /// The producer with this transactional id.
+    Id(String),
+    /// A member of a consumer group.
+    Member {
+        /// The group.
+        group: String,
+        /// The member.
+        member_id: String,
+        /// Which of the member's producers; see [`MemberHandle::lane`].
+        lane: u32,
+    },
+}
+
+impl TransactionOwner {
+    /// The name by which the owner's coordinator is found.
+    pub(crate) fn coordinator_key(&self) -> &str {
+        match self {
+            Self::Id(key) | Self::Member { group: key, .. } => key,
+        }
+    }
+
+    pub(crate) fn message(&self) -> v1::TransactionOwner {
+        use v1::transaction_owner::Owner;
+        let owner = match self.clone() {
+            Self::Id(id) => Owner::TransactionalId(id),
+            Self::Member {
+                group,
+                member_id,
+                lane,
+            } => Owner::Member(v1::MemberLane {
+                group_id: group,
+                member_id,
+                lane,
+            }),
+        };
+        v1::TransactionOwner { owner: Some(owner) }
+    }
+}
+
+/// Writes the transactional id, or `GROUP/MEMBER/LANE`.
+impl std::fmt::Display for TransactionOwner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Id(id) => f.write_str(id),
+            Self::Member {
+                group,
+                member_id,
+                lane,
+            } => write!(f, "{group}/{member_id}/{lane}"),
+        }
+    }
+}
+
+/// A group's offset in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetCommit {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset of the next record to read.
+    pub offset: Offset,
+    /// Any text to store with it.
+    pub metadata: String,
+}
+
+impl From<(TopicPartition, Offset)> for OffsetCommit {
+    fn from((partition, offset): (TopicPartition, Offset)) -> Self {
+        Self {
+            partition,
+            offset,
+            metadata: String::new(),
+        }
+    }
+}
+
+impl OffsetCommit {
+    pub(crate) fn into_message(self) -> v1::OffsetToCommit {
+        v1::OffsetToCommit {
+            partition: Some(crate::groups::named(
+                &self.partition.topic,
+                self.partition.partition,
+            )),
+            offset: self.offset.0,
+            leader_epoch: None,
+            metadata: self.metadata,
+        }
+    }
+}
+
+/// Sends records in transactions, one transaction at a time. Clones share the producer.
+///
+/// ```no_run
+/// # async fn example(client: highwater_client::Client) -> Result<(), highwater_client::Error> {
+/// use highwater_client::Record;
+///
+/// let producer = client.producer().transactional("teller-1").await?;
+/// let transaction = producer.transaction().await?;
+/// drop(transaction.send(Record::to("accounts").key("alice").value("-100")).await?);
+/// drop(transaction.send(Record::to("accounts").key("bob").value("+100")).await?);
+/// transaction.commit().await
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct TransactionalProducer {
+    session: Arc<Mutex<Session>>,
+    /// The member whose lane this is.
+    member: Option<MemberHandle>,
+}
+
+impl TransactionalProducer {
+    pub(crate) async fn start(
+        cluster: Arc<Cluster>,
+        producer: Producer,
+        settings: Settings,
+        member: Option<MemberHandle>,
+    ) -> Result<Self, Error> {
+        let session = Session::start(cluster, producer, settings).await?;
+        Ok(Self {
+            session: Arc::new(Mutex::new(session)),
+            member,
+        })
+    }
+
+    /// Begins a transaction, after waiting for the previous one to end. Brokers hear of it with its
+    /// first batch, and its timeout counts from then.
+    ///
+    /// # Errors
+    /// [`Error::Fenced`].
+    pub async fn transaction(&self) -> Result<Transaction, Error> {
+        let mut session = Arc::clone(&self.session).lock_owned().await;
+        session.begin().await?;
+        Ok(Transaction {
+            session: Some(session),
+            member: self.member.clone(),
+            offsets: None,
+            runtime: Handle::current(),
+        })
+    }
+}
+
+/// What a transactional producer tells its coordinator.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) owner: TransactionOwner,
+    /// Zero means the broker's default.
+    pub(crate) timeout: Duration,
+    pub(crate) override_owner: bool,
+}
+
+/// An open transaction of a [`TransactionalProducer`]. Dropping it aborts it.
+#[derive(Debug)]
+#[must_use = "a transaction is aborted unless it is committed"]
+pub struct Transaction {
+    /// Taken only by `drop`.
+    session: Option<OwnedMutexGuard<Session>>,
+    member: Option<MemberHandle>,
+    offsets: Option<(String, Vec<OffsetCommit>)>,
+    runtime: Handle,
+}
+
+impl Transaction {
+    /// Adds a record, as [`Producer::send`] does. There is no need to wait for the [`Delivery`]:
+    /// if the record fails, so does [`Transaction::commit`].
+    ///
+    /// # Errors
+    /// As [`Producer::send`]. The record is then not part of the transaction.
+    pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
+        self.session().producer().send(record).await
+    }
+
+    /// Adds a whole batch, as [`Producer::send_batch`] does.
+    ///
+    /// # Errors
+    /// As [`Transaction::send`].
+    pub async fn send_batch(
+        &self,
+        topic: &str,
+        partition: u32,
+        batch: BatchBuilder,
+    ) -> Result<Delivery, Error> {
+        self.session()
+            .producer()
+            .send_batch(topic, partition, batch)
+            .await
+    }
+
+    /// Sets the offsets that are committed with the transaction, replacing any set before. For a
+    /// [lane](MemberHandle::lane), `group` is the member's group. Otherwise it must have no
+    /// members, as for [`Admin::set_group_offsets`](crate::Admin::set_group_offsets).
+    pub fn commit_offsets(
+        &mut self,
+        group: &str,
+        offsets: impl IntoIterator<Item = impl Into<OffsetCommit>>,
+    ) {
+        let offsets: Vec<_> = offsets.into_iter().map(Into::into).collect();
+        self.offsets = (!offsets.is_empty()).then(|| (group.to_owned(), offsets));
+    }
+
+    /// Commits, and returns once all records and the decision are durable.
+    ///
+    /// While the coordinator is unavailable this keeps asking, so a lost response never leaves the
+    /// outcome open. If the future is dropped, the transaction either commits or aborts as a whole.
+    ///
+    /// # Errors
+    /// [`Error::Aborted`]: nothing is committed, and the producer can begin the next transaction.
+    /// [`Error::Fenced`]: the producer cannot continue.
+    pub async fn commit(self) -> Result<(), Error> {
+        self.commit_with(Vec::new()).await
+    }
+
+    /// Commits, sending the last batches in the same request where the coordinator's broker leads
+    /// their partitions. The price is an abort if one of them has just moved.
+    pub(crate) async fn commit_in_one_request(self) -> Result<(), Error> {
+        let items = self.session().take_local_batches()?;
+        self.commit_with(items).await
+    }
+
+    async fn commit_with(mut self, items: Vec<v1::ProduceItem>) -> Result<(), Error> {
+        let flushed = self.session().producer().flush_transaction().await;
+        match flushed.and_then(|()| self.offsets_request()) {
+            Ok(offsets) => self.session_mut().commit(offsets, items).await,
+            Err(cause) => {
+                self.abort().await?;
+                Err(aborted(cause))
+            }
+        }
+    }
+
+    /// Aborts, and returns once that is durable.
+    ///
+    /// # Errors
+    /// [`Error::Fenced`]. The transaction is aborted in that case too.
+    pub async fn abort(mut self) -> Result<(), Error> {
+        self.session_mut().finish().await
+    }
+
+    fn offsets_request(&mut self) -> Result<Option<v1::CommitOffsetsRequest>, Error> {
+        let Some((group_id, offsets)) = self.offsets.take() else {
+            return Ok(None);
+        };
+        let request = match (&self.member, self.session().owner()) {
+            (Some(member), TransactionOwner::Member { member_id, .. }) => {
+                member.commit_request(member_id, offsets)?
+            }
+            _ => v1::CommitOffsetsRequest {
+                offsets: offsets
+                    .into_iter()
+                    .map(OffsetCommit::into_message)
+                    .collect(),
+                ..Default::default()
+            },
+        };
+        Ok(Some(v1::CommitOffsetsRequest {
+            group_id,
+            ..request
+        }))
+    }
+
+    fn session(&self) -> &Session {
+        self.session.as_ref().expect("only `drop` takes it")
+    }
+
+    fn session_mut(&mut self) -> &mut Session {
+        self.session.as_mut().expect("only `drop` takes it")
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        let Some(mut session) = self.session.take_if(|session| session.is_open()) else {
+            return;
+        };
+        // If this gives up, the next transaction or the coordinator's timeout does the rest.
+        self.runtime.spawn(async move {
+            let finished = tokio::time::timeout(session.request_timeout(), session.finish()).await;
+            tracing::debug!(?finished, "ended a dropped transaction");
+        });
+    }
+}
+
+/// The error of a transaction that was aborted because of `cause`.
+pub(crate) fn aborted(cause: Error) -> Error {
+    match cause {
+        Error::Aborted(_) | Error::Fenced(_) => cause,
+        // If another producer has taken over, the abort reports that.
+        _ if is_epoch_over(cause.reason()) => interrupted("it timed out, or an operator ended it"),
+        _ => Error::Aborted(Arc::new(cause)),
+    }
+}
+
+/// The error of a transaction that cannot commit, but can succeed when it is run again.
+pub(crate) fn interrupted(problem: &str) -> Error {
+    Error::Aborted(Arc::new(
+        ApiError::new(Reason::TransactionAbortable, problem).into(),
+    ))
+}
+
+fn is_epoch_over(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::ProducerFenced | Reason::InvalidProducerEpoch | Reason::InvalidProducerIdMapping
+    )
+}
