@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
+
+use highwater_access::QuotaEntity;
 
 /// Topics that are remembered of a connection in each direction.
 const MAX_TOPICS: usize = 16;
@@ -40,8 +42,20 @@ pub(crate) struct Client {
     pub(crate) inbound: Traffic,
     /// From the broker to the client.
     pub(crate) outbound: Traffic,
+    pub(crate) quotas: QuotaState,
     name: OnceLock<String>,
     connected_at: Instant,
+}
+
+/// What quotas need to know of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct QuotaState {
+    /// Whether it was counted as a new connection.
+    pub(crate) is_counted: AtomicBool,
+    /// The entities among whose open connections it counts.
+    pub(crate) counted_for: Mutex<Vec<Arc<QuotaEntity>>>,
+    /// The age until which it is not read; 0 if it was never muted.
+    muted_until_ms: AtomicU64,
 }
 
 /// One direction of a connection.
@@ -69,6 +83,7 @@ impl Clients {
             protocol,
             inbound: Traffic::default(),
             outbound: Traffic::default(),
+            quotas: QuotaState::default(),
             name: OnceLock::new(),
             connected_at: Instant::now(),
         });
@@ -100,6 +115,25 @@ impl Client {
     /// What the client calls itself; empty until it has said so.
     pub(crate) fn name(&self) -> &str {
         self.name.get().map_or("", String::as_str)
+    }
+
+    /// Asks that no request be read for `delay`.
+    pub(crate) fn mute(&self, delay: Duration) {
+        let until_ms = (self.age() + delay)
+            .as_millis()
+            .try_into()
+            .unwrap_or(u64::MAX);
+        self.quotas
+            .muted_until_ms
+            .fetch_max(until_ms, Ordering::Relaxed);
+    }
+
+    /// How much longer no request is to be read.
+    pub(crate) fn muted_for(&self) -> Option<Duration> {
+        match self.quotas.muted_until_ms.load(Ordering::Relaxed) {
+            0 => None,
+            until_ms => Duration::from_millis(until_ms).checked_sub(self.age()),
+        }
     }
 
     /// How long the connection has been open.
@@ -136,7 +170,8 @@ impl Drop for Listing {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Locks a mutex whose data stays valid if a holder panics.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -128,6 +128,7 @@ macro_rules! plain {
 
 plain!(
     bool,
+    Bytes,
     u32,
     u64,
     String,

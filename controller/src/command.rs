@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
+use highwater_access::{Actor, Change, Rule};
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_topic::config_keys::Overrides;
@@ -68,6 +70,15 @@ pub enum Command {
     GrantProducerIds {
         /// The broker.
         broker: BrokerId,
+    },
+    /// Change users, access rules or quotas.
+    AlterPolicy {
+        /// The change.
+        change: Box<Change>,
+        /// Who asks for it.
+        by: Actor,
+        /// Random bytes, which become the mask key if this creates the first user.
+        mask_key: Bytes,
     },
     /// Give partitions other replicas.
     MoveReplicas(MoveReplicas),
@@ -417,4 +428,11 @@ pub enum Response {
     },
     /// These changes of replicas begin, or are undone, or would be where that was only checked.
     Moves(Vec<PlannedMove>),
+    /// Users, access rules and quotas are as requested.
+    PolicyAltered {
+        /// Rules that ended.
+        removed_rules: Vec<Rule>,
+        /// New rules.
+        added_rules: Vec<Rule>,
+    },
 }

@@ -1,6 +1,7 @@
 //! The bytes of what the image is made of, as events, snapshots and commands hold them. Lists are
 //! sorted, so that equal values give equal bytes.
 
+mod policy;
 mod removal;
 
 use std::sync::Arc;

@@ -258,6 +258,9 @@ pub enum Error {
         /// The config.
         name: String,
     },
+    /// A change of users, access rules or quotas is refused.
+    #[error(transparent)]
+    Policy(#[from] highwater_access::Error),
     /// Every producer id was given out.
     #[error("producer ids are exhausted")]
     ProducerIdsExhausted,
@@ -309,6 +312,7 @@ impl Error {
             | Self::UnknownFeatureLevel { .. }
             | Self::Config(ConfigError::Unsupported { .. }) => Reason::Unsupported,
             Self::Config(_) | Self::MinInsyncReplicas { .. } => Reason::InvalidConfig,
+            Self::Policy(error) => error.reason(),
             Self::Refused(refusal) => refusal.reason(Reason::NotController, Reason::NotController),
         }
     }

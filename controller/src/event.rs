@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_access::{Actor, Delta};
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
@@ -12,7 +13,7 @@ use uuid::Uuid;
 use wire::controller_event::Event as WireEvent;
 
 use super::codec::variants;
-use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
+use super::feature::{FIRST_FEATURE_LEVEL, Feature, is_known_version};
 use super::image::{Broker, BrokerState, Topic};
 use super::partition::{Partition, Recovery, ReplicaAssignment};
 
@@ -95,6 +96,8 @@ pub(super) enum Event {
     BrokerSetBack { broker: BrokerId },
     /// The cluster goes on as another one: the controller's majority was lost for good.
     ClusterSucceeded { cluster_id: Uuid },
+    /// Users, access rules or quotas changed.
+    PolicyChanged { delta: Box<Delta>, by: Actor },
 }
 
 impl Event {
@@ -107,6 +110,7 @@ impl Event {
     fn version(&self) -> u32 {
         match self {
             Self::FeatureLevelSet { level } => *level,
+            Self::PolicyChanged { .. } => Feature::Security.level(),
             _ => FIRST_FEATURE_LEVEL,
         }
     }
@@ -188,6 +192,7 @@ variants! {
         BrokerRemoved { broker: broker_id } as BrokerRemoved;
         BrokerSetBack { broker: broker_id } as BrokerSetBack;
         ClusterSucceeded { cluster_id: cluster_id } as ClusterSucceeded;
+        PolicyChanged { delta: delta, by: by } as PolicyChanged;
     }
 }
 

@@ -11,6 +11,7 @@ mod recovery;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_access::Policy;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
@@ -156,6 +157,7 @@ pub struct ClusterImage {
     removed: Arc<BTreeMap<ReplicaId, RemovedReplica>>,
     reassigned: Arc<BTreeSet<(TopicId, PartitionIndex)>>,
     retired: Arc<BTreeMap<Uuid, BrokerId>>,
+    policy: Arc<Policy>,
 }
 
 impl Default for ClusterImage {
@@ -177,13 +179,14 @@ impl Default for ClusterImage {
             removed: Arc::default(),
             reassigned: Arc::default(),
             retired: Arc::default(),
+            policy: Arc::default(),
         }
     }
 }
 
 impl ClusterImage {
-    /// Grows with each change of brokers, topics, cluster id or feature level; equal versions are
-    /// equal metadata.
+    /// Grows with each change of brokers, topics, policy, cluster id or feature level; equal
+    /// versions are equal metadata.
     pub fn version(&self) -> u64 {
         self.metadata_version.0
     }
@@ -208,6 +211,11 @@ impl ClusterImage {
     pub fn expected_brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.brokers()
             .filter(|broker| broker.state != BrokerState::Replaceable)
+    }
+
+    /// Users, access rules and quotas. Images share the policy until it changes.
+    pub fn policy(&self) -> &Arc<Policy> {
+        &self.policy
     }
 
     /// The brokers, by id.
@@ -377,6 +385,7 @@ impl ClusterImage {
             Event::BrokerRemoved { broker } => self.remove_broker(*broker)?,
             Event::BrokerSetBack { broker } => self.set_back_broker(*broker)?,
             Event::ClusterSucceeded { cluster_id } => self.change_cluster_id(*cluster_id)?,
+            Event::PolicyChanged { delta, .. } => Arc::make_mut(&mut self.policy).apply(delta),
         }
         Ok(())
     }
@@ -542,6 +551,7 @@ impl ClusterImage {
             removed: Arc::new(parts.removed),
             reassigned: Arc::new(reassigned),
             retired: Arc::new(parts.retired),
+            policy: Arc::new(parts.policy),
         })
     }
 }
@@ -557,6 +567,7 @@ pub(super) struct Parts {
     pub(super) deleted: Vec<DeletedTopic>,
     pub(super) removed: BTreeMap<ReplicaId, RemovedReplica>,
     pub(super) retired: BTreeMap<Uuid, BrokerId>,
+    pub(super) policy: Policy,
 }
 
 fn no_topic(id: TopicId) -> String {

@@ -8,8 +8,6 @@
 //!
 //! Everything random (topic ids) and every time comes in with the command. Ids of groups, replicas
 //! and producers are counted and never used again, also not after what they named is deleted.
-//!
-//! Left out so far: access rules, quotas.
 
 mod codec;
 mod command;

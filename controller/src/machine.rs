@@ -5,6 +5,7 @@ mod brokers;
 mod cancelling;
 mod features;
 mod moves;
+mod policy;
 mod recovery;
 
 use std::collections::VecDeque;
@@ -162,6 +163,11 @@ impl ControllerMachine {
                 validate_only,
             } => self.allow_replacement(broker, &avoid, validate_only),
             Command::ContinueMoves { avoid } => Ok(self.continue_moves(&avoid)),
+            Command::AlterPolicy {
+                change,
+                by,
+                mask_key,
+            } => self.alter_policy(&change, by, &mask_key),
             Command::RemoveBroker { broker } => self.remove_broker(broker),
         }
     }

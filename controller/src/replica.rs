@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use highwater_access::Policy;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
@@ -44,6 +45,11 @@ impl ClusterView {
     /// The newest image.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.image.load_full()
+    }
+
+    /// Reads the newest policy without touching a shared reference count, for hot paths.
+    pub fn with_policy<T>(&self, read: impl FnOnce(&Arc<Policy>) -> T) -> T {
+        read(self.image.load().policy())
     }
 
     /// The images from now on; who is slow sees only the newest.

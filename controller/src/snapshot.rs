@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_access::wire::Wire;
+use highwater_access::{Delta, Policy};
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{BrokerId, ProducerId};
@@ -46,6 +48,9 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
         next_producer_id: image.next.producer.0,
         removed_replicas: image.removed_replicas().map(encode_removed).collect(),
         retired_directories: image.retired().map(encode_retired).collect(),
+        policy: Some(image.policy().snapshot())
+            .filter(|all| !all.is_empty())
+            .encode(),
     };
     snapshot.encode_to_vec().into()
 }
@@ -80,7 +85,11 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
                 .collect(),
         })
     };
+    let mut policy = Policy::default();
+    let stored = Delta::decode(snapshot.policy.unwrap_or_default());
+    policy.apply(&stored.map_err(|error| error.to_string())?);
     ClusterImage::from_parts(Parts {
+        policy,
         metadata_version: RaftIndex(snapshot.metadata_version),
         cluster_id,
         feature_level: snapshot.feature_level,

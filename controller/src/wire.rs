@@ -137,6 +137,7 @@ variants! {
         } as AllowReplacementCommand;
         ContinueMoves { ; without avoid } as ContinueMovesCommand;
         RemoveBroker { broker: broker_id } as RemoveBrokerCommand;
+        AlterPolicy { change: change, by: by, mask_key: mask_key } as AlterPolicyCommand;
         !Found;
         !ChangeClusterId;
     }
@@ -155,6 +156,10 @@ variants! {
         TopicDeleted { topic_id: topic_id } as TopicDeletedResult;
         ProducerIds { first: first_producer_id, count: count } as ProducerIdsResult;
         Moves(planned);
+        PolicyAltered {
+            removed_rules: removed_rules,
+            added_rules: added_rules
+        } as PolicyAlteredResult;
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_access::Scope;
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::TopicIdPartition;
 
@@ -119,6 +120,8 @@ pub struct Heartbeat {
     pub session_timeout_ms: u32,
     /// What it wants to read; `None`: the same as before.
     pub subscription: Option<Subscription>,
+    /// The topics that access rules let it read; `None`: all.
+    pub readable: Option<Arc<Scope>>,
     /// How it wants partitions to be shared out.
     pub assignor: Option<Assignor>,
     /// Its stages; taken together with `subscription`.

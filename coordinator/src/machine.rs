@@ -24,7 +24,7 @@ use super::member::MemberRecord;
 use super::offsets::Offsets;
 use super::snapshot::{self, BadSnapshot};
 use super::state::State;
-use super::{commit, dialect, heartbeat, view, wire};
+use super::{commit, dialect, heartbeat, subscription, view, wire};
 
 /// Groups whose change one entry holds at most, where all groups are looked at: entries stay small
 /// enough to replicate fast.
@@ -298,6 +298,7 @@ impl CoordinatorMachine {
         }
         let mut update = GroupUpdate::new(&heartbeat.group, group);
         dialect::complete(update.group(), &mut heartbeat)?;
+        subscription::restrict(update.group(), &mut heartbeat);
         let response = heartbeat::decide(&mut update, &heartbeat, &self.limits, now.0)?;
         let decision = self.propose(update.into_events(), response);
         if heartbeat.presence == HeartbeatKind::Join || !heartbeat.tasks.stages.is_empty() {

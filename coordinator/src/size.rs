@@ -81,6 +81,10 @@ fn of_member(member: &Member) -> usize {
     let option = |value: Option<&str>| text(value.unwrap_or_default());
     let names = member.subscription.names.iter();
     let names: usize = names.map(|name| text(name)).sum();
+    let readable = member.subscription.readable.as_ref().map_or(0, |scope| {
+        let patterns = scope.allowed.iter().chain(&scope.denied);
+        patterns.fold(SMALL, |bytes, one| bytes + 2 * SMALL + text(&one.name))
+    });
     let assignor = option(member.assignor.map(|assignor| assignor.name()));
     SMALL
         + text(&member.id)
@@ -90,6 +94,7 @@ fn of_member(member: &Member) -> usize {
         + text(&member.client_host)
         + 2 * SMALL
         + names
+        + readable
         + option(member.subscription.regex.as_deref())
         + assignor
         + member.topics.len() * TOPIC_ID

@@ -1,11 +1,15 @@
 //! What a member wants to read, and which topics that is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use highwater_access::Scope;
 use highwater_proto::TopicId;
 use regex::{Regex, RegexBuilder};
 
 use super::catalog::Catalog;
+use super::command::{Heartbeat, HeartbeatKind};
+use super::group::Group;
 
 /// Bytes that a compiled expression may take. An expression that a person writes takes a few KiB;
 /// repetitions inside repetitions grow without end.
@@ -18,6 +22,8 @@ pub struct Subscription {
     pub names: BTreeSet<String>,
     /// An expression, which compiles.
     pub regex: Option<String>,
+    /// The topics that the expression may find; `None`: all. The coordinator sets it.
+    pub readable: Option<Arc<Scope>>,
 }
 
 impl Subscription {
@@ -40,6 +46,22 @@ impl Subscription {
             }
             error => error.to_string(),
         })
+    }
+}
+
+/// Limits a member's expression to the topics that it may read. A change of these counts as a new
+/// subscription, also when the heartbeat brings none.
+pub(super) fn restrict(group: &Group, heartbeat: &mut Heartbeat) {
+    if let (None, HeartbeatKind::Stay(_)) = (&heartbeat.subscription, heartbeat.presence)
+        && let Some(record) = group.record(&heartbeat.member)
+        && record.member.subscription.regex.is_some()
+        && record.member.subscription.readable != heartbeat.readable
+    {
+        heartbeat.subscription = Some(record.member.subscription.clone());
+        heartbeat.assignor = record.member.assignor;
+    }
+    if let Some(wanted) = &mut heartbeat.subscription {
+        wanted.readable = wanted.regex.as_ref().and(heartbeat.readable.clone());
     }
 }
 
@@ -80,7 +102,11 @@ impl<'a> Resolver<'a> {
                 let names = catalog.names().filter(|(name, _)| regex.is_match(name));
                 names.map(|(_, id)| id).collect()
             });
-            topics.extend(matching.iter().copied());
+            let is_readable = |id: &TopicId| {
+                let named = subscription.readable.as_ref().zip(catalog.topic(*id));
+                named.is_none_or(|(readable, topic)| readable.contains(&topic.name))
+            };
+            topics.extend(matching.iter().copied().filter(is_readable));
         }
         topics
     }
@@ -111,6 +137,7 @@ mod tests {
 
     fn topics(names: &[&str], regex: Option<&str>) -> Vec<TopicId> {
         let subscription = Subscription {
+            readable: None,
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             regex: regex.map(str::to_owned),
         };
@@ -135,6 +162,7 @@ mod tests {
     fn expressions_that_cannot_be_used_are_refused() {
         for pattern in ["(", "(((a{100}){100}){100})", "(?=a)"] {
             let subscription = Subscription {
+                readable: None,
                 names: BTreeSet::new(),
                 regex: Some(pattern.to_owned()),
             };

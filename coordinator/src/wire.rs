@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_access::Scope;
+use highwater_access::wire::Wire as _;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use prost::Message;
@@ -172,6 +174,7 @@ pub(super) fn encode_member(member: &Member) -> wire::CoordinatedMember {
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         session_timeout_ms: member.session_timeout_ms,
         topic_names: member.subscription.names.iter().cloned().collect(),
+        readable: member.subscription.readable.as_deref().map(Scope::encode),
         topic_regex: text(&member.subscription.regex),
         assignor: member
             .assignor
@@ -189,6 +192,7 @@ pub(super) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, S
         let unknown = |()| format!("there is no assignor {name}");
         name.parse::<Assignor>().map_err(unknown)
     });
+    let readable = member.readable.map(Scope::decode).transpose();
     Ok(Member {
         id: member.member_id.into(),
         instance: text(member.instance_id).map(Arc::from),
@@ -198,6 +202,7 @@ pub(super) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, S
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         session_timeout_ms: member.session_timeout_ms,
         subscription: Subscription {
+            readable: readable.map_err(|error| error.to_string())?.map(Arc::new),
             names: member.topic_names.into_iter().collect(),
             regex: text(member.topic_regex),
         },
@@ -376,6 +381,7 @@ mod tests {
             rebalance_timeout_ms: 60_000,
             session_timeout_ms: 30_000,
             subscription: Subscription {
+                readable: None,
                 names: ["t".to_owned()].into(),
                 regex: Some("t.*".to_owned()),
             },

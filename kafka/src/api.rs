@@ -15,9 +15,15 @@ pub trait Request: Decode {
 }
 
 /// The answer to a [`Request`].
-pub trait Response: Encode {
+pub trait Response: Encode + Throttled {
     /// What was asked for.
     const API: ApiKey;
+}
+
+/// A message that may tell a client how long a quota makes it wait (KIP-219).
+pub trait Throttled {
+    /// Sets `throttle_time_ms`, if the message has that field in this version.
+    fn set_throttle_time(&mut self, _version: i16, _ms: i32) {}
 }
 
 macro_rules! apis {

@@ -57,7 +57,7 @@ mod record_batches;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-pub use api::{ApiKey, Request, Response};
+pub use api::{ApiKey, Request, Response, Throttled};
 #[cfg(any(test, feature = "client"))]
 pub use client::ClientRequest;
 pub use decode::{DecodeError, Problem};

@@ -112,6 +112,18 @@ macro_rules! default {
     };
 }
 
+/// The method of [`Throttled`](crate::Throttled) for a field of that name, and nothing for others.
+macro_rules! throttle_setter {
+    ($struct:ident.throttle_time_ms $rules:tt) => {
+        fn set_throttle_time(&mut self, version: i16, ms: i32) {
+            if field!($struct.throttle_time_ms $rules).is_in(version) {
+                self.throttle_time_ms = ms;
+            }
+        }
+    };
+    ($struct:ident.$other:ident $rules:tt) => {};
+}
+
 /// Structs that the broker decodes.
 macro_rules! requests {
     ($($table:tt)*) => { structs! { [all()] [any(test, feature = "client")] $($table)* } };
@@ -152,6 +164,10 @@ macro_rules! structs {
                     $( $tagged: default!($($tagged_default)?), )*
                 }
             }
+        }
+
+        impl $crate::Throttled for $name {
+            $( throttle_setter!($name.$field [$($($rules)*)?]); )*
         }
 
         #[cfg($decoded)]

@@ -39,6 +39,9 @@ pub mod internal {
 /// HTTP/2 GOAWAY or in an HTTP/1 answer.
 pub const TLS_ONLY: &str = "connections are taken with TLS only";
 
+/// The request header that names a client for quotas and listings. Without it, the user agent does.
+pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
+
 pub use codec::{SizedCodec, SizedEncoder};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
 pub use ids::{

@@ -100,6 +100,10 @@ reasons! {
         "The principal may not do this with the group."
     ClusterAuthorizationFailed "CLUSTER_AUTHORIZATION_FAILED" PermissionDenied No None
         "The principal may not do this with the cluster."
+    ResourceNotFound "RESOURCE_NOT_FOUND" NotFound No None
+        "There is no such user or credential."
+    DuplicateResource "DUPLICATE_RESOURCE" AlreadyExists No None
+        "A user of this name exists already."
 
     // Leaders.
     NotLeaderOrFollower "NOT_LEADER_OR_FOLLOWER" Unavailable Yes None

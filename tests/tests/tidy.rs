@@ -22,6 +22,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-testscript",
         ],
     ),
+    ("highwater-access", &["highwater-auth", "highwater-proto"]),
     ("highwater-topic", &["highwater-proto"]),
     (
         "highwater-partition",
@@ -35,6 +36,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-controller",
         &[
+            "highwater-access",
             "highwater-consensus",
             "highwater-proto",
             "highwater-storage",
@@ -44,6 +46,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-coordinator",
         &[
+            "highwater-access",
             "highwater-consensus",
             "highwater-kafka",
             "highwater-proto",
@@ -54,6 +57,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-broker",
         &[
+            "highwater-access",
             "highwater-auth",
             "highwater-kafka",
             "highwater-topic",
@@ -66,7 +70,10 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-testscript",
         ],
     ),
-    ("highwater-client", &["highwater-auth", "highwater-proto"]),
+    (
+        "highwater-client",
+        &["highwater-access", "highwater-auth", "highwater-proto"],
+    ),
     ("highwater-diagnosis", &["highwater-client"]),
     ("highwater-terminal", &[]),
     (
@@ -112,7 +119,6 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
 const MODULES: &[(&str, &[&str])] = &[
     ("audit", &[]),
     ("clients", &[]),
-    ("access", &[]),
     ("budget", &[]),
     ("open_files", &[]),
     ("config", &[]),
@@ -120,6 +126,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("health", &["tls"]),
     ("trusted_clock", &["health"]),
     ("metrics", &[]),
+    ("access", &["config", "controller", "metrics"]),
     ("net", &["config", "metrics", "tls"]),
     ("replica", &["controller", "coordinator", "partition"]),
     (
@@ -292,6 +299,7 @@ const PURE: &[&str] = &[
     "broker/src/peer/liveness.rs",
     "broker/src/peer/wire.rs",
     "topic/src/",
+    "access/src/",
     "broker/src/trusted_clock/",
     "client/src/producer/partitioner.rs",
     "client/src/producer/accumulator.rs",
@@ -386,11 +394,7 @@ const MAX_LINES_BEFORE_TESTS: usize = 700;
 const MAX_COLUMNS: usize = 100;
 
 /// Where `Principal::` may stand: a caller is who the gate says, and nobody else.
-const SAYS_WHO_CALLS: &[&str] = &[
-    "broker/src/access.rs",
-    "broker/src/net/gate.rs",
-    "broker/src/server/rights.rs",
-];
+const SAYS_WHO_CALLS: &[&str] = &["broker/src/net/gate.rs", "broker/src/server/rights.rs"];
 
 /// Licences that a dependency may offer.
 const LICENCES: &[&str] = &[

@@ -5,7 +5,10 @@
 //! item where a request has several. What other brokers ask comes in by another door, where their
 //! certificates count.
 
-use super::Permission::{self, Alter, Create, Delete, Describe, Read, Write};
+use super::Permission::{
+    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
+    Write,
+};
 
 /// What a caller needs for a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +41,30 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
         "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
         Open,
     ),
+    (
+        "/highwater.v1.AccessService/AlterQuota",
+        Cluster(AlterConfigs),
+    ),
+    ("/highwater.v1.AccessService/AlterRules", Cluster(Alter)),
+    ("/highwater.v1.AccessService/AlterUser", Cluster(Alter)),
+    (
+        "/highwater.v1.AccessService/DescribeQuotas",
+        Cluster(DescribeConfigs),
+    ),
+    (
+        "/highwater.v1.AccessService/DescribeRules",
+        Cluster(Describe),
+    ),
+    (
+        "/highwater.v1.AccessService/DescribeUsers",
+        Cluster(Describe),
+    ),
+    (
+        "/highwater.v1.AccessService/ExplainAccess",
+        Cluster(Describe),
+    ),
     ("/highwater.v1.AdminService/AddPartitions", Topic(Alter)),
-    ("/highwater.v1.AdminService/AlterTopic", Topic(Alter)),
+    ("/highwater.v1.AdminService/AlterTopic", Topic(AlterConfigs)),
     ("/highwater.v1.AdminService/CreateTopic", Topic(Create)),
     ("/highwater.v1.AdminService/DeleteTopic", Topic(Delete)),
     ("/highwater.v1.AdminService/DescribeTopic", Topic(Describe)),
@@ -101,7 +126,7 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
     ),
     (
         "/highwater.v1.ProduceService/InitProducerId",
-        Cluster(Write),
+        Cluster(IdempotentWrite),
     ),
     ("/highwater.v1.ProduceService/Produce", Topic(Write)),
     ("/highwater.v1.ProduceService/ProduceStream", Topic(Write)),

@@ -7,6 +7,7 @@
 
 mod features;
 mod leadership;
+mod propagation;
 mod traces;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason, never_left};
 use tokio::time::Instant;
+use tracing::debug;
 use uuid::Uuid;
 use wire::controller_service_client::ControllerServiceClient;
 
@@ -33,6 +35,8 @@ const COMMAND_BYTES: usize = 512;
 /// Wait before the controller is looked for again. A change of this broker's role in the group ends
 /// it.
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
+/// How long a description waits for the controller before it goes by what this broker knows.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// Sends commands to the active controller.
 #[derive(Clone)]
@@ -140,6 +144,14 @@ impl ControllerClient {
         });
         let limit = self.timeout.min(left) / 4 * 3;
         self.with_timeout(limit).read_barrier().await
+    }
+
+    /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
+    /// what it wrote through another broker. Without a controller, reads go on with what is known.
+    pub(crate) async fn catch_up(&self) {
+        if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
+            debug!(%error, "answering from metadata that may be stale");
+        }
     }
 
     /// Carries out `command` if this broker is the active controller.

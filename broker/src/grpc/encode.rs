@@ -68,6 +68,7 @@ impl From<ClusterMetadata> for v1::ClusterMetadata {
             topics: cluster.topics.into_iter().map(Into::into).collect(),
             version: cluster.version,
             image_version: cluster.image_version,
+            unauthorized_topics: cluster.unauthorized_topics,
         }
     }
 }

@@ -80,6 +80,7 @@ fn task_report(request: &v1::HeartbeatRequest) -> ops::TaskReport {
 fn subscription(wanted: &v1::Subscription) -> Subscription {
     let regex = &wanted.topic_regex;
     Subscription {
+        readable: None,
         names: wanted.topics.iter().cloned().collect(),
         regex: (!regex.is_empty()).then(|| regex.clone()),
     }

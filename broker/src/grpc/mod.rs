@@ -3,6 +3,7 @@
 //! A method decodes its request, calls one operation, and encodes the answer. What may be asked,
 //! and by whom, is said there.
 
+mod access;
 mod admin;
 mod clock;
 mod cluster;
@@ -20,6 +21,7 @@ mod recovery;
 mod slow_log;
 mod subscribe;
 
+pub(crate) use access::Access;
 pub(crate) use admin::Admin;
 pub(crate) use clock::Clock;
 pub(crate) use cluster::Cluster;

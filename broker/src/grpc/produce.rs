@@ -15,7 +15,7 @@ use v1::produce_service_server::ProduceService;
 
 use super::decode::{caller, invalid, partition};
 use super::produce_stream::ProduceStream;
-use crate::access::Caller;
+use crate::access::{Caller, QuotaKind};
 use crate::config::ProduceConfig;
 use crate::net::MessageCharges;
 use crate::ops::{Acks, Appended, Appender, Lanes, Outcome, Writable, within};
@@ -92,13 +92,15 @@ impl ProduceService for Produce {
     }
 }
 
-/// The partition that an item names, if the caller may write to it.
+/// The partition that an item names, if the caller may write to it. The item counts against the
+/// caller's quota.
 pub(super) fn open(
     appender: &Appender,
     caller: &Caller,
     item: Option<&v1::ProduceItem>,
 ) -> Result<Writable, ApiError> {
     let item = item.ok_or_else(|| invalid("the item is missing: name partition and payload"))?;
+    caller.charge(QuotaKind::Produce, payload_bytes(item));
     appender.open(caller, partition(item.partition.as_ref())?)
 }
 

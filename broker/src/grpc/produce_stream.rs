@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::time::{Instant, Sleep};
 use tokio_stream::Stream;
@@ -23,7 +24,7 @@ use tonic::{Status, Streaming};
 use self::requests::{Arrived, Requests};
 use super::in_flight::{Entry, InFlight};
 use super::produce;
-use crate::access::Caller;
+use crate::access::{Caller, QuotaKind};
 use crate::api_error;
 use crate::budget::Charge;
 use crate::net::{MessageCharges, explain};
@@ -54,6 +55,8 @@ pub(crate) struct ProduceStream {
     partitions: HashMap<GroupId, Written>,
     outcomes: Arc<OutcomeQueue>,
     lanes: Lanes,
+    /// No request is read before this ends, because the caller has exceeded its quota.
+    pause: Option<BoxFuture<'static, ()>>,
     timer: Pin<Box<Sleep>>,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Set when no more requests are read: how the stream ends once all is answered.
@@ -77,6 +80,7 @@ impl ProduceStream {
             partitions: HashMap::new(),
             outcomes: Arc::default(),
             lanes: Lanes::default(),
+            pause: None,
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             stop,
             end: None,
@@ -133,7 +137,9 @@ impl ProduceStream {
     /// Reads what has arrived. Whether there may be more to read at once.
     fn read(&mut self, cx: &mut TaskContext<'_>) -> bool {
         for _ in 0..MESSAGES_PER_POLL {
-            if !self.may_read() {
+            self.pause
+                .take_if(|pause| pause.as_mut().poll(cx).is_ready());
+            if self.pause.is_some() || !self.may_read() {
                 return false;
             }
             match self.requests.poll_next(cx) {
@@ -172,6 +178,7 @@ impl ProduceStream {
         for item in message.items {
             self.append(item, terms.acks, deadline, charge);
         }
+        self.pause = self.caller.pause(QuotaKind::Produce);
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use v1::subscribe_request::Request as Asked;
 
 use super::decode::invalid;
 use super::fetch::{count_errors, data, form, name, open, with_marks};
-use crate::access::Caller;
+use crate::access::{Caller, QuotaKind};
 use crate::api_error;
 use crate::net::{AnswerCharges, explain};
 use crate::ops::{Form, Found, PartitionReader, Reader, Room, Watch};
@@ -105,6 +105,10 @@ impl Subscription {
 
     /// The next message; `None` when the client has ended the subscription.
     async fn next(&mut self) -> Result<Option<v1::SubscribeResponse>, ApiError> {
+        if let Some(pause) = self.caller.pause(QuotaKind::Consume) {
+            let paused = self.reader.stop.run_until_cancelled(pause).await;
+            paused.ok_or_else(api_error::shutting_down)?;
+        }
         loop {
             self.take_requests()?;
             if let Step::Push(message) = self.look().await? {
@@ -234,6 +238,7 @@ impl Subscription {
             return Ok(Step::Wait);
         };
         let most = u64::from(self.reader.config.fetch.push_bytes)
+            .min(self.caller.fetch_allowance().max(1))
             .min(u64::try_from(self.credit).unwrap_or(0));
         let mut partitions = std::mem::take(&mut assignment.refused);
         let mut ended = Vec::new();
@@ -275,6 +280,7 @@ impl Subscription {
         let assignment_id = assignment.id;
         self.reader.metrics.records.fetched(offsets, used);
         count_errors(&self.reader, "Subscribe", &partitions);
+        self.caller.charge(QuotaKind::Consume, used);
         self.pay(used).await?;
         Ok(Step::Push(v1::SubscribeResponse {
             assignment_id,

@@ -8,7 +8,7 @@ use highwater_proto::ApiError;
 use tracing::debug;
 
 use super::codes;
-use crate::access::{Caller, Permission, Resource};
+use crate::access::{Caller, Resource};
 use crate::metrics::Metrics;
 
 /// One request of a client.
@@ -45,19 +45,11 @@ impl Call {
 
     /// What the caller may do with a resource, as the bit set of KIP-430, if the request asks.
     pub(super) fn authorized_operations(&self, is_asked: bool, resource: Resource<'_>) -> i32 {
-        use Permission::{Alter, Create, Delete, Describe, Read, Write};
         if !is_asked {
             return i32::MIN;
         }
-        // 9 is CLUSTER_ACTION, 10 and 11 are about configs, 12 is IDEMPOTENT_WRITE.
-        let everywhere = [(8, Describe), (10, Describe), (11, Alter)];
-        let own: &[_] = match resource {
-            Resource::Cluster => &[(5, Create), (7, Alter), (9, Alter), (12, Write)],
-            Resource::Topic(_) => &[(3, Read), (4, Write), (5, Create), (6, Delete), (7, Alter)],
-            Resource::Group(_) => &[(3, Read), (6, Delete)],
-        };
-        let operations = own.iter().chain(&everywhere);
-        let allowed = operations.filter(|(_, needs)| self.caller.may(*needs, resource).is_ok());
-        allowed.map(|(bit, _)| 1 << bit).sum()
+        let operations = resource.kind().operations().iter();
+        let allowed = operations.filter(|operation| self.caller.can(**operation, resource));
+        allowed.map(|operation| 1 << operation.code()).sum()
     }
 }

@@ -15,6 +15,7 @@ use highwater_proto::{ApiError, Reason};
 use super::call::Call;
 use super::config_entries::{self, Entry};
 use super::items::{self, invalid_request};
+use crate::access::{Permission, Resource};
 use crate::ops::{BrokerState, Cluster, ConfigEdit, ConfigEdits, Topics};
 
 const TOPIC: i8 = 2;
@@ -78,20 +79,24 @@ fn entries_of(
     call: &Call,
     (resource_type, name): &ResourceKey,
 ) -> Result<Vec<Entry>, ApiError> {
+    call.caller
+        .may(Permission::DescribeConfigs, resource(*resource_type, name)?)?;
     let me = cluster.config.broker_id;
     match *resource_type {
         TOPIC => Ok(config_entries::of_topic(
-            &topics.find(&call.caller, name)?.overrides,
+            &topics
+                .find(&call.caller, Permission::DescribeConfigs, name)?
+                .overrides,
         )),
         BROKER if *name == me.to_string() => {
-            let mut brokers = cluster.describe(&call.caller)?.brokers;
+            let mut brokers = cluster.overview(&call.caller).brokers;
             brokers.retain(|broker| broker.state == BrokerState::Active);
             Ok(config_entries::of_broker(&cluster.config, brokers.len()))
         }
         BROKER if !name.is_empty() => Err(invalid_request(format!(
             "this is broker {me}: ask each broker for its own configs"
         ))),
-        other => check_type(other).map(|()| Vec::new()),
+        _ => Ok(Vec::new()),
     }
 }
 
@@ -161,7 +166,8 @@ async fn apply(
     wanted: impl Iterator<Item = (ResourceKey, Result<ConfigEdits, ApiError>)>,
 ) -> Vec<AlterConfigsResourceResponse> {
     let apply = |(resource_type, name): ResourceKey, change: Result<ConfigEdits, _>| async move {
-        check_type(resource_type)?;
+        call.caller
+            .may(Permission::AlterConfigs, resource(resource_type, &name)?)?;
         if resource_type == TOPIC {
             return topics.edit_configs(&call.caller, &name, change?).await;
         }
@@ -205,6 +211,13 @@ pub(super) async fn list_resources(
         types => types,
     };
     let mut response = ListConfigResourcesResponse::default();
+    if let Err(error) = call
+        .caller
+        .may(Permission::DescribeConfigs, Resource::Cluster)
+    {
+        response.error_code = call.code(&error);
+        return response;
+    }
     if !types.iter().all(|one| RESOURCE_TYPES.contains(one)) {
         response.error_code = ErrorCode::UnsupportedVersion;
         return response;
@@ -231,11 +244,14 @@ pub(super) fn required(value: Option<String>) -> Result<String, ApiError> {
     value.ok_or_else(|| ApiError::new(Reason::InvalidConfig, "the value of a config is null"))
 }
 
-fn check_type(resource_type: i8) -> Result<(), ApiError> {
-    if RESOURCE_TYPES.contains(&resource_type) {
-        return Ok(());
+/// What access rules call a resource that has configs.
+fn resource(resource_type: i8, name: &str) -> Result<Resource<'_>, ApiError> {
+    match resource_type {
+        TOPIC => Ok(Resource::Topic(name)),
+        GROUP => Ok(Resource::Group(name)),
+        BROKER | BROKER_LOGGER | CLIENT_METRICS => Ok(Resource::Cluster),
+        other => Err(invalid_request(format!(
+            "there is no resource type {other}"
+        ))),
     }
-    Err(invalid_request(format!(
-        "there is no resource type {resource_type}"
-    )))
 }

@@ -22,6 +22,7 @@ use super::call::Call;
 use super::dispatch::{self, Answering, Operations, Request, SERVED};
 use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::produce::Pipeline;
+use super::throttle;
 use crate::net::{self, ConnectionInfo, Listener};
 
 /// Bytes that are read ahead. Small, because each idle connection holds them.
@@ -154,12 +155,14 @@ impl Connection {
             .window
             .acquire_many(share.unwrap_or(self.window_bytes))
             .await;
+        throttle::unmuted(self.origin.client.as_deref()).await;
         let reading = head.read_frame(input, budget, limits);
         let (frame, mut memory) = unless_stalled(self.patience(), reading).await?;
         let arrived = Instant::now();
         let (header, body) = RequestHeader::decode(frame)?;
         let decoded_bytes = decoded_bytes(head).min(limits.max_elements as usize * ELEMENT_BYTES);
         let call = self.call(&header, method, arrived + limits.timeout());
+        call.count_connection()?;
         let request = Request {
             header,
             body,
@@ -189,7 +192,12 @@ impl Connection {
 
     fn call(&self, header: &RequestHeader, method: usize, deadline: Instant) -> Call {
         let client_id = header.client_id.as_deref();
-        let caller = net::caller(Some(&self.origin), client_id, Some(deadline));
+        let caller = net::caller(
+            &self.operations.authorizer,
+            Some(&self.origin),
+            client_id,
+            Some(deadline),
+        );
         Call {
             address: caller.client().and_then(|client| client.address),
             caller,

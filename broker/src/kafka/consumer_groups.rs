@@ -55,6 +55,7 @@ async fn answer(
     }
     let owned = owned(&request);
     let subscription = Subscription {
+        readable: None,
         names: request
             .subscribed_topic_names
             .into_iter()

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_kafka::{ApiKey, ErrorCode, RequestHeader};
+use highwater_kafka::{ApiKey, ErrorCode, RequestHeader, Throttled as _};
 
 use super::call::Call;
 use super::frames::{Disconnect, Response};
 use super::{api_versions, fetch};
+use crate::access::Authorizer;
 use crate::budget::Budget;
 use crate::config::Config;
 use crate::metrics::Metrics;
@@ -19,6 +20,8 @@ pub(crate) struct Operations {
     pub(crate) config: Arc<Config>,
     pub(crate) budget: Budget,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) access: ops::AccessControl,
     pub(crate) appender: Arc<ops::Appender>,
     pub(crate) reader: Arc<ops::Reader>,
     pub(crate) groups: ops::Groups,
@@ -59,7 +62,9 @@ macro_rules! handlers {
                 $( ApiKey::$api => Box::pin(async move {
                     let (call, body) = (&request.call, request.decode()?);
                     let answer = super::$module::$handler($(&operations.$operation,)* call, body);
-                    Response::of(&request.header, &answer.await, &operations.budget)
+                    let mut response = answer.await;
+                    response.set_throttle_time(call.version, call.throttle());
+                    Response::of(&request.header, &response, &operations.budget)
                 }), )*
                 api => Box::pin(std::future::ready(Err(Disconnect::NotServed(api as i16)))),
             }
@@ -107,13 +112,15 @@ handlers! {
     ElectLeaders => reassignments::elect_leaders(cluster, placement);
     DescribeCluster => cluster::describe(cluster);
     DescribeQuorum => cluster::describe_quorum(cluster);
-    DescribeAcls => not_enabled::describe_acls();
-    CreateAcls => not_enabled::create_acls();
-    DeleteAcls => not_enabled::delete_acls();
-    DescribeClientQuotas => not_enabled::describe_quotas();
-    AlterClientQuotas => not_enabled::alter_quotas();
-    DescribeUserScramCredentials => not_enabled::describe_credentials();
-    AlterUserScramCredentials => not_enabled::alter_credentials();
+
+    // Users, access rules and quotas.
+    DescribeAcls => acls::describe(access);
+    CreateAcls => acls::create(access);
+    DeleteAcls => acls::delete(access);
+    DescribeClientQuotas => client_quotas::describe(access);
+    AlterClientQuotas => client_quotas::alter(access);
+    DescribeUserScramCredentials => scram_credentials::describe(access);
+    AlterUserScramCredentials => scram_credentials::alter(access);
 }
 
 /// Answers any request but Produce, which its connection begins without waiting for earlier ones.

@@ -65,6 +65,7 @@ pub(super) async fn answer(
     let response = FetchResponse {
         responses: topics.collect(),
         node_endpoints: hints.endpoints,
+        throttle_time_ms: call.throttle(),
         ..Default::default()
     };
     Ok(Response::paid(request.header.response(&response)?, memory))

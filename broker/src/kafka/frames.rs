@@ -42,6 +42,8 @@ pub(super) enum Disconnect {
     Stalled,
     #[error("the request took longer than requests.timeout_ms; it may have been carried out")]
     TimedOut,
+    #[error("{0}")]
+    Quota(String),
     #[error("a batch with acks=0 was refused: {0}")]
     Unacknowledged(String),
 }

@@ -11,6 +11,7 @@ use highwater_kafka::messages::{
 use highwater_proto::PartitionIndex;
 
 use super::call::Call;
+use crate::access::{Permission, Resource};
 use crate::config::Config;
 use crate::ops::Topics;
 
@@ -72,14 +73,15 @@ pub(super) async fn alter(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let own = log_dir(&topics.config);
+    let allowed = call.result_code(&call.caller.may(Permission::Alter, Resource::Cluster));
     let mut results = Vec::new();
     for directory in request.dirs {
         for wanted in directory.topics {
-            let topic = topics.find(&call.caller, &wanted.name);
-            let count = topic.map_or(0, |topic| topic.partitions.len());
+            let count = topics.partition_count(&wanted.name);
             let result = |partition_index| AlterReplicaLogDirPartitionResult {
                 partition_index,
-                error_code: match usize::try_from(partition_index) {
+                error_code: match u64::try_from(partition_index) {
+                    _ if allowed != ErrorCode::None => allowed,
                     _ if directory.path != own => ErrorCode::LogDirNotFound,
                     Ok(index) if index < count => ErrorCode::None,
                     _ => ErrorCode::ReplicaNotAvailable,

@@ -5,9 +5,11 @@
 //!
 //! Left out: transactions, SASL, fetch sessions, share groups.
 
+mod acls;
 mod api_versions;
 mod call;
 mod classic_groups;
+mod client_quotas;
 mod cluster;
 mod codes;
 mod config_entries;
@@ -26,10 +28,11 @@ mod list_offsets;
 mod log_dirs;
 mod members;
 mod metadata;
-mod not_enabled;
 mod partitions;
 mod produce;
 mod reassignments;
+mod scram_credentials;
+mod throttle;
 mod topics;
 
 pub(crate) use connection::serve;

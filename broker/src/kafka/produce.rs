@@ -19,6 +19,7 @@ use super::call::Call;
 use super::dispatch::{Answering, Operations, Request};
 use super::frames::{self, Disconnect, Response};
 use super::{ids, metadata};
+use crate::access::QuotaKind;
 use crate::budget::Charge;
 use crate::ops::{Acks, Appender, FirstSequence, Lanes, Outcome, PartitionName, Pending};
 
@@ -85,6 +86,8 @@ impl Pipeline {
         let mut body: ProduceRequest = request.decode()?;
         let frame_bytes = request.body.len();
         let Request { header, call, .. } = request;
+        call.caller.charge(QuotaKind::Produce, frame_bytes as u64);
+        let throttle_time_ms = call.throttle();
         let items: usize = body
             .topic_data
             .iter()
@@ -118,7 +121,10 @@ impl Pipeline {
                 operations.metrics.records.acknowledged(arrived.elapsed());
             }
             let wants_response = body.acks != 0;
-            let response = response(operations, &call, body, outcomes);
+            let response = ProduceResponse {
+                throttle_time_ms,
+                ..response(operations, &call, body, outcomes)
+            };
             if !wants_response {
                 return silence(response);
             }

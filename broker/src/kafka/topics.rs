@@ -19,6 +19,7 @@ use super::call::Call;
 use super::items::{self, PartitionKey, invalid_request};
 use super::reassignments::broker_ids;
 use super::{config_entries, configs, ids};
+use crate::access::Permission;
 use crate::api_error::COLLIDING_TOPIC;
 use crate::ops::{AddPartitions, Cluster, DeleteTopic, NewTopic, Ownership, Topics};
 use crate::topic::config_keys;
@@ -270,7 +271,10 @@ async fn trim(
     (name, index): PartitionKey,
     offset: i64,
 ) -> Result<Offset, ApiError> {
-    let policy = topics.find(&call.caller, &name)?.config.cleanup;
+    let policy = topics
+        .find(&call.caller, Permission::Delete, &name)?
+        .config
+        .cleanup;
     if policy.compact && !policy.delete {
         let problem = "records of a topic with cleanup.policy=compact cannot be deleted";
         return Err(ApiError::new(Reason::PolicyViolation, problem));

@@ -4,6 +4,7 @@
 //! lock, no allocation and no search for a label. What can be read at any time (sizes, levels,
 //! health) is not here: the page for Prometheus reads it when somebody asks.
 
+mod access;
 mod buckets;
 mod catalog;
 mod logins;
@@ -26,6 +27,8 @@ pub(crate) use requests::{OpenStream, Requests};
 pub(crate) struct Metrics {
     /// Calls to the API.
     pub(crate) requests: Requests,
+    /// Refusals and delays.
+    pub(crate) access: access::Access,
     /// Records in and out.
     pub(crate) records: Records,
     /// The shards, the journal and checkpoints.
@@ -46,6 +49,7 @@ impl Metrics {
         Self {
             requests,
             records,
+            access: access::Access::new(catalog),
             raft,
             peers,
             logins: Logins::new(catalog),

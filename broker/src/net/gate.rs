@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_access::Login;
 use highwater_proto::{ApiError, Reason};
 use http::{HeaderMap, Request, Response};
 use hyper::body::{Frame, SizeHint};
@@ -24,10 +25,11 @@ use super::call_span::CallSpan;
 use super::listener::ConnectionInfo;
 use super::meter::Measure;
 use super::metered_body::{MessageCharges, MeteredBody};
+use super::pacing;
 use super::paid_body::{AnswerCharges, paid};
 use super::schema::{Method, Schema};
 use super::stall::Stalls;
-use crate::access::{Caller, Principal, access_to};
+use crate::access::{Authorizer, Caller, access_to};
 use crate::budget::Budget;
 use crate::config::{Http2Config, RequestsConfig};
 use crate::metrics::{Metrics, OpenStream};
@@ -43,6 +45,7 @@ pub(crate) struct GateLayer {
 
 #[derive(Debug)]
 struct Rules {
+    authorizer: Arc<Authorizer>,
     schema: Arc<Schema>,
     budget: Budget,
     stalls: Stalls,
@@ -53,6 +56,7 @@ struct Rules {
 
 impl GateLayer {
     pub(crate) fn new(
+        authorizer: Arc<Authorizer>,
         schema: Schema,
         budget: Budget,
         stalls: Stalls,
@@ -62,6 +66,7 @@ impl GateLayer {
     ) -> Self {
         Self {
             rules: Arc::new(Rules {
+                authorizer,
                 schema: Arc::new(schema),
                 budget,
                 stalls,
@@ -121,6 +126,7 @@ where
             request,
             charges,
             deadline,
+            delay,
         } = admitted;
         let connection = request
             .extensions()
@@ -130,6 +136,12 @@ where
         let span = CallSpan::begin(name.map(String::as_str), request.headers());
         let rules = Arc::clone(&self.rules);
         let answer = span.enclose(self.inner.call(request));
+        let answer = async move {
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            answer.await
+        };
         Box::pin(async move {
             let response = match deadline {
                 None => answer.await?,
@@ -153,6 +165,8 @@ struct Admitted {
     /// Kept until the answer is there: it holds the memory of the request.
     charges: MessageCharges,
     deadline: Option<Duration>,
+    /// How long quotas make the call wait.
+    delay: Duration,
 }
 
 impl Rules {
@@ -191,17 +205,23 @@ impl Rules {
         };
         let charges = MessageCharges::default();
         let (mut parts, body) = request.into_parts();
-        let agent = parts.headers.get(http::header::USER_AGENT);
+        let agent = parts
+            .headers
+            .get(highwater_proto::CLIENT_ID_HEADER)
+            .or(parts.headers.get(http::header::USER_AGENT));
         let caller = caller(
+            &self.authorizer,
             parts.extensions.get(),
             agent.and_then(|agent| agent.to_str().ok()),
             deadline.map(|deadline| Instant::now() + deadline),
         );
+        let delay = pacing::delay(&caller, parts.uri.path())?;
         parts.extensions.insert(caller);
         parts.extensions.insert(charges.clone());
         let body = MeteredBody::new(body, measure, self.budget.clone(), charges.clone());
         Ok(Admitted {
             request: Request::from_parts(parts, Body::new(body)),
+            delay,
             charges,
             deadline,
         })
@@ -256,6 +276,7 @@ impl Rules {
 
 /// The caller of a request of any protocol, whose client calls itself `name`.
 pub(crate) fn caller(
+    authorizer: &Arc<Authorizer>,
     origin: Option<&ConnectionInfo>,
     name: Option<&str>,
     deadline: Option<Instant>,
@@ -267,7 +288,9 @@ pub(crate) fn caller(
     let listener = origin
         .map(|origin| origin.listener.clone())
         .unwrap_or_default();
-    Caller::new(Principal::Anonymous, listener.into(), deadline).with_client(client)
+    let address = client.as_ref().and_then(|client| client.address);
+    let login = Arc::new(Login::anonymous(address.map(|address| address.ip())));
+    Caller::new(Arc::clone(authorizer), login, listener.into(), deadline).with_client(client)
 }
 
 /// The time the client gives the call. A value that is none is ignored, as the gRPC specification

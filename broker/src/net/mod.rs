@@ -7,6 +7,7 @@ mod handshake;
 mod listener;
 pub(crate) mod meter;
 mod metered_body;
+mod pacing;
 mod paid_body;
 #[cfg(test)]
 pub(crate) mod raw_codec;

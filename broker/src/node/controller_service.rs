@@ -242,6 +242,17 @@ impl ControllerService for Controller {
         Ok(Response::new(self.client.quorum_here().await?))
     }
 
+    async fn await_image(
+        &self,
+        request: Request<wire::AwaitImageRequest>,
+    ) -> Result<Response<wire::AwaitImageResponse>, Status> {
+        let (asked, origin) = (request.get_ref(), request.extensions().get());
+        self.check_cluster(&asked.cluster_id)?;
+        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        self.client.await_image_here(asked.metadata_version).await?;
+        Ok(Response::new(wire::AwaitImageResponse {}))
+    }
+
     async fn join(
         &self,
         request: Request<wire::JoinRequest>,

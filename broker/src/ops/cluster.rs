@@ -258,6 +258,7 @@ impl MetadataWatch {
 fn concerns(sent: &ClusterMetadata, now: &ClusterMetadata) -> bool {
     (&sent.cluster_id, &sent.brokers, &sent.topics) != (&now.cluster_id, &now.brokers, &now.topics)
         || sent.controller != now.controller
+        || sent.unauthorized_topics != now.unauthorized_topics
 }
 
 #[cfg(test)]
@@ -274,6 +275,7 @@ mod tests {
             brokers: Vec::new(),
             controller: None,
             topics: Vec::new(),
+            unauthorized_topics: Vec::new(),
             version: 1,
             image_version: 1,
         };

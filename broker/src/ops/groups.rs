@@ -9,6 +9,7 @@ mod classic;
 mod connections;
 mod identity;
 mod intake;
+mod owners;
 mod tasks;
 mod unchecked_commit;
 
@@ -46,6 +47,7 @@ const ANSWER_TIME: Duration = Duration::from_millis(100);
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
     pub(crate) coordination: Arc<Coordination>,
+    pub(crate) owners: Arc<owners::MemberOwners>,
     pub(crate) connections: MemberConnections,
     pub(crate) stop: CancellationToken,
 }
@@ -171,7 +173,7 @@ impl Groups {
         let group = allowed(caller, beat.group, Permission::Read)?;
         let config = &coordinators.config.groups;
         let mut heartbeat = intake::heartbeat(caller, &beat, &group, config)?;
-        // What an expression matches is found by the coordinator, which knows no callers.
+        self.owners.check(caller, &group, beat.member)?;
         let topics = heartbeat
             .subscription
             .iter()
@@ -208,6 +210,7 @@ impl Groups {
                     standbys: Vec::new(),
                 });
             };
+            self.owners.heard(caller, &group, beat.member);
             let is_news =
                 assignment.is_some() || !matches!(heartbeat.presence, HeartbeatKind::Stay(_));
             // What it said to want is known by now.
@@ -265,6 +268,7 @@ impl Groups {
         let coordinators = &self.coordinators;
         let group = allowed(caller, asker.group, Permission::Read)?;
         let member = intake::member(asker.member, asker.epoch)?;
+        self.owners.check(caller, &group, asker.member)?;
         let config = &coordinators.config.groups;
         intake::check_items(offsets.len(), config)?;
         let item = |offset: OffsetToCommit<'_>| {
@@ -331,7 +335,7 @@ impl Groups {
             let may_see = |(partition, _): &Committed| {
                 let topic = self.topic_name(partition.topic);
                 let topic = Resource::Topic(&topic);
-                caller.may(Permission::Describe, topic).is_ok()
+                caller.can(Permission::Describe, topic)
             };
             return Ok(found.filter(may_see).map(Ok).collect());
         };
@@ -414,10 +418,10 @@ impl Groups {
                 Err(error) => list.elsewhere.push((index, hint_of(&error))),
             }
         }
-        let may_list = caller.may(Permission::Describe, Resource::Cluster).is_ok();
+        let may_list = caller.can(Permission::Describe, Resource::Cluster);
         list.groups.retain(|group| {
             let group = Resource::Group(&group.id);
-            may_list || caller.may(Permission::Describe, group).is_ok()
+            may_list || caller.can(Permission::Describe, group)
         });
         list.groups.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(list)

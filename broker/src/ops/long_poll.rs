@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::reader::{Form, Found, Marks, PartitionReader, Read, Reader, Room};
+use crate::access::{Caller, QuotaKind};
 use crate::budget::Charge;
 
 /// How much is waited for, and how long.
@@ -59,11 +60,18 @@ impl Reader {
         let _watches: Vec<_> = opened().map(|reader| reader.watch(&changed)).collect();
         let leaders_by = Instant::now() + self.patience();
         join_all(opened().map(|reader| reader.await_leader(leaders_by))).await;
+        let caller = opened().next().map(|reader| &reader.caller);
+        let max_bytes = caller
+            .map_or(u64::MAX, Caller::fetch_allowance)
+            .min(limits.max_bytes);
         loop {
             let is_last = Instant::now() >= limits.deadline || self.stop.is_cancelled();
-            let answer = self.look(readers, limits.max_bytes, is_last, form).await?;
+            let answer = self.look(readers, max_bytes, is_last, form).await?;
             if is_last || answer.is_urgent || answer.available_bytes >= limits.min_bytes {
                 self.metrics.records.fetched(answer.offsets, answer.bytes);
+                if let Some(caller) = caller {
+                    caller.charge(QuotaKind::Consume, answer.bytes);
+                }
                 return Ok(answer);
             }
             // What changed since the watches began has left a permit: nothing is missed.

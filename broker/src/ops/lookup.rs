@@ -77,8 +77,5 @@ impl Cluster {
 }
 
 fn may_see(caller: &Caller, topic: &Topic) -> bool {
-    !topic.is_internal()
-        && caller
-            .may(Permission::Describe, Resource::Topic(&topic.name))
-            .is_ok()
+    !topic.is_internal() && caller.can(Permission::Describe, Resource::Topic(&topic.name))
 }

@@ -20,6 +20,8 @@ pub(crate) struct ClusterMetadata {
     pub(crate) controller: Option<BrokerId>,
     /// By name.
     pub(crate) topics: Vec<TopicMetadata>,
+    /// The names asked for that the caller may not describe.
+    pub(crate) unauthorized_topics: Vec<String>,
     /// Grows with every change of this.
     pub(crate) version: u64,
     /// Grows with what the controller decides.
@@ -104,11 +106,16 @@ impl Sources<'_> {
         };
         topics.retain(|topic| {
             let topic = Resource::Topic(&topic.name);
-            caller.may(Permission::Describe, topic).is_ok()
+            caller.can(Permission::Describe, topic)
         });
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics.dedup_by_key(|topic| topic.id);
+        let is_refused = |name: &&String| {
+            let checked = caller.may(Permission::Describe, Resource::Topic(name));
+            checked.is_err_and(|error| !error.is_retriable())
+        };
         ClusterMetadata {
+            unauthorized_topics: names.iter().filter(is_refused).cloned().collect(),
             topics: topics.into_iter().map(|topic| self.topic(topic)).collect(),
             ..self.overview(caller)
         }
@@ -121,6 +128,7 @@ impl Sources<'_> {
             brokers: self.brokers(caller.listener()),
             controller: self.controller(),
             topics: Vec::new(),
+            unauthorized_topics: Vec::new(),
             // Neither part ever goes back, so that the sum grows when one of them does.
             version: self.image.version().saturating_add(self.leader_changes),
             image_version: self.image.version(),

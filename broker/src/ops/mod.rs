@@ -5,6 +5,7 @@
 //! from what shards publish and from the log, without asking a shard. Groups are asked for at their
 //! coordinators.
 
+mod access_control;
 mod batch_intake;
 mod cluster;
 mod coordinators;
@@ -39,6 +40,7 @@ pub(crate) use crate::coordinator::{
 };
 pub(crate) use crate::partition::{FirstSequence, Watch};
 pub(crate) use crate::replica::PartitionName;
+pub(crate) use access_control::AccessControl;
 pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::partition_findings;

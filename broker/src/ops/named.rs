@@ -52,16 +52,18 @@ fn check(
     permission: Permission,
     named: PartitionName<'_>,
 ) -> Result<(), ApiError> {
-    match (named.topic, named.topic_id) {
-        ("", Some(id)) => {
-            let image = partitions.cluster.image();
-            let topic = image.topic(id);
-            let may = topic.is_none_or(|topic| {
-                let topic = Resource::Topic(&topic.name);
-                caller.may(permission, topic).is_ok()
-            });
-            may.then_some(()).ok_or_else(|| unknown_topic_id(id))
+    let ("", Some(id)) = (named.topic, named.topic_id) else {
+        return caller.may(permission, Resource::Topic(named.topic));
+    };
+    let image = partitions.cluster.image();
+    // A deleted topic leaves the image before its partitions stop, so it must be refused here.
+    let topic = Resource::Topic(&image.topic(id).ok_or_else(|| unknown_topic_id(id))?.name);
+    caller.may(permission, topic).map_err(|error| {
+        if error.is_retriable() || caller.can(Permission::Describe, topic) {
+            return error;
         }
-        (name, _) => caller.may(permission, Resource::Topic(name)),
-    }
+        let who = &caller.login().principal;
+        let message = format!("{who} has no {permission} permission on the topic with the id {id}");
+        ApiError::new(error.reason, message)
+    })
 }

@@ -12,7 +12,6 @@ use tracing::info;
 
 use super::limits::within;
 use super::metadata::replica_brokers;
-use super::named;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::cluster::{ControllerClient, Partitions, unexpected};
@@ -186,8 +185,8 @@ impl Placement {
         let mut moves = Vec::new();
         for (topic, index, partition) in image.reassigned() {
             let is_meant = named.is_empty() || topic.name == named;
-            let is_visible = caller.may(Permission::Describe, Resource::Topic(&topic.name));
-            if is_meant && is_visible.is_ok() {
+            let is_visible = caller.can(Permission::Describe, Resource::Topic(&topic.name));
+            if is_meant && is_visible {
                 moves.push(self.describe(topic, index, partition).await);
             }
         }
@@ -197,7 +196,7 @@ impl Placement {
     /// Hands the leadership of a partition to another broker; `None`: to one that keeps up.
     ///
     /// # Errors
-    /// Those of [`named::partition`]; `NOT_LEADER_OR_FOLLOWER`, `INVALID_REPLICA_ASSIGNMENT`,
+    /// Those of [`Partitions::find`]; `NOT_LEADER_OR_FOLLOWER`, `INVALID_REPLICA_ASSIGNMENT`,
     /// `NOT_ENOUGH_REPLICAS`, `REQUEST_TIMED_OUT`.
     pub(crate) async fn transfer_leader(
         &self,
@@ -206,7 +205,7 @@ impl Placement {
         to: Option<BrokerId>,
     ) -> Result<(), ApiError> {
         may_alter(caller)?;
-        let here = named::partition(&self.partitions, caller, Permission::Describe, partition)?;
+        let here = self.partitions.find(partition)?;
         self.hand_over(&here, to).await?;
         info!(partition = ?here, "leadership was handed over");
         Ok(())

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::batch_intake::{self, CheckedBatch};
 use super::named;
 use super::screening::{Lanes, Screening, Sending};
-use crate::access::{Caller, Permission, Resource};
+use crate::access::{Caller, Permission};
 use crate::api_error;
 use crate::budget::Charge;
 use crate::cluster::{Partitions, ProducerIds};
@@ -171,7 +171,7 @@ impl Appender {
         caller: &Caller,
         transactional_id: &str,
     ) -> Result<ProducerId, ApiError> {
-        caller.may(Permission::Write, Resource::Cluster)?;
+        caller.may_get_producer_id()?;
         if !transactional_id.is_empty() {
             return Err(ApiError::new(
                 Reason::Unsupported,

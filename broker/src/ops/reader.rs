@@ -16,7 +16,7 @@ use super::metadata::reached_by;
 use super::position::{self, Position, ReadPosition, View};
 use super::read_pool::ReadPool;
 use super::{named, records};
-use crate::access::{Caller, Permission};
+use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::budget::Budget;
 use crate::cluster::Partitions;
@@ -52,6 +52,7 @@ pub(crate) struct ReadFrom<'a> {
 /// A place in a partition that its caller may read.
 #[derive(Debug)]
 pub(crate) struct PartitionReader {
+    pub(super) caller: Caller,
     partition: Arc<HostedPartition>,
     place: ReadPosition,
     pub(super) max_bytes: u64,
@@ -156,6 +157,7 @@ impl Reader {
             max_bytes => max_bytes.min(config.max_bytes),
         };
         Ok(PartitionReader {
+            caller: caller.clone(),
             partition,
             place: ReadPosition {
                 offset: Offset(from.offset),
@@ -251,6 +253,9 @@ impl Reader {
             Position::Opening => return Ok(nothing(Found::Awaits(Awaited::Leader))),
             Position::Uncommitted => return Ok(nothing(Found::Awaits(Awaited::Commit))),
         }
+        // The permission may have been revoked since the partition was opened.
+        from.caller
+            .may(Permission::Read, Resource::Topic(from.topic()))?;
         let max_bytes = from.max_bytes.min(room.bytes);
         let stored = self
             .read_batches(partition, place.offset, view.high_watermark, max_bytes)

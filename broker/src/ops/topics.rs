@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::limits::within;
 use super::named::{self, Named};
 use super::ownership::Ownership;
-use crate::access::{Caller, Permission, Resource};
+use crate::access::{Caller, Permission, QuotaKind, Resource};
 use crate::api_error;
 use crate::cluster::{ControllerClient, Partitions, unexpected};
 use crate::config::Config;
@@ -82,7 +82,7 @@ impl Topics {
         topic: NewTopic,
     ) -> Result<CreatedTopic, ApiError> {
         let deadline = self.in_force_by(caller);
-        caller.may(Permission::Create, Resource::Topic(&topic.name))?;
+        caller.may_create_topic(&topic.name)?;
         self.check_configs(topic.configs.len())?;
         self.check_assignments(&topic.assignments).await?;
         let create = |validate_only| {
@@ -107,6 +107,7 @@ impl Topics {
             return Err(unexpected());
         };
         if let Some(id) = id {
+            caller.charge(QuotaKind::Mutations, partitions.into());
             self.wait_until(deadline, |image| image.topic(id).is_some())
                 .await;
             self.wait_for_leaders(id, deadline).await;
@@ -130,7 +131,7 @@ impl Topics {
         ownership: Ownership,
     ) -> Result<(), ApiError> {
         let deadline = self.in_force_by(caller);
-        caller.may(Permission::Alter, Resource::Topic(&change.name))?;
+        caller.may(Permission::AlterConfigs, Resource::Topic(&change.name))?;
         self.check_owner(&change.name, ownership)?;
         self.check_configs(change.set.len())?;
         self.check_configs(change.unset.len())?;
@@ -165,10 +166,12 @@ impl Topics {
         caller.may(Permission::Delete, Resource::Topic(&topic.name))?;
         self.check_owner(&topic.name, ownership)?;
         let name = topic.name.clone();
+        let partitions = self.partition_count(&name);
         let deleting = self.controller.ask(Command::DeleteTopic(topic));
         let controller::Response::TopicDeleted { topic_id } = deleting.await? else {
             return Err(unexpected());
         };
+        caller.charge(QuotaKind::Mutations, partitions);
         self.wait_until(deadline, |image| image.topic(topic_id).is_none())
             .await;
         info!(topic = name, id = %topic_id, "topic deleted");
@@ -190,10 +193,12 @@ impl Topics {
         self.check_owner(&add.name, ownership)?;
         self.check_assignments(&add.assignments).await?;
         let (name, total, validate_only) = (add.name.clone(), add.total, add.validate_only);
+        let added = u64::from(total).saturating_sub(self.partition_count(&name));
         self.controller.ask(Command::AddPartitions(add)).await?;
         if validate_only {
             return Ok(());
         }
+        caller.charge(QuotaKind::Mutations, added);
         let id = {
             let image = self.partitions.cluster.image();
             let topic = image.topic_named(&name);
@@ -248,6 +253,14 @@ impl Topics {
             });
         }
         Ok(outcomes)
+    }
+
+    /// The number of a topic's partitions; 0 if it does not exist.
+    pub(crate) fn partition_count(&self, name: &str) -> u64 {
+        let image = self.partitions.cluster.image();
+        image
+            .topic_named(name)
+            .map_or(0, |topic| topic.partitions.len() as u64)
     }
 
     async fn trim_one(

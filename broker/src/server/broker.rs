@@ -179,6 +179,12 @@ impl Broker {
         &self.node.hosted
     }
 
+    /// What it knows of the cluster.
+    #[cfg(test)]
+    pub(super) fn cluster(&self) -> &Arc<controller::ClusterView> {
+        &self.node.cluster
+    }
+
     /// Its services without the gate before them.
     #[cfg(test)]
     pub(super) fn routes(&self) -> &Routes {
@@ -365,6 +371,8 @@ impl Opening<'_> {
         };
         let operations = services.operations();
         let routes = services.routes(&operations);
+        let authorizer = Arc::clone(&operations.authorizer);
+        let confirming = operations.access.clone().confirm_rules(self.stop.clone());
         let first_method = self.schema.method_names().len();
         let kafka = kafka::serve(listeners.kafka, operations, first_method, self.stop.clone());
         let kafka = tokio::spawn(unless_aborted(self.abort.clone(), kafka));
@@ -383,9 +391,10 @@ impl Opening<'_> {
         let watching = stalls.clone().run(stall_timeout, self.abort.clone());
         let auditing = self.audit.run(self.abort.clone());
         let watching = tokio::spawn(async move {
-            tokio::join!(watching, auditing);
+            tokio::join!(watching, auditing, confirming);
         });
         let gate = GateLayer::new(
+            authorizer,
             self.schema,
             budget,
             stalls,

@@ -1,6 +1,13 @@
-//! Each method of the API, called by somebody who may do nothing.
+//! Each method of the API, called without rights, with exactly those of its row, and with all
+//! rights but one of those.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_access::wire::Wire as _;
+use highwater_access::{
+    Effect, Login, Principal, ResourceType, Rule, RuleFilter, RulesChange, UserAction,
+};
 use highwater_proto::v1;
 use http::uri::PathAndQuery;
 use prost::Message;
@@ -8,9 +15,11 @@ use tokio_stream::StreamExt as _;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
-use crate::Broker;
-use crate::access::{Access, Caller, METHODS, Principal};
+use crate::access::{Access, Authorizer, Caller, METHODS, Permission, Resource};
+use crate::audit::Audit;
+use crate::metrics::{Catalog, Metrics};
 use crate::net::raw_codec::Raw;
+use crate::{Broker, Clock, Config};
 
 const TOPIC: &str = "salaries";
 const GROUP: &str = "payroll";
@@ -47,7 +56,11 @@ fn request(method: &str) -> Vec<u8> {
         "AddPartitions" => message!(AddPartitionsRequest { name: topic }),
         "AlterTopic" => message!(AlterTopicRequest { name: topic }),
         "CreateTopic" => message!(CreateTopicRequest { name: topic }),
-        "DeleteTopic" => message!(DeleteTopicRequest { name: topic }),
+        // With another id, so that the topic stays.
+        "DeleteTopic" => message!(DeleteTopicRequest {
+            name: topic,
+            topic_id: vec![1; 16].into()
+        }),
         "DescribeTopic" => message!(DescribeTopicRequest { name: topic }),
         "TrimPartitions" => {
             let item = v1::TrimItem {
@@ -80,14 +93,33 @@ fn request(method: &str) -> Vec<u8> {
             };
             message!(ListOffsetsRequest { items: vec![item] })
         }
-        "CommitOffsets" => message!(CommitOffsetsRequest { group_id: group }),
+        "CommitOffsets" => message!(CommitOffsetsRequest {
+            group_id: group,
+            offsets: vec![v1::OffsetToCommit {
+                partition: partition(),
+                ..Default::default()
+            }]
+        }),
         "DeleteGroup" => message!(DeleteGroupRequest { group_id: group }),
-        "DeleteOffsets" => message!(DeleteOffsetsRequest { group_id: group }),
+        "DeleteOffsets" => message!(DeleteOffsetsRequest {
+            group_id: group,
+            partitions: Vec::from_iter(partition())
+        }),
         "DescribeGroups" => message!(DescribeGroupsRequest {
             group_ids: vec![group]
         }),
-        "FetchOffsets" => message!(FetchOffsetsRequest { group_id: group }),
-        "Heartbeat" => message!(HeartbeatRequest { group_id: group }),
+        "FetchOffsets" => message!(FetchOffsetsRequest {
+            group_id: group,
+            partitions: Vec::from_iter(partition())
+        }),
+        "Heartbeat" => message!(HeartbeatRequest {
+            group_id: group,
+            member_id: "member".to_owned(),
+            subscription: Some(v1::Subscription {
+                topics: vec![topic],
+                ..Default::default()
+            })
+        }),
         "TransferLeader" => message!(TransferLeaderRequest {
             partition: partition()
         }),
@@ -104,49 +136,105 @@ fn request(method: &str) -> Vec<u8> {
             };
             message!(ProduceStreamRequest { items: vec![item] })
         }
+        "AlterUser" => message!(AlterUserRequest {
+            name: "eve".to_owned(),
+            action: UserAction::SetBlocked(true).encode()
+        }),
+        "ExplainAccess" => message!(ExplainAccessRequest {
+            principal: "User:eve".to_owned(),
+            operation: Permission::Alter.encode(),
+            resource_type: ResourceType::Cluster.encode()
+        }),
         // Nothing that could be named.
         _ => Vec::new(),
     }
 }
 
+/// The rules that a row asks for.
+fn needs(method: &str, access: Access) -> Vec<Rule> {
+    let (topic, group) = (Resource::Topic(TOPIC), Resource::Group(GROUP));
+    let own = match access {
+        Access::Open | Access::Filtered => None,
+        Access::Cluster(permission) => Some(allow(permission, Resource::Cluster)),
+        Access::Topic(permission) => Some(allow(permission, topic)),
+        Access::Group(permission) => Some(allow(permission, group)),
+    };
+    let of_topic = match method {
+        "CommitOffsets" | "DeleteOffsets" | "Heartbeat" => Some(allow(Permission::Read, topic)),
+        "FetchOffsets" => Some(allow(Permission::Describe, topic)),
+        _ => None,
+    };
+    own.into_iter().chain(of_topic).collect()
+}
+
+/// Rules that allow everything except what `needed` and its alternative allow.
+fn all_but(needed: &Rule) -> Vec<Rule> {
+    let alternative = match needed.operation {
+        Permission::Create => Some(allow(Permission::Create, Resource::Cluster)),
+        Permission::IdempotentWrite => Some(allow(Permission::Write, Resource::Topic("*"))),
+        _ => None,
+    };
+    let denied = alternative
+        .into_iter()
+        .chain([needed.clone()])
+        .map(|rule| Rule {
+            effect: Effect::Deny,
+            ..rule
+        });
+    let all = ResourceType::ALL
+        .iter()
+        .map(|kind| allow(Permission::All, kind.named("*")));
+    all.chain(denied).collect()
+}
+
+fn allow(permission: Permission, resource: Resource<'_>) -> Rule {
+    Rule::allow(Principal::user("ada").unwrap(), permission, resource)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_do_nothing_is_refused_by_each_method_and_learns_nothing() {
+async fn each_method_needs_exactly_the_rights_of_its_row() {
+    const REFUSED: &str = "_AUTHORIZATION_FAILED";
     let broker = Broker::builder().in_memory().start().await.unwrap();
-    let anybody = as_caller(&broker, Principal::Anonymous);
-    let create = request("CreateTopic");
     let path = "/highwater.v1.AdminService/CreateTopic";
-    call(anybody, path, create).await.unwrap();
-    for (path, access) in METHODS {
-        let Some(method) = path.strip_prefix("/highwater.v1.") else {
-            continue;
+    call(as_user(&broker, "root"), path, request("CreateTopic"))
+        .await
+        .unwrap();
+    for (path, access) in METHODS.iter().filter(|(_, access)| *access != Access::Open) {
+        let (_, method) = path.rsplit_once('/').unwrap();
+        let answer_with = async |add: Vec<Rule>| {
+            let remove = vec![RuleFilter::default()];
+            let change = RulesChange { remove, add }.encode().encode_to_vec();
+            let alter = "/highwater.v1.AccessService/AlterRules";
+            call(as_user(&broker, "root"), alter, change).await.unwrap();
+            let path_of_commit = "/highwater.v1.GroupsService/CommitOffsets";
+            // The group must exist. This is refused once it has a member.
+            drop(
+                call(
+                    as_user(&broker, "root"),
+                    path_of_commit,
+                    request("CommitOffsets"),
+                )
+                .await,
+            );
+            match call(as_user(&broker, "ada"), path, request(method)).await {
+                Ok(answer) => String::from_utf8_lossy(&answer).into_owned(),
+                Err(status) => String::from_utf8_lossy(status.details()).into_owned(),
+            }
         };
-        let (_, method) = method.split_once('/').unwrap();
-        let nobody = as_caller(&broker, Principal::Nobody);
-        let answered = call(nobody, path, request(method)).await;
-        let said = match &answered {
-            Ok(answer) => String::from_utf8_lossy(answer).into_owned(),
-            Err(status) => String::from_utf8_lossy(status.details()).into_owned(),
-        };
-        match access {
-            Access::Open => {}
-            Access::Filtered => {
-                answered.unwrap();
-                assert!(
-                    !said.contains(TOPIC) && !said.contains(GROUP),
-                    "{path}: {said}"
-                );
-            }
-            // As if it did not exist.
-            Access::Topic(_) if method == "DescribeTopic" => {
-                assert!(
-                    said.contains("UNKNOWN_TOPIC_OR_PARTITION"),
-                    "{path}: {said}"
-                );
-            }
-            Access::Cluster(_) | Access::Topic(_) | Access::Group(_) => {
-                assert!(said.contains("_AUTHORIZATION_FAILED"), "{path}: {said}");
-            }
+        let (needs, said) = (needs(method, *access), answer_with(Vec::new()).await);
+        match needs.is_empty() {
+            true => assert!(
+                !said.contains(TOPIC) && !said.contains(GROUP),
+                "{path}: {said}"
+            ),
+            false => assert!(said.contains(REFUSED), "{path}: {said}"),
         }
+        for needed in &needs {
+            let said = answer_with(all_but(needed)).await;
+            assert!(said.contains(REFUSED), "{path} without {needed}: {said}");
+        }
+        let said = answer_with(needs).await;
+        assert!(!said.contains(REFUSED), "{path}: {said}");
     }
     broker.shutdown().await;
 }
@@ -158,9 +246,17 @@ type Client = tonic::client::Grpc<
     >,
 >;
 
-/// The services behind the gate, as somebody whom the gate let pass.
-fn as_caller(broker: &Broker, principal: Principal) -> Client {
-    let caller = Caller::new(principal, "client".into(), None);
+/// The services behind the gate, as a user whom the gate let pass. `root` is a super user.
+fn as_user(broker: &Broker, name: &str) -> Client {
+    let mut config = Config::default();
+    config.auth.methods = "scram".to_owned();
+    config.auth.super_users = "User:root".to_owned();
+    let metrics = Arc::new(Metrics::new(&mut Catalog::default(), &[]));
+    let dropped = metrics.logins.audit_dropped.clone();
+    let audit = Audit::open("".as_ref(), false, Clock::default(), dropped).unwrap();
+    let authorizer = Authorizer::new(&config, Arc::clone(broker.cluster()), audit, metrics);
+    let login = Login::of(Principal::user(name).unwrap());
+    let caller = Caller::new(authorizer.into(), login.into(), "client".into(), None);
     let pass = move |mut request: Request<()>| {
         request.extensions_mut().insert(caller.clone());
         Ok(request)

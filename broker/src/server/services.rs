@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
+use crate::access::Authorizer;
 use crate::audit::Audit;
 use crate::budget::Budget;
 use crate::clients::Clients;
@@ -68,6 +69,7 @@ impl Services<'_> {
 
     fn groups(&self) -> ops::Groups {
         ops::Groups {
+            owners: Arc::default(),
             connections: Default::default(),
             coordinators: self.coordinators(),
             coordination: Arc::clone(&self.node.coordination),
@@ -108,6 +110,18 @@ impl Services<'_> {
         }
     }
 
+    fn access(&self) -> ops::AccessControl {
+        let (cluster, metrics) = (Arc::clone(&self.node.cluster), Arc::clone(self.metrics));
+        let authorizer = Authorizer::new(self.config, cluster, self.audit.clone(), metrics);
+        ops::AccessControl {
+            config: Arc::clone(self.config),
+            controller: self.node.controller.clone(),
+            authorizer: Arc::new(authorizer),
+            audit: self.audit.clone(),
+            clock: self.clock.clone(),
+        }
+    }
+
     fn recovery(&self) -> ops::Recovery {
         ops::Recovery {
             config: Arc::clone(self.config),
@@ -119,7 +133,10 @@ impl Services<'_> {
 
     /// The operations that both protocols share, with their limits.
     pub(super) fn operations(&self) -> Operations {
+        let access = self.access();
         Operations {
+            authorizer: Arc::clone(&access.authorizer),
+            access,
             config: Arc::clone(self.config),
             budget: self.budget.clone(),
             metrics: Arc::clone(self.metrics),
@@ -134,6 +151,7 @@ impl Services<'_> {
 
     /// All services of the client API. The sizes of messages are checked before they come here.
     pub(super) fn routes(&self, shared: &Operations) -> Routes {
+        use v1::access_service_server::AccessServiceServer;
         use v1::admin_service_server::AdminServiceServer;
         use v1::clock_service_server::ClockServiceServer;
         use v1::cluster_service_server::ClusterServiceServer;
@@ -158,6 +176,7 @@ impl Services<'_> {
             topics: shared.topics.clone(),
             metrics: Arc::clone(self.metrics),
         };
+        let access = grpc::Access(shared.access.clone());
         let placement = grpc::Placement(shared.placement.clone());
         let recovery = grpc::Recovery(self.recovery());
         let slow_log = grpc::SlowLog(cluster.clone());
@@ -168,6 +187,7 @@ impl Services<'_> {
             .add_service(FetchServiceServer::new(fetch).max_decoding_message_size(ANY))
             .add_service(OffsetsServiceServer::new(offsets).max_decoding_message_size(ANY))
             .add_service(GroupsServiceServer::new(groups).max_decoding_message_size(ANY))
+            .add_service(AccessServiceServer::new(access).max_decoding_message_size(ANY))
             .add_service(AdminServiceServer::new(admin).max_decoding_message_size(ANY))
             .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY))
             .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))

@@ -42,6 +42,7 @@ fn describe(group: &ClassicGroup, member: &Member, catalog: &Catalog) -> MemberV
         epoch: epoch(group),
         state,
         subscription: Subscription {
+            readable: None,
             names: consumer::subscription(group, member).unwrap_or_default(),
             regex: None,
         },

@@ -179,6 +179,7 @@ impl World {
         heartbeat.owned = reader.positions.keys().copied().collect();
         if presence == HeartbeatKind::Join {
             heartbeat.subscription = Some(Subscription {
+                readable: None,
                 names: BTreeSet::new(),
                 regex: Some("t.*".to_owned()),
             });
@@ -388,6 +389,7 @@ fn ten_thousand_groups_and_two_thousand_members_of_one_work() {
         coordinator.decide(Command::Commit(commit)).unwrap();
     }
     let subscription = Subscription {
+        readable: None,
         names: BTreeSet::from(["t0".to_owned()]),
         regex: None,
     };

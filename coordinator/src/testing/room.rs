@@ -67,6 +67,7 @@ fn who_joins_is_refused_where_there_is_no_room() {
     let (mut coordinator, _) = full();
     let mut join = coordinator.heartbeat("g", "m", HeartbeatKind::Join);
     join.subscription = Some(Subscription {
+        readable: None,
         names: BTreeSet::from(["t".to_owned()]),
         regex: None,
     });

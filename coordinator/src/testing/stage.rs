@@ -307,6 +307,7 @@ impl Coordinator {
         presence: HeartbeatKind,
     ) -> Heartbeat {
         Heartbeat {
+            readable: None,
             group: group.into(),
             member: member.into(),
             presence,
@@ -332,6 +333,7 @@ impl Coordinator {
         let is_name = |word: &&&str| !word.contains('=') && !["slow", "lost"].contains(*word);
         let names = command.arguments.get(2).filter(is_name);
         let subscription = Subscription {
+            readable: None,
             names: names
                 .into_iter()
                 .flat_map(|names| names.split(','))

@@ -33,11 +33,16 @@ impl Groups {
         let bytes = protocols.map(|protocol| protocol.metadata.len()).sum();
         self.check_member_bytes(bytes)?;
         intake::check_join(&join, self.config())?;
+        let member = Arc::clone(&join.profile.id);
+        self.owners.check(caller, &group, &member)?;
         let controller = &self.coordinators.controller;
         controller.require(Feature::KafkaGroups).await?;
         let resume = Action::ResumeJoin(join.profile.identity());
         match self.park(&group, Action::Join(join), bytes, resume).await? {
-            Answer::Joined(joined) => Ok(Some(*joined)),
+            Answer::Joined(joined) => {
+                self.owners.heard(caller, &group, &member);
+                Ok(Some(*joined))
+            }
             Answer::IdRequired => Ok(None),
             _ => Err(unexpected()),
         }
@@ -54,6 +59,7 @@ impl Groups {
         sync: SyncGroup,
     ) -> Result<Assigned, ApiError> {
         let group = allowed(caller, group, Permission::Read)?;
+        self.owners.check(caller, &group, &sync.identity.member)?;
         let mut bytes = 0;
         for (member, assignment) in &sync.assignments {
             self.check_member_bytes(assignment.len())?;
@@ -79,8 +85,12 @@ impl Groups {
     ) -> Result<(), ApiError> {
         let group = allowed(caller, group, Permission::Read)?;
         let place = self.coordinators.place_of(&group).await?;
+        let member = Arc::clone(&identity.member);
+        self.owners.check(caller, &group, &member)?;
         let action = Action::Heartbeat(identity, generation);
-        self.act(&place, &group, action, 0).await.map(drop)
+        self.act(&place, &group, action, 0).await?;
+        self.owners.heard(caller, &group, &member);
+        Ok(())
     }
 
     /// Removes members. Answers for each, in order, whether it was removed.

@@ -32,6 +32,7 @@ impl Groups {
         changes: Vec<OffsetChange<'_>>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let group = allowed(caller, group, Permission::Read)?;
+        self.owners.check(caller, &group, &identity.member)?;
         intake::check_items(changes.len(), self.config())?;
         let place = self.coordinators.place_of(&group).await?;
         let mut bytes = changes.len() * size_of::<CommitItem>();

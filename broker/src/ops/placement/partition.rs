@@ -5,10 +5,9 @@ use std::time::Duration;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicIdPartition};
 
 use super::{Placement, brokers, may_alter};
-use crate::access::{Caller, Permission};
+use crate::access::Caller;
 use crate::api_error;
 use crate::controller::{Command, MoveReplicas, Partition, PartitionMove};
-use crate::ops::named;
 use crate::replica::{PartitionName, unknown_topic};
 
 /// How long a replica that is in sync may take to become the leader.
@@ -40,7 +39,7 @@ impl Placement {
     ) -> Result<(), ApiError> {
         may_alter(caller)?;
         self.controller.newest_image(caller.deadline()).await?;
-        let (place, partition) = self.find(caller, named)?;
+        let (place, partition) = self.find(named)?;
         let topic = named.topic.to_owned();
         let Some(target) = target else {
             return self
@@ -76,13 +75,14 @@ impl Placement {
     /// The leader of a partition, if it has one that is up.
     ///
     /// # Errors
-    /// Those of [`named::identity`].
+    /// What the caller may not do; an unknown partition.
     pub(crate) fn leader(
         &self,
         caller: &Caller,
         named: PartitionName<'_>,
     ) -> Result<Option<BrokerId>, ApiError> {
-        let place = named::identity(&self.partitions, caller, Permission::Describe, named)?;
+        may_alter(caller)?;
+        let place = self.partitions.identify(named)?;
         let leader = self.partitions.leader_of_partition(place);
         Ok(leader.filter(|leader| self.partitions.leaders.is_up(*leader)))
     }
@@ -90,14 +90,14 @@ impl Placement {
     /// Makes the first replica of a partition its leader, and waits until this broker knows that.
     ///
     /// # Errors
-    /// Those of [`named::identity`]; `REQUEST_TIMED_OUT`.
+    /// What the caller may not do; an unknown partition; `REQUEST_TIMED_OUT`.
     pub(crate) async fn elect_preferred(
         &self,
         caller: &Caller,
         named: PartitionName<'_>,
     ) -> Result<Election, ApiError> {
         may_alter(caller)?;
-        let (place, partition) = self.find(caller, named)?;
+        let (place, partition) = self.find(named)?;
         let (Some(leader), Some(preferred)) =
             (self.leader(caller, named)?, partition.replicas.first())
         else {
@@ -133,12 +133,8 @@ impl Placement {
             })?
     }
 
-    fn find(
-        &self,
-        caller: &Caller,
-        named: PartitionName<'_>,
-    ) -> Result<(TopicIdPartition, Partition), ApiError> {
-        let place = named::identity(&self.partitions, caller, Permission::Describe, named)?;
+    fn find(&self, named: PartitionName<'_>) -> Result<(TopicIdPartition, Partition), ApiError> {
+        let place = self.partitions.identify(named)?;
         let image = self.partitions.cluster.image();
         let partition = image.partition(place.topic, place.index).cloned();
         Ok((place, partition.ok_or_else(|| unknown_topic(named.topic))?))

@@ -47,10 +47,10 @@ impl Topics {
         name: &str,
         change: ConfigEdits,
     ) -> Result<(), ApiError> {
-        caller.may(Permission::Alter, Resource::Topic(name))?;
+        caller.may(Permission::AlterConfigs, Resource::Topic(name))?;
         self.check_configs(change.edits.len())?;
         self.controller.newest_image(caller.deadline()).await?;
-        let topic = self.find(caller, name)?;
+        let topic = self.find(caller, Permission::AlterConfigs, name)?;
         let (mut set, mut unset) = (Overrides::new(), Vec::new());
         for (name, edit) in change.edits {
             let key =

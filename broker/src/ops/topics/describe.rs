@@ -7,7 +7,6 @@ use std::time::Duration;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason};
 use highwater_storage::{LogId, Offset};
 use tokio::time::Instant;
-use tracing::debug;
 
 use super::Topics;
 use crate::access::{Caller, Permission, Resource};
@@ -22,8 +21,6 @@ use crate::raft::ReplicaId;
 use crate::replica::{HostedPartition, PartitionName, unknown_topic};
 use crate::topic::config_keys::{self, Setting};
 
-/// How long a description waits for the controller before it goes by what this broker knows.
-const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 /// Memory of a question to a partition, for the mailbox.
 const QUESTION_BYTES: usize = 64;
 
@@ -31,6 +28,7 @@ const QUESTION_BYTES: usize = 64;
 #[derive(Clone, Debug)]
 pub(crate) struct TopicDescription {
     pub(crate) topic: Arc<Topic>,
+    /// Empty for a caller without DescribeConfigs.
     pub(crate) configs: Vec<Setting>,
     pub(crate) partitions: Vec<PartitionDescription>,
 }
@@ -75,22 +73,22 @@ pub(crate) struct LocalReplica {
 }
 
 impl Topics {
-    /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
-    /// what it wrote through another broker. Without a controller, reads go on with what is known.
+    /// Waits briefly until this broker knows all acknowledged changes.
     pub(crate) async fn catch_up(&self) {
-        let controller = self.controller.with_timeout(CATCH_UP_WAIT);
-        if let Err(error) = controller.read_barrier().await {
-            debug!(%error, "answering from metadata that may be stale");
-        }
+        self.controller.catch_up().await;
     }
 
-    /// A topic as this broker knows it.
+    /// A topic as this broker knows it, for a caller with this permission on it.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION`, also for a topic that the caller may not describe.
-    pub(crate) fn find(&self, caller: &Caller, name: &str) -> Result<Arc<Topic>, ApiError> {
-        let is_visible = caller.may(Permission::Describe, Resource::Topic(name));
-        is_visible.map_err(|_| unknown_topic(name))?;
+    /// What the caller may not do; `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub(crate) fn find(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        name: &str,
+    ) -> Result<Arc<Topic>, ApiError> {
+        caller.may(permission, Resource::Topic(name))?;
         let topic = self.partitions.cluster.image().topic_named(name).cloned();
         topic.ok_or_else(|| unknown_topic(name))
     }
@@ -153,8 +151,7 @@ impl Topics {
         name: &str,
         as_known_here: bool,
     ) -> Result<TopicDescription, ApiError> {
-        let is_visible = caller.may(Permission::Describe, Resource::Topic(name));
-        is_visible.map_err(|_| unknown_topic(name))?;
+        caller.may(Permission::Describe, Resource::Topic(name))?;
         if !as_known_here {
             self.controller.newest_image(caller.deadline()).await?;
         }
@@ -177,7 +174,10 @@ impl Topics {
                 .collect()
         });
         Ok(TopicDescription {
-            configs: config_keys::describe(&topic.overrides),
+            configs: match caller.can(Permission::DescribeConfigs, Resource::Topic(name)) {
+                true => config_keys::describe(&topic.overrides),
+                false => Vec::new(),
+            },
             topic,
             partitions,
         })

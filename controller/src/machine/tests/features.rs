@@ -55,6 +55,32 @@ fn the_level_rises_on_request_once_every_broker_understands_it() {
 }
 
 #[test]
+fn a_policy_needs_level_3_and_is_stored_with_that_version() {
+    use highwater_access::{Actor, Change, UserAction};
+    let block = || Command::AlterPolicy {
+        change: Box::new(Change::User("eve".to_owned(), UserAction::SetBlocked(true))),
+        by: Actor::default(),
+        mask_key: Bytes::from_static(b"key"),
+    };
+    assert_eq!(Command::decode(block().encode().unwrap()), Ok(block()));
+    let (mut controller, feature) = (mixed(), Feature::Security);
+    assert_eq!(
+        controller.refusal_of(block()),
+        Error::FeatureNotEnabled { feature }
+    );
+    controller.done(raise(3, &[10, 20]));
+    let Ok(Decision::Propose { entries, .. }) = controller.machine.decide(block()) else {
+        panic!("nothing was proposed");
+    };
+    let events = wire::ControllerEvents::decode(entries[0].data.clone());
+    assert_eq!(events.unwrap().version, 3);
+    controller.done(block());
+    let restored = snapshot::decode(&controller.machine.snapshot()).unwrap();
+    assert!(restored.policy().user("eve").unwrap().is_blocked);
+    assert_eq!(restored.policy().mask_key(), b"key");
+}
+
+#[test]
 fn a_run_id_stands_in_for_a_dropped_level_until_the_broker_restarts() {
     let mut controller = mixed();
     controller.handle(start(2, 21, 0)).unwrap();

@@ -1,0 +1,128 @@
+//! Who makes a call, and the questions that operations ask about it.
+
+use std::sync::{Arc, Weak};
+
+use highwater_access::{Login, Scope};
+use highwater_proto::ApiError;
+use tokio::time::Instant;
+
+use super::{Authorizer, Permission, Resource};
+use crate::audit::Event;
+use crate::clients::Client;
+
+/// Who makes a call. The gate of a listener makes one for each call, and nobody else.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    authorizer: Arc<Authorizer>,
+    login: Arc<Login>,
+    listener: Arc<str>,
+    deadline: Option<Instant>,
+    client: Option<Arc<Client>>,
+}
+
+impl Caller {
+    /// A caller that came in by `listener`, and is answered until `deadline` if its call is not a
+    /// stream.
+    pub(crate) fn new(
+        authorizer: Arc<Authorizer>,
+        login: Arc<Login>,
+        listener: Arc<str>,
+        deadline: Option<Instant>,
+    ) -> Self {
+        Self {
+            authorizer,
+            login,
+            listener,
+            deadline,
+            client: None,
+        }
+    }
+
+    /// The same caller on a connection that is listed.
+    pub(crate) fn with_client(self, client: Option<Arc<Client>>) -> Self {
+        Self { client, ..self }
+    }
+
+    /// Who it is.
+    pub(crate) fn login(&self) -> &Login {
+        &self.login
+    }
+
+    /// What decides about it.
+    pub(crate) fn authorizer(&self) -> &Authorizer {
+        &self.authorizer
+    }
+
+    /// A reference to its connection that dangles once that is closed.
+    pub(crate) fn connection(&self) -> Option<Weak<Client>> {
+        self.client.as_ref().map(Arc::downgrade)
+    }
+
+    /// Its connection.
+    pub(crate) fn client(&self) -> Option<&Client> {
+        self.client.as_deref()
+    }
+
+    /// The name of the listener that it came in by.
+    pub(crate) fn listener(&self) -> &str {
+        &self.listener
+    }
+
+    /// When it gets `REQUEST_TIMED_OUT` at the latest.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    /// Checks that it may do this. A refusal is counted and audited.
+    ///
+    /// # Errors
+    /// The `..._AUTHORIZATION_FAILED` of the resource's type, whether or not the resource exists;
+    /// `BROKER_NOT_AVAILABLE` while this broker's rules are too old.
+    pub(crate) fn may(
+        &self,
+        permission: Permission,
+        resource: Resource<'_>,
+    ) -> Result<(), ApiError> {
+        self.authorizer
+            .check(&self.login, permission, resource, |name| self.event(name))
+    }
+
+    /// Whether it may do this, for filtering what it is shown. Leaves no trace.
+    pub(crate) fn can(&self, permission: Permission, resource: Resource<'_>) -> bool {
+        !self.authorizer.is_enforcing() || self.authorizer.allows(&self.login, permission, resource)
+    }
+
+    /// Checks that it has Create on the cluster or on this topic.
+    pub(crate) fn may_create_topic(&self, name: &str) -> Result<(), ApiError> {
+        match self
+            .authorizer
+            .allows(&self.login, Permission::Create, Resource::Cluster)
+        {
+            true => self.may(Permission::Create, Resource::Cluster),
+            false => self.may(Permission::Create, Resource::Topic(name)),
+        }
+    }
+
+    /// Checks that it has Write on some topic, or IdempotentWrite on the cluster (KIP-679).
+    pub(crate) fn may_get_producer_id(&self) -> Result<(), ApiError> {
+        match self.authorizer.topics(&self.login, Permission::Write) {
+            Some(topics) if !topics.is_empty() => self.authorizer.check_rule_age(),
+            _ => self.may(Permission::IdempotentWrite, Resource::Cluster),
+        }
+    }
+
+    /// The topics that it may read; `None` if no rule restricts it.
+    pub(crate) fn readable_topics(&self) -> Option<Scope> {
+        let enforcing = Some(&self.authorizer).filter(|authorizer| authorizer.is_enforcing())?;
+        enforcing.topics(&self.login, Permission::Read)
+    }
+
+    /// An audit event about it.
+    pub(crate) fn event(&self, name: &'static str) -> Event {
+        Event::new(name)
+            .with("principal", &self.login.principal)
+            .with_some("from", self.login.address)
+            .with("listener", &self.listener)
+            .with_some("client_id", self.client().map(Client::name))
+    }
+}

@@ -1,0 +1,162 @@
+//! What callers have used of their quotas on this broker. Protocols turn the delays into waits.
+//!
+//! A caller without a quota takes no lock here.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use highwater_access::{AppliedQuota, BURST, Buckets, QuotaEntity, QuotaKind, Requester};
+use highwater_proto::{ApiError, Reason};
+use tokio::time::Instant;
+
+use super::Caller;
+use crate::clients::{Client, lock};
+
+/// When a client that has too many connections is told to try again.
+const RETRY_CONNECTION: Duration = Duration::from_secs(1);
+
+/// The state behind the quotas of one broker.
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    buckets: Mutex<Buckets>,
+    /// Each connection that counts against an entity holds one strong reference.
+    connections: Mutex<HashMap<QuotaEntity, Weak<QuotaEntity>>>,
+}
+
+impl Caller {
+    /// Counts `amount` against a rate, and returns how long the caller is to wait.
+    pub(crate) fn charge(&self, kind: QuotaKind, amount: u64) -> Duration {
+        self.quota(kind)
+            .map_or(Duration::ZERO, |quota| self.charge_to(quota, amount))
+    }
+
+    /// As [`charge`](Self::charge), for a caller that is made to wait: the delay is in the metrics.
+    pub(crate) fn throttle(&self, kind: QuotaKind, amount: u64) -> Duration {
+        let delay = self.charge(kind, amount);
+        self.authorizer().metrics.access.throttled(kind, delay);
+        delay
+    }
+
+    /// As [`throttle`](Self::throttle), for a call that has not begun.
+    ///
+    /// # Errors
+    /// `THROTTLED`, and nothing is counted, if the caller cannot wait as long as its debt requires.
+    pub(crate) fn reserve(&self, kind: QuotaKind, amount: u64) -> Result<Duration, ApiError> {
+        let Some(quota) = self.quota(kind) else {
+            return Ok(Duration::ZERO);
+        };
+        // The call itself keeps half of the time.
+        let patience = self
+            .deadline()
+            .map_or(BURST, |end| (end - Instant::now()) / 2);
+        match self.charge_to(quota.clone(), 0) {
+            delay if delay > patience || delay >= BURST => Err(exceeded(&quota, delay)),
+            _ => Ok(self.throttle(kind, amount)),
+        }
+    }
+
+    /// The pause that a stream must make before it goes on, if any.
+    pub(crate) fn pause(&self, kind: QuotaKind) -> Option<BoxFuture<'static, ()>> {
+        let mut delay = Some(self.throttle(kind, 0)).filter(|delay| !delay.is_zero())?;
+        let caller = self.clone();
+        Some(Box::pin(async move {
+            while delay >= BURST {
+                tokio::time::sleep(delay).await;
+                delay = caller.throttle(kind, 0);
+            }
+            tokio::time::sleep(delay).await;
+        }))
+    }
+
+    /// Bytes of records that one response should have at most: a second of the quota, and none
+    /// while the debt is more than one delay pays off.
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+    pub(crate) fn fetch_allowance(&self) -> u64 {
+        self.quota(QuotaKind::Consume).map_or(u64::MAX, |quota| {
+            let rate = quota.limit.get().ceil() as u64;
+            if self.charge_to(quota, 0) < BURST {
+                rate
+            } else {
+                0
+            }
+        })
+    }
+
+    /// Counts the caller's connection against the rate of its address, once. Returns the delay.
+    ///
+    /// # Errors
+    /// As [`reserve`](Self::reserve).
+    pub(crate) fn count_new_connection(&self) -> Result<Duration, ApiError> {
+        let is_counted = self.client().map(|client| &client.quotas.is_counted);
+        let Some(is_counted) = is_counted.filter(|flag| !flag.load(Ordering::Relaxed)) else {
+            return Ok(Duration::ZERO);
+        };
+        let delay = self.reserve(QuotaKind::ConnectionRate, 1)?;
+        is_counted.store(true, Ordering::Relaxed);
+        Ok(delay)
+    }
+
+    /// Counts the caller's connection against `max_connections` until it closes. Administrators are
+    /// exempt, so that they can always lift the limit.
+    ///
+    /// # Errors
+    /// `THROTTLED` if other connections have used up the limit.
+    pub(crate) fn count_open_connection(&self) -> Result<(), ApiError> {
+        let (Some(quota), Some(client)) = (self.quota(QuotaKind::Connections), self.client())
+        else {
+            return Ok(());
+        };
+        let mut held = lock(&client.quotas.counted_for);
+        if held.iter().any(|entity| **entity == quota.shared_by)
+            || self.authorizer().is_admin(self.login())
+        {
+            return Ok(());
+        }
+        let mut all = lock(&self.authorizer().usage.connections);
+        if all.len() == all.capacity() {
+            all.retain(|_, open| open.strong_count() > 0);
+        }
+        let open = all.entry(quota.shared_by.clone()).or_default();
+        if open.strong_count() as f64 >= quota.limit.get() {
+            return Err(exceeded(&quota, RETRY_CONNECTION));
+        }
+        let entity = open.upgrade().unwrap_or_else(|| Arc::new(quota.shared_by));
+        *open = Arc::downgrade(&entity);
+        held.push(entity);
+        Ok(())
+    }
+
+    fn quota(&self, kind: QuotaKind) -> Option<AppliedQuota> {
+        self.authorizer().cluster.with_policy(|policy| {
+            let login = self.login();
+            if policy.quotas().is_empty() || login.is_admin {
+                return None;
+            }
+            let client = Requester {
+                user: login.principal.name(),
+                client_id: self.client().map_or("", Client::name),
+                address: self.client().and_then(|client| Some(client.address?.ip())),
+            };
+            policy.quotas().applied(kind, client)
+        })
+    }
+
+    fn charge_to(&self, quota: AppliedQuota, amount: u64) -> Duration {
+        let authorizer = self.authorizer();
+        lock(&authorizer.usage.buckets).charge(quota, amount, authorizer.started.elapsed())
+    }
+}
+
+fn exceeded(quota: &AppliedQuota, delay: Duration) -> ApiError {
+    let (who, kind, limit) = (&quota.shared_by, quota.kind, quota.limit.get());
+    let message = format!(
+        "{who} has used up its quota {kind}={limit} on this broker: try again in {:.1} s",
+        delay.as_secs_f64()
+    );
+    ApiError::new(Reason::Throttled, message)
+        .with("quota", kind)
+        .retry_after(delay)
+}

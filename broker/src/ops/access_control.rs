@@ -1,0 +1,280 @@
+//! Describing and changing users, access rules and quotas.
+
+mod audit;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_access::{
+    Actor, Change, Delta, Explanation, Login, Method, Outcome, Policy, Quota, QuotaEntity, Rule,
+    RuleFilter, User, UserAction, Verifier,
+};
+use highwater_consensus::Clock;
+use highwater_proto::ApiError;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::access::{Authorizer, Caller, Permission, Resource};
+use crate::api_error;
+use crate::audit::Audit;
+use crate::cluster::{ControllerClient, unexpected};
+use crate::config::Config;
+use crate::controller::{Command, Feature, Response};
+
+/// The longest wait before a failed confirmation of the rules is tried again.
+const RETRY_CONFIRMATION: Duration = Duration::from_millis(500);
+
+/// The administration of users, access rules and quotas.
+#[derive(Clone)]
+pub(crate) struct AccessControl {
+    pub(crate) config: Arc<Config>,
+    pub(crate) controller: ControllerClient,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) audit: Audit,
+    pub(crate) clock: Clock,
+}
+
+impl AccessControl {
+    /// One user or all, without their keys and without expired passwords.
+    pub(crate) async fn users(
+        &self,
+        caller: &Caller,
+        name: Option<&str>,
+    ) -> Result<Vec<User>, ApiError> {
+        let policy = self.read(caller, Permission::Describe, name).await?;
+        let users = policy
+            .users()
+            .filter(|user| name.is_none_or(|name| user.name == name));
+        let now_ms = self.clock.now_ms();
+        Ok(users.map(|user| user.redacted(now_ms)).collect())
+    }
+
+    /// The rules that a filter selects.
+    pub(crate) async fn rules(
+        &self,
+        caller: &Caller,
+        filter: &RuleFilter,
+    ) -> Result<Vec<Rule>, ApiError> {
+        let about = filter
+            .principal
+            .as_ref()
+            .and_then(|principal| principal.user_name());
+        let policy = self.read(caller, Permission::Describe, about).await?;
+        Ok(policy.rules().select(filter).cloned().collect())
+    }
+
+    /// All quotas, or those that name `user` or the default user.
+    pub(crate) async fn quotas(
+        &self,
+        caller: &Caller,
+        user: Option<&str>,
+    ) -> Result<Vec<Quota>, ApiError> {
+        let policy = self.read(caller, Permission::DescribeConfigs, user).await?;
+        let is_wanted = |quota: &Quota| {
+            user.is_none()
+                || [user, Some(QuotaEntity::DEFAULT)].contains(&quota.entity.user.as_deref())
+        };
+        Ok(policy.quotas().iter().filter(is_wanted).collect())
+    }
+
+    /// Whether `subject` may do something, and why. A caller that asks about itself is judged by
+    /// its own login.
+    pub(crate) async fn explain(
+        &self,
+        caller: &Caller,
+        mut subject: Login,
+        permission: Permission,
+        resource: Resource<'_>,
+    ) -> Result<Explanation, ApiError> {
+        let own = caller.login();
+        let is_own = subject.principal == own.principal && subject.groups.is_empty();
+        if is_own {
+            subject = Login {
+                address: subject.address.or(own.address),
+                ..own.clone()
+            };
+        }
+        self.read(
+            caller,
+            Permission::Describe,
+            is_own.then(|| own.principal.name()),
+        )
+        .await?;
+        Ok(self.authorizer.explain(&subject, permission, resource))
+    }
+
+    /// Makes a change, and waits until the brokers that are up apply it.
+    ///
+    /// # Errors
+    /// What the caller may not do; what is wrong with the change; those of the controller.
+    pub(crate) async fn alter(
+        &self,
+        caller: &Caller,
+        change: Change,
+        validate_only: bool,
+    ) -> Result<Outcome, ApiError> {
+        self.authorize(caller, &change)?;
+        let login = caller.login();
+        let by = Actor {
+            principal: login.principal.to_string(),
+            address: login.address.map(|ip| ip.to_string()).unwrap_or_default(),
+            at_ms: self.clock.now_ms(),
+        };
+        let planned = self.plan(&change, caller.deadline()).await?;
+        let warnings = self.warnings(&change);
+        let mut outcome = Outcome {
+            warnings,
+            ..Outcome::default()
+        };
+        if validate_only {
+            self.controller.check_support(Feature::Security).await?;
+            (outcome.removed_rules, outcome.added_rules) =
+                (planned.removed_rules, planned.added_rules);
+            return Ok(outcome);
+        }
+        if !planned.is_empty() {
+            // In a task, so that a client cannot avoid the audit by hanging up.
+            let (this, caller) = (self.clone(), caller.clone());
+            let storing = tokio::spawn(async move {
+                let stored = this.store(&change, by).await;
+                audit::record(&this.audit, &caller, &change, &stored);
+                stored
+            });
+            (outcome.removed_rules, outcome.added_rules) =
+                storing.await.map_err(|_| api_error::shutting_down())??;
+        }
+        for (broker, has_applied) in self.controller.propagate(caller.deadline()).await {
+            match has_applied {
+                true => outcome.in_force_on.push(broker.0),
+                false => outcome.pending_on.push(broker.0),
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Creates an administrator, unless the cluster has ever had a user.
+    pub(crate) async fn create_first_admin(
+        &self,
+        name: &str,
+        verifiers: Vec<Verifier>,
+    ) -> Result<(), ApiError> {
+        let create = UserAction::Create {
+            is_admin: true,
+            verifiers,
+            only_if_first: true,
+        };
+        let change = Change::User(name.to_owned(), create);
+        if !self.plan(&change, None).await?.is_empty() {
+            let by = Actor {
+                at_ms: self.clock.now_ms(),
+                ..Actor::default()
+            };
+            self.store(&change, by).await?;
+        }
+        Ok(())
+    }
+
+    /// Confirms this broker's rules with the controller as often as `auth.max_rule_age_ms` needs.
+    pub(crate) async fn confirm_rules(self, stop: CancellationToken) {
+        let max_age = Duration::from_millis(self.config.auth.max_rule_age_ms.into());
+        if max_age.is_zero() || !self.authorizer.is_enforcing() {
+            return;
+        }
+        let controller = self
+            .controller
+            .with_timeout(max_age.min(self.config.requests.timeout()));
+        let confirming = async {
+            loop {
+                let (asked_at, mut pause) = (Instant::now(), max_age / 3);
+                match controller.read_barrier().await {
+                    Ok(_) => self.authorizer.trust_rules_until(asked_at + max_age),
+                    Err(_) => pause = pause.min(RETRY_CONFIRMATION),
+                }
+                tokio::time::sleep_until(asked_at + pause).await;
+            }
+        };
+        stop.run_until_cancelled(confirming).await;
+    }
+
+    /// The policy, for a caller that has `permission` on the cluster or is the user it asks about.
+    async fn read(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        about: Option<&str>,
+    ) -> Result<Arc<Policy>, ApiError> {
+        if about != Some(caller.login().principal.name()) {
+            caller.may(permission, Resource::Cluster)?;
+        }
+        self.controller.catch_up().await;
+        Ok(self.authorizer.policy())
+    }
+
+    fn authorize(&self, caller: &Caller, change: &Change) -> Result<(), ApiError> {
+        let login = caller.login();
+        match change {
+            // Not with a token or certificate: a password would outlive those.
+            Change::User(name, UserAction::SetPassword { .. })
+                if name == login.principal.name()
+                    && matches!(login.method, Method::Scram | Method::Plain)
+                    && self
+                        .authorizer
+                        .policy()
+                        .user(name)
+                        .is_some_and(|user| !user.is_blocked) =>
+            {
+                Ok(())
+            }
+            Change::User(..) | Change::Rules(_) => caller.may(Permission::Alter, Resource::Cluster),
+            Change::Quota(_) => caller.may(Permission::AlterConfigs, Resource::Cluster),
+        }
+    }
+
+    /// What a change would do. One that is refused or does nothing must not raise the feature
+    /// level.
+    async fn plan(&self, change: &Change, deadline: Option<Instant>) -> Result<Delta, ApiError> {
+        let image = self.controller.newest_image(deadline).await?;
+        Ok(image.policy().plan(change, self.clock.now_ms(), &[])?)
+    }
+
+    async fn store(&self, change: &Change, by: Actor) -> Result<ChangedRules, ApiError> {
+        self.controller.require(Feature::Security).await?;
+        let command = Command::AlterPolicy {
+            change: Box::new(change.clone()),
+            by,
+            mask_key: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()),
+        };
+        match self.controller.ask(command).await? {
+            Response::PolicyAltered {
+                removed_rules,
+                added_rules,
+            } => Ok((removed_rules, added_rules)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    fn warnings(&self, change: &Change) -> Vec<String> {
+        use crate::config::AuthMethod::{Certificate, Token};
+        let auth = &self.config.auth;
+        let warning = match change {
+            Change::Quota(_) => None,
+            _ if !auth.is_on() => {
+                Some("auth.methods is empty on this broker, so users and rules have no effect yet")
+            }
+            Change::Rules(_) if !auth.enforce => {
+                Some("auth.enforce is false on this broker, so refusals are only reported")
+            }
+            Change::User(_, UserAction::Create { .. } | UserAction::SetAdmin(true))
+                if auth.methods().len() > 1 && (auth.has(Certificate) || auth.has(Token)) =>
+            {
+                Some("a certificate or token with this name logs in as this user too")
+            }
+            _ => None,
+        };
+        warning.into_iter().map(str::to_owned).collect()
+    }
+}
+
+/// The rules that a change removed, and those that it added.
+type ChangedRules = (Vec<Rule>, Vec<Rule>);

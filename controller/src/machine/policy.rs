@@ -1,0 +1,24 @@
+//! Changes of users, access rules and quotas.
+
+use highwater_access::{Actor, Change};
+
+use super::{ControllerMachine, Decided, propose};
+use crate::command::Response;
+use crate::event::Event;
+use crate::feature::Feature;
+
+impl ControllerMachine {
+    pub(super) fn alter_policy(&self, change: &Change, by: Actor, mask_key: &[u8]) -> Decided {
+        let delta = self.view().policy().plan(change, by.at_ms, mask_key)?;
+        let response = Response::PolicyAltered {
+            removed_rules: delta.removed_rules.clone(),
+            added_rules: delta.added_rules.clone(),
+        };
+        if delta.is_empty() {
+            return Ok(self.unchanged(response));
+        }
+        self.check_feature(Some(Feature::Security))?;
+        let delta = Box::new(delta);
+        Ok(propose(&[Event::PolicyChanged { delta, by }], response))
+    }
+}
