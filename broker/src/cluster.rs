@@ -5,6 +5,8 @@ mod coordination;
 mod leaders;
 mod partitions;
 mod producer_ids;
+mod transaction_completion;
+mod transaction_steps;
 mod unwritable;
 mod watermarks;
 
@@ -13,5 +15,7 @@ pub(crate) use coordination::{Coordination, coordinator_of};
 pub(crate) use leaders::Leaders;
 pub(crate) use partitions::{Partitions, UnderReplicated};
 pub(crate) use producer_ids::ProducerIds;
+pub(crate) use transaction_completion::settle_later;
+pub(crate) use transaction_steps::{COMPLETION_WAIT, TransactionSteps, ask_about_transaction};
 pub(crate) use unwritable::ELECTION_PATIENCE;
 pub(crate) use watermarks::{MAX_QUESTIONS, Watermarks, high_watermark, measure_lags};

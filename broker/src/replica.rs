@@ -72,6 +72,8 @@ pub enum Error {
     Coordinator(coordinator::Error),
     /// Of a batch that never came to its partition: nobody could read it.
     Batch(batch::Error),
+    /// Of a batch that never came to its partition: it could not join its transaction.
+    Enlistment(Box<highwater_proto::ApiError>),
     /// Of the Raft layer, or because the command was for another kind of group.
     Refused(Refusal),
 }

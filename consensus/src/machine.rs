@@ -64,6 +64,8 @@ pub struct BatchFacts {
     pub producer: Option<ProducerStamp>,
     /// Whether the batch holds transaction markers instead of records.
     pub is_control: bool,
+    /// Whether the batch belongs to a transaction.
+    pub is_transactional: bool,
 }
 
 impl From<&BatchHeader> for BatchFacts {
@@ -74,6 +76,7 @@ impl From<&BatchHeader> for BatchFacts {
             timestamp_type: header.timestamp_type,
             producer: header.producer,
             is_control: header.control,
+            is_transactional: header.transactional,
         }
     }
 }

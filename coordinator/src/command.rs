@@ -16,6 +16,7 @@ use super::member::Epoch;
 use super::offsets::CommittedOffset;
 use super::subscription::Subscription;
 use super::tasks::{TaskId, Tasks};
+use super::transaction;
 use super::view::{GroupSummary, GroupView};
 
 /// A request to the leader of a coordinator.
@@ -29,6 +30,8 @@ pub enum Command {
     KafkaCommit(KafkaCommit),
     /// A request of the classic protocol.
     Classic(Box<classic::Request>),
+    /// A request about transactions.
+    Transaction(Box<transaction::Command>),
     /// Answer committed offsets.
     FetchOffsets(FetchOffsets),
     /// Forget committed offsets.
@@ -247,6 +250,8 @@ pub enum Response {
     },
     /// The answer to a request of the classic protocol.
     Classic(classic::Answer),
+    /// The answer to a request about transactions.
+    Transaction(transaction::Answer),
     /// Of each item, in order, why it was not done.
     Items(Vec<Option<super::Error>>),
     /// Committed offsets, in the order of the question.

@@ -10,7 +10,6 @@ use super::error::Error;
 use super::event::Change;
 use super::group::Group;
 use super::member::Epoch;
-use super::offsets::PartitionOffset;
 
 /// Which offsets of a commit count, and why the others do not.
 ///
@@ -21,6 +20,26 @@ pub(super) fn decide(
     commit: Commit,
     now_ms: i64,
 ) -> Result<(Option<Change>, Vec<Option<Error>>), Error> {
+    let refusals = refusals(group, &commit)?;
+    let valid = commit
+        .items
+        .into_iter()
+        .zip(&refusals)
+        .filter(|(_, refusal)| refusal.is_none());
+    let change = committed(valid.map(|(item, _)| item), now_ms);
+    Ok((change, refusals))
+}
+
+/// Checks the offsets of a transaction, of which all count or none.
+pub(super) fn check_all(group: Option<&Group>, commit: &Commit) -> Result<(), Error> {
+    refusals(group, commit)?
+        .into_iter()
+        .flatten()
+        .next()
+        .map_or(Ok(()), Err)
+}
+
+fn refusals(group: Option<&Group>, commit: &Commit) -> Result<Vec<Option<Error>>, Error> {
     let refusals: Vec<_> = match &commit.member {
         None => {
             let members = group.map_or(0, Group::member_count);
@@ -57,13 +76,22 @@ pub(super) fn decide(
                 .collect()
         }
     };
-    let valid = commit
-        .items
-        .into_iter()
-        .zip(&refusals)
-        .filter(|(_, refusal)| refusal.is_none());
-    let change = committed(valid.map(|(item, _)| item), now_ms);
-    Ok((change, refusals))
+    Ok(refusals)
+}
+
+/// Checks the member for which a Kafka producer commits in a transaction. It need not name one, and
+/// may commit during a rebalance.
+pub(super) fn check_kafka_producer(
+    group: Option<&Group>,
+    commit: &KafkaCommit,
+) -> Result<(), Error> {
+    if commit.generation < 0 && commit.identity.member.is_empty() {
+        return Ok(());
+    }
+    match check_kafka_member(group.ok_or(Error::UnknownMember)?, commit) {
+        Err(Error::Rebalancing) => Ok(()),
+        checked => checked,
+    }
 }
 
 /// The changes that a Kafka client's commit makes.
@@ -111,13 +139,7 @@ fn check_kafka_member(group: &Group, commit: &KafkaCommit) -> Result<(), Error> 
 }
 
 fn committed(items: impl Iterator<Item = CommitItem>, at_ms: i64) -> Option<Change> {
-    let offsets = items.map(|item| PartitionOffset {
-        partition: item.partition,
-        offset: item.offset,
-        leader_epoch: item.leader_epoch,
-        metadata: item.metadata,
-    });
-    let offsets: Vec<_> = offsets.collect();
+    let offsets: Vec<_> = items.collect();
     (!offsets.is_empty()).then_some(Change::OffsetsCommitted { at_ms, offsets })
 }
 

@@ -118,6 +118,9 @@ pub enum Error {
         /// Which, and why.
         problem: &'static str,
     },
+    /// A step of a transaction is refused.
+    #[error(transparent)]
+    Transaction(#[from] crate::transaction::Error),
     /// The Raft layer turned the command away.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -144,6 +147,7 @@ impl Error {
             Self::Subscribed => Reason::GroupSubscribedToTopic,
             Self::MetadataBehind => Reason::CoordinatorLoadInProgress,
             Self::Invalid { .. } => Reason::InvalidRequest,
+            Self::Transaction(error) => error.reason(),
             Self::Refused(refusal) => {
                 refusal.reason(Reason::NotCoordinator, Reason::NotCoordinator)
             }

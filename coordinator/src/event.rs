@@ -6,10 +6,13 @@ use std::sync::Arc;
 use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::classic::group::Change as ClassicChange;
+use super::command::CommitItem;
 use super::member::{CurrentAssignment, Epoch, Member};
-use super::offsets::{CommittedOffset, PartitionOffset};
+use super::offsets::CommittedOffset;
+use super::transaction::Owner;
+use super::transaction::table::Change as TransactionChange;
 
-/// A change of one group.
+/// A change of one group, or of the transaction of the transactional id `group`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {
     pub(super) group: Arc<str>,
@@ -43,7 +46,7 @@ pub(super) enum Change {
     /// Offsets, committed at this time.
     OffsetsCommitted {
         at_ms: i64,
-        offsets: Vec<PartitionOffset>,
+        offsets: Vec<CommitItem>,
     },
     /// Offsets are forgotten.
     OffsetsRemoved(Vec<TopicIdPartition>),
@@ -54,6 +57,8 @@ pub(super) enum Change {
     Removed,
     /// A classic group changes at this time.
     Classic { at_ms: i64, change: ClassicChange },
+    /// A transaction or its staged offsets change.
+    Transaction(TransactionChange),
 }
 
 impl Change {
@@ -63,6 +68,16 @@ impl Change {
             Self::OffsetsCommitted { at_ms, .. }
             | Self::MemberRemoved { at_ms, .. }
             | Self::Classic { at_ms, .. } => Some(*at_ms),
+            _ => None,
+        }
+    }
+
+    /// The owner that it leaves without an unfinished transaction.
+    pub(super) fn idle_owner(&self) -> Option<&Owner> {
+        match self {
+            Self::Transaction(TransactionChange::Set(owner, Some(new))) => {
+                (!new.phase.is_unfinished()).then_some(owner)
+            }
             _ => None,
         }
     }
@@ -92,12 +107,12 @@ impl Change {
             | Self::OffsetsExpired { .. }
             | Self::Classic { .. }
             | Self::Removed => true,
-            Self::OffsetsCommitted { .. } | Self::OffsetsRemoved(_) => false,
+            Self::OffsetsCommitted { .. } | Self::Transaction(_) | Self::OffsetsRemoved(_) => false,
         }
     }
 }
 
-impl PartitionOffset {
+impl CommitItem {
     /// What is kept of it when it was committed at `at_ms`.
     pub(super) fn committed(&self, at_ms: i64) -> CommittedOffset {
         CommittedOffset {

@@ -115,6 +115,7 @@ impl Group {
             Change::OffsetsCommitted { .. }
             | Change::OffsetsRemoved(_)
             | Change::OffsetsExpired { .. }
+            | Change::Transaction(_)
             | Change::Removed => {}
         }
         Ok(())

@@ -33,7 +33,7 @@
 //!
 //! Kafka's clients speak the same protocol in another [`Dialect`], or the older [`classic`] one.
 //!
-//! Left out: transactions.
+//! The same coordinators decide each [`transaction`].
 
 mod assignor;
 mod catalog;
@@ -59,6 +59,7 @@ mod snapshot;
 mod state;
 mod subscription;
 mod tasks;
+pub mod transaction;
 mod view;
 mod wire;
 

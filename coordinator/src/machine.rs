@@ -3,6 +3,8 @@
 mod kafka;
 mod proposals;
 mod retention;
+mod transaction_cleanup;
+mod transactions;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -24,6 +26,8 @@ use super::member::MemberRecord;
 use super::offsets::Offsets;
 use super::snapshot::{self, BadSnapshot};
 use super::state::State;
+use super::transaction::table::Table;
+use super::transaction::{Owner, Transaction};
 use super::{commit, dialect, heartbeat, subscription, view, wire};
 
 /// Groups whose change one entry holds at most, where all groups are looked at: entries stay small
@@ -46,6 +50,10 @@ pub struct Limits {
     pub max_bytes: usize,
     /// `groups.initial_rebalance_delay_ms`: how long a new classic group waits for more members.
     pub initial_rebalance_delay_ms: u32,
+    /// `transactions.max_ids`: transactional ids and lanes of one coordinator.
+    pub max_owners: usize,
+    /// `transactions.max_partitions`: partitions and groups in one transaction.
+    pub max_participants: usize,
 }
 
 impl Default for Limits {
@@ -55,6 +63,8 @@ impl Default for Limits {
             max_members: 5_000,
             max_bytes: highwater_consensus::Config::default().snapshot_bytes / 4 * 3,
             initial_rebalance_delay_ms: 3_000,
+            max_owners: 50_000,
+            max_participants: 5_000,
         }
     }
 }
@@ -86,6 +96,8 @@ pub struct CoordinatorMachine {
     applied: State,
     proposals: VecDeque<Proposal>,
     projected: HashMap<Arc<str>, Projected>,
+    /// The transactions that proposals change or remove, each with the last such proposal.
+    projected_transactions: BTreeMap<Owner, (Option<Arc<Transaction>>, RaftIndex)>,
     /// The latest time of a commit or a departure that was met here. Not part of the state.
     latest_ms: i64,
     limits: Limits,
@@ -105,6 +117,7 @@ impl CoordinatorMachine {
             applied,
             proposals: VecDeque::new(),
             projected: HashMap::new(),
+            projected_transactions: BTreeMap::new(),
             limits,
         })
     }
@@ -156,6 +169,11 @@ impl CoordinatorMachine {
         (self.applied.groups.len(), self.applied.members)
     }
 
+    /// The transactions that are applied.
+    pub(super) fn applied_transactions(&self) -> &Table {
+        &self.applied.transactions
+    }
+
     /// The groups that are applied.
     pub(super) fn applied_groups(&self) -> impl Iterator<Item = &Arc<str>> {
         self.applied.groups.keys()
@@ -175,6 +193,7 @@ impl CoordinatorMachine {
             Command::Heartbeat(heartbeat) => self.heartbeat(*heartbeat, now),
             Command::Classic(request) => self.classic_request(*request, now),
             Command::KafkaCommit(command) => self.kafka_commit(command, now),
+            Command::Transaction(command) => self.transaction_command(*command, now),
             Command::Commit(command) => {
                 let group = Arc::clone(&command.group);
                 let grows = self.grows_with(&group, &command.items);
@@ -300,7 +319,7 @@ impl CoordinatorMachine {
         dialect::complete(update.group(), &mut heartbeat)?;
         subscription::restrict(update.group(), &mut heartbeat);
         let response = heartbeat::decide(&mut update, &heartbeat, &self.limits, now.0)?;
-        let decision = self.propose(update.into_events(), response);
+        let decision = self.propose(self.with_aborts(update.into_events(), now.0), response);
         if heartbeat.presence == HeartbeatKind::Join || !heartbeat.tasks.stages.is_empty() {
             self.check_bytes(&decision)?;
         }
@@ -331,7 +350,7 @@ impl CoordinatorMachine {
         };
         let growth: usize = entries.iter().map(growth_bytes).sum();
         let pending = self.proposals.iter().map(|proposal| proposal.growth_bytes);
-        let bytes = self.applied.bytes + pending.sum::<usize>();
+        let bytes = self.applied.bytes + self.applied.transactions.bytes + pending.sum::<usize>();
         let limit = self.limits.max_bytes;
         if bytes + growth <= limit {
             return Ok(());
@@ -378,7 +397,7 @@ impl CoordinatorMachine {
                 events.extend(update.into_events());
             }
         }
-        self.propose(events, Response::Done)
+        self.propose(self.with_aborts(events, now.0), Response::Done)
     }
 
     /// Has groups follow the topics, so many at a time.
@@ -442,7 +461,7 @@ impl CoordinatorMachine {
             "the state that a snapshot gives is the live one"
         );
         debug_assert!(
-            bytes.len() <= self.applied.bytes + VERSION_BYTES,
+            bytes.len() <= self.applied.bytes + self.applied.transactions.bytes + VERSION_BYTES,
             "a snapshot is not larger than was counted"
         );
         bytes

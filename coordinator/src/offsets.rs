@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_proto::TopicIdPartition;
 
+use super::command::CommitItem;
 use super::size;
 
 /// The offset of a partition as it was committed.
@@ -17,15 +18,6 @@ pub struct CommittedOffset {
     pub metadata: String,
     /// When it was committed, in milliseconds since the Unix epoch.
     pub committed_at_ms: i64,
-}
-
-/// An offset to commit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PartitionOffset {
-    pub(super) partition: TopicIdPartition,
-    pub(super) offset: u64,
-    pub(super) leader_epoch: Option<u64>,
-    pub(super) metadata: String,
 }
 
 /// The committed offsets of one group.
@@ -82,7 +74,7 @@ impl Offsets {
         self.by_partition.is_empty()
     }
 
-    pub(super) fn commit(&mut self, at_ms: i64, offsets: &[PartitionOffset]) {
+    pub(super) fn commit(&mut self, at_ms: i64, offsets: &[CommitItem]) {
         for offset in offsets {
             let committed = offset.committed(at_ms);
             self.bytes += committed.size();

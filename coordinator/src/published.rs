@@ -6,12 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+use crate::transaction::PublishedTransactions;
+
 /// Who waits for which group, each under a number of its own.
 type Watchers = HashMap<Arc<str>, Vec<(u64, Arc<Notify>)>>;
 
 /// What others see of a coordinator's replica without asking its shard.
 #[derive(Debug, Default)]
 pub struct CoordinatorView {
+    /// Its transactions.
+    pub transactions: PublishedTransactions,
     groups: AtomicUsize,
     members: AtomicUsize,
     next_watch: AtomicU64,

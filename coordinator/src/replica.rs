@@ -83,6 +83,9 @@ impl CoordinatorReplica {
 
     /// Shows what a snapshot holds.
     fn show_all(&self) {
+        self.view
+            .transactions
+            .show_all(self.machine.applied_transactions());
         self.view.show_counts(self.machine.counts());
         self.view
             .show_ids(self.machine.applied_groups().cloned().collect());
@@ -421,6 +424,10 @@ impl Machine for CoordinatorReplica {
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         self.machine.proposed(index, entry);
+        // The next transaction need not wait until the completion is durable.
+        for owner in self.machine.last_completed_owners() {
+            self.view.wake(&[owner.watch_key()]);
+        }
         for id in self.machine.last_proposed_groups() {
             let group = self.machine.classic_group(id);
             self.deadlines.follow(id, group, self.time);
@@ -436,11 +443,18 @@ impl Machine for CoordinatorReplica {
     }
 
     fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
-        for Event { group, change } in self.machine.apply(entry)? {
+        for event in self.machine.apply(entry)? {
+            self.view
+                .transactions
+                .show(&event, self.machine.applied_transactions());
+            let Event { group, change } = event;
             if let Change::Classic { change, .. } = &change
                 && let ClassicChange::Removed(member) = change
             {
                 self.sessions.forget(&group, member);
+            }
+            if let Some(owner) = change.idle_owner() {
+                self.to_wake.push(owner.watch_key());
             }
             if change.ends_waits() && self.to_wake.last() != Some(&group) {
                 self.to_wake.push(Arc::clone(&group));

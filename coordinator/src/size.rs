@@ -9,6 +9,8 @@ use prost::Message as _;
 use super::classic::group::{Change, ClassicGroup};
 use super::group::Group;
 use super::member::{CurrentAssignment, Member, MemberRecord};
+use super::transaction::table::Staged;
+use super::transaction::{Owner, Transaction};
 
 /// A tag and a length, or a tag and a number of 32 bits.
 const SMALL: usize = 7;
@@ -31,6 +33,33 @@ pub(super) fn of_record(record: &MemberRecord) -> usize {
 /// A committed offset with so many bytes of metadata.
 pub(super) fn of_offset(metadata_bytes: usize) -> usize {
     SMALL + TOPIC_ID + SMALL + 3 * NUMBER + SMALL + metadata_bytes
+}
+
+/// An owner with its transaction.
+pub(super) fn of_transaction(owner: &Owner, transaction: &Transaction) -> usize {
+    let member = match owner {
+        Owner::Id(_) => 0,
+        Owner::Member { member, .. } => 2 * SMALL + text(member),
+    };
+    let participants = &transaction.participants;
+    let groups: usize = participants.groups.iter().map(|group| text(group)).sum();
+    let awaited = transaction.awaited.len() * (4 * SMALL + TOPIC_ID);
+    9 * SMALL
+        + 5 * NUMBER
+        + text(owner.name())
+        + member
+        + of_target(&participants.partitions)
+        + groups
+        + awaited
+}
+
+/// The offsets that one producer has staged in a group.
+pub(super) fn of_staged(group: &str, staged: &Staged) -> usize {
+    let offsets = staged
+        .offsets
+        .values()
+        .map(|offset| of_offset(offset.metadata.len()));
+    2 * SMALL + 3 * NUMBER + text(group) + offsets.sum::<usize>()
 }
 
 /// A classic group with its members.

@@ -16,6 +16,8 @@ use super::wire as codec;
 
 /// Version of a snapshot with a classic group, which older brokers would silently drop.
 pub(super) const CLASSIC_VERSION: u32 = 2;
+/// Version of a snapshot with state of feature level 3, likewise.
+pub(super) const LEVEL_3_VERSION: u32 = 3;
 
 /// A snapshot that no known version wrote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,13 +51,21 @@ pub(super) fn encode(state: &State) -> Bytes {
     };
     let mut entries = state.groups.values();
     let has_classic = entries.any(|entry| entry.group.classic.is_some());
+    let transactions: Vec<_> = state
+        .transactions
+        .events()
+        .map(|event| codec::encode_event(&event))
+        .collect();
     let snapshot = wire::CoordinatorSnapshot {
-        version: if has_classic {
+        version: if !transactions.is_empty() {
+            LEVEL_3_VERSION
+        } else if has_classic {
             CLASSIC_VERSION
         } else {
             codec::VERSION
         },
         groups: state.groups.iter().map(encode_group).collect(),
+        transactions,
     };
     snapshot.encode_to_vec().into()
 }
@@ -71,7 +81,7 @@ pub(super) fn decode(snapshot: &[u8]) -> Result<State, BadSnapshot> {
 fn state_of(snapshot: &[u8]) -> Result<State, String> {
     let snapshot =
         wire::CoordinatorSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
-    if ![codec::VERSION, CLASSIC_VERSION].contains(&snapshot.version) {
+    if ![codec::VERSION, CLASSIC_VERSION, LEVEL_3_VERSION].contains(&snapshot.version) {
         return Err(format!("version {} is not known", snapshot.version));
     }
     let mut state = State::default();
@@ -83,6 +93,9 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
         if state.groups.insert(Arc::clone(&id), entry).is_some() {
             return Err(format!("group {id} stands twice"));
         }
+    }
+    for event in snapshot.transactions {
+        state.apply(&codec::decode_event(event)?)?;
     }
     Ok(state)
 }

@@ -7,6 +7,7 @@ use super::event::{Change, Event};
 use super::group::Group;
 use super::offsets::Offsets;
 use super::size;
+use super::transaction::table::Table;
 
 /// A group and its offsets. The members can be looked at and changed apart from the offsets, which
 /// are many.
@@ -33,6 +34,7 @@ pub(super) struct State {
     pub(super) members: usize,
     /// What all groups take in a snapshot at most.
     pub(super) bytes: usize,
+    pub(super) transactions: Table,
 }
 
 impl State {
@@ -55,7 +57,17 @@ impl State {
 
     /// Applies an event. The error says why no correct coordinator wrote it.
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), String> {
+        self.transactions.supersede(event);
+        self.apply_change(event)
+    }
+
+    fn apply_change(&mut self, event: &Event) -> Result<(), String> {
         match &event.change {
+            Change::Transaction(change) => {
+                let group = Arc::clone(&event.group);
+                let commit = self.transactions.apply(&group, change);
+                commit.map_or(Ok(()), |change| self.apply_change(&Event { group, change }))
+            }
             Change::Removed => {
                 // Its offsets may have expired, and it with them, after this was decided.
                 if let Some(removed) = self.groups.remove(&event.group) {
@@ -142,6 +154,7 @@ fn touched(event: &Event, group: &Group) -> usize {
         Change::OffsetsCommitted { .. }
         | Change::OffsetsRemoved(_)
         | Change::OffsetsExpired { .. }
+        | Change::Transaction(_)
         | Change::Removed => 0,
     }
 }

@@ -14,11 +14,13 @@ use wire::coordinator_event::Event as WireEvent;
 
 use super::assignor::Assignor;
 use super::classic;
+use super::command::CommitItem;
 use super::event::{Change, Event};
 use super::member::{CurrentAssignment, Epoch, Member};
-use super::offsets::{CommittedOffset, PartitionOffset};
+use super::offsets::CommittedOffset;
 use super::subscription::Subscription;
 use super::tasks::Tasks;
+use super::transaction;
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
@@ -44,7 +46,7 @@ pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
     message.events.into_iter().map(decode_event).collect()
 }
 
-fn encode_event(event: &Event) -> wire::CoordinatorEvent {
+pub(super) fn encode_event(event: &Event) -> wire::CoordinatorEvent {
     let change = match &event.change {
         Change::EpochSet {
             epoch,
@@ -74,6 +76,7 @@ fn encode_event(event: &Event) -> wire::CoordinatorEvent {
                 committed_until_ms: *committed_until_ms,
             })
         }
+        Change::Transaction(change) => transaction::wire::encode_change(change),
         Change::Removed => WireEvent::GroupRemoved(wire::GroupRemoved {}),
         Change::Classic { at_ms, change } => WireEvent::Classic(wire::ClassicEvent {
             at_ms: *at_ms,
@@ -86,7 +89,7 @@ fn encode_event(event: &Event) -> wire::CoordinatorEvent {
     }
 }
 
-fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, String> {
+pub(super) fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, String> {
     let change = match event.event.ok_or("it holds an event of an unknown kind")? {
         WireEvent::GroupEpochSet(set) => {
             let (epoch, catalog_version, topics) = decode_epoch(set)?;
@@ -128,6 +131,7 @@ fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, String> {
             at_ms: event.at_ms,
             change: classic::wire::decode_change(event.change)?,
         },
+        other => Change::Transaction(transaction::wire::decode_change(&event.group_id, other)?),
     };
     Ok(Event {
         group: event.group_id.into(),
@@ -262,7 +266,7 @@ pub(super) fn decode_held(set: wire::MemberHeldSet) -> Result<CurrentAssignment,
     })
 }
 
-fn encode_offset(offset: &PartitionOffset) -> wire::KeptOffset {
+pub(super) fn encode_offset(offset: &CommitItem) -> wire::KeptOffset {
     wire::KeptOffset {
         topic_id: encode_topic(offset.partition.topic),
         partition: offset.partition.index.0,
@@ -273,8 +277,8 @@ fn encode_offset(offset: &PartitionOffset) -> wire::KeptOffset {
     }
 }
 
-fn decode_offset(offset: wire::KeptOffset) -> Result<PartitionOffset, String> {
-    Ok(PartitionOffset {
+pub(super) fn decode_offset(offset: wire::KeptOffset) -> Result<CommitItem, String> {
+    Ok(CommitItem {
         partition: partition(&offset.topic_id, offset.partition)?,
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
@@ -306,7 +310,7 @@ pub(super) fn decode_committed(
 }
 
 /// Neighbours of one topic stand together.
-fn encode_indexes<'a>(
+pub(super) fn encode_indexes<'a>(
     partitions: impl Iterator<Item = &'a TopicIdPartition>,
 ) -> Vec<wire::IndexesOfTopic> {
     let mut topics: Vec<(TopicId, Vec<u32>)> = Vec::new();
@@ -395,7 +399,7 @@ mod tests {
             assigned: [(one, Epoch(3))].into(),
             revoking: [(two, Epoch(1))].into(),
         };
-        let offset = PartitionOffset {
+        let offset = CommitItem {
             partition: one,
             offset: 7,
             leader_epoch: Some(0),
@@ -481,8 +485,8 @@ mod tests {
         };
         decode(&message.encode_to_vec()).unwrap_err();
         let message = wire::CoordinatorSnapshot {
-            version: snapshot::CLASSIC_VERSION + 1,
-            groups: Vec::new(),
+            version: snapshot::LEVEL_3_VERSION + 1,
+            ..Default::default()
         };
         snapshot::decode(&message.encode_to_vec()).unwrap_err();
         decode(&[0xff]).unwrap_err();

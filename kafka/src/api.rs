@@ -86,8 +86,7 @@ macro_rules! apis {
 // is advertised if that is something else.
 //
 // librdkafka before 2.11 sends nothing compressed to a broker without Produce 0, and then uses the
-// highest version that both know. Transactions keep to the versions of their first protocol, which
-// every client has.
+// highest version that both know. AddPartitionsToTxn 4 and later is for brokers only.
 apis! {
     Produce = 0: 3..=13, 9, 0..=12;
     Fetch = 1: 4..=18, 12, 4..=17;
@@ -110,10 +109,10 @@ apis! {
     InitProducerId = 22: 0..=6, 2, 0..=5;
     OffsetForLeaderEpoch = 23: 2..=4, 4;
     AddPartitionsToTxn = 24: 0..=5, 3, 0..=3;
-    AddOffsetsToTxn = 25: 0..=4, 3, 0..=3;
-    EndTxn = 26: 0..=5, 3, 0..=3;
+    AddOffsetsToTxn = 25: 0..=4, 3;
+    EndTxn = 26: 0..=5, 3;
     WriteTxnMarkers = 27: 1..=2, 1, 1..=1;
-    TxnOffsetCommit = 28: 0..=6, 3, 0..=3;
+    TxnOffsetCommit = 28: 0..=6, 3, 0..=5;
     DescribeAcls = 29: 1..=3, 2;
     CreateAcls = 30: 1..=3, 2;
     DeleteAcls = 31: 1..=3, 2;

@@ -88,6 +88,35 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
+    /// A batch that is not transactional, of a producer with an open transaction.
+    #[error("producer {producer_id} has an open transaction: end it before writing outside of it")]
+    TransactionOpen {
+        /// The producer.
+        producer_id: ProducerId,
+    },
+    /// The transaction ended after its coordinator had verified the batch.
+    #[error("the transaction of producer {producer_id} ended before the batch arrived")]
+    TransactionEnded {
+        /// The producer.
+        producer_id: ProducerId,
+    },
+    /// The batch would open a transaction, and its coordinator was not asked.
+    #[error(
+        "producer {producer_id} has no open transaction in the partition: send the batch again"
+    )]
+    Unverified {
+        /// The producer.
+        producer_id: ProducerId,
+    },
+    /// The aborted index is full.
+    #[error(
+        "the partition holds {limit} aborted transactions (transactions.max_aborted) and accepts \
+         no new transaction: trim it, or shorten its retention"
+    )]
+    TooManyAborted {
+        /// The limit.
+        limit: usize,
+    },
     /// A trim beyond the high watermark.
     #[error("{}", describe_out_of_range(*offset, *log_start, *high_watermark))]
     OffsetOutOfRange {
@@ -133,6 +162,9 @@ impl Error {
             Self::InvalidProducerEpoch { .. } => Reason::InvalidProducerEpoch,
             Self::UnknownProducerId { .. } => Reason::UnknownProducerId,
             Self::TooManyProducers { .. } => Reason::Throttled,
+            Self::TransactionOpen { .. } | Self::TransactionEnded { .. } => Reason::InvalidTxnState,
+            Self::Unverified { .. } => Reason::ConcurrentTransactions,
+            Self::TooManyAborted { .. } => Reason::LimitExceeded,
             Self::OffsetOutOfRange { .. } => Reason::OffsetOutOfRange,
             Self::Malformed { .. } => Reason::InvalidRecord,
             Self::Refused(refusal) => {

@@ -8,8 +8,11 @@
 //! runs, and it publishes into [`PartitionShared`], from which readers are served without asking
 //! the shard.
 //!
-//! Left out: transactions and compaction.
+//! [`TransactionTable`] holds the open and aborted transactions.
+//!
+//! Left out: compaction.
 
+mod aborted;
 mod error;
 mod leaderships;
 mod machine;
@@ -23,7 +26,9 @@ mod shared;
 mod state;
 #[cfg(test)]
 mod testing;
+mod transactions;
 
+pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
 pub use leaderships::Leaderships;
 pub use machine::{Command, FirstSequence, Limits, PartitionMachine, Response, TrimTo};
@@ -32,3 +37,4 @@ pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;
 pub use shared::{PartitionRole, PartitionShared, Watch};
 pub use state::{BadSnapshot, State};
+pub use transactions::{OpenTransaction, TransactionTable, TransactionView};

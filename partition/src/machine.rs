@@ -1,10 +1,13 @@
 //! The rules of a partition.
 
+mod transactions;
+
 use bytes::{Bytes, BytesMut};
 use highwater_consensus::machine::{
     BatchFacts, CommittedEntry, Decision, EntryKind, InvalidEntry, NewEntry, Timestamp,
 };
 use highwater_proto::batch::{self, BatchHeader, ProducerStamp};
+use highwater_proto::transaction::Marker;
 use highwater_storage::{Offset, RaftIndex};
 use highwater_topic::{TimestampType, TopicConfig};
 
@@ -12,6 +15,7 @@ use super::error::Error;
 use super::pending::Pending;
 use super::producers::{ProducerSummary, Progress, SequenceCheck};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
+use super::transactions::{OpenTransaction, ProposedStatuses};
 
 /// A batch without a timestamp carries this instead.
 const NO_TIMESTAMP: i64 = -1;
@@ -28,6 +32,8 @@ pub struct Limits {
     /// `producer.id.expiration.min.ms`: the same while more than three quarters of `max_producers`
     /// are in use.
     pub producer_expiration_min_ms: u64,
+    /// `transactions.max_aborted`: aborted transactions in the log, beyond which none may begin.
+    pub max_aborted: usize,
 }
 
 impl Default for Limits {
@@ -36,6 +42,7 @@ impl Default for Limits {
             max_producers: 10_000,
             producer_expiration_ms: 24 * 60 * 60 * 1_000,
             producer_expiration_min_ms: 15 * 60 * 1_000,
+            max_aborted: 250_000,
         }
     }
 }
@@ -51,7 +58,22 @@ pub enum Command {
         header: BatchHeader,
         /// Where its producer may begin if the partition does not know it.
         first_sequence: FirstSequence,
+        /// The number that the coordinator gave for the batch's transaction. Without one, a
+        /// transactional batch can only continue a transaction that is open here.
+        transaction: Option<u64>,
     },
+    /// End a transaction, unless it has ended.
+    EndTransaction(Marker),
+    /// Find out whether the last batch of a parallel commit is stored. If it is not, abort the
+    /// transaction, so that it never will be.
+    Probe {
+        /// The abort.
+        abort: Marker,
+        /// The sequence after the batch.
+        next_sequence: highwater_proto::Sequence,
+    },
+    /// Abort a transaction that no coordinator is going to end, if it is still open.
+    AbortOrphan(OpenTransaction),
     /// Drop records.
     Trim {
         /// Up to where.
@@ -101,6 +123,12 @@ pub enum Response {
         /// First offset held when it was decided.
         log_start: Offset,
     },
+    /// The transaction has ended, now or earlier.
+    TransactionEnded,
+    /// The batch that a probe asks about is stored.
+    BatchStored,
+    /// The orphan was still open.
+    OrphanAborted,
     /// Records below `log_start` are gone.
     Trimmed {
         /// First offset held.
@@ -124,6 +152,7 @@ pub enum Response {
 pub struct PartitionMachine {
     state: State,
     pending: Pending,
+    statuses: ProposedStatuses,
     limits: Limits,
 }
 
@@ -136,6 +165,7 @@ impl PartitionMachine {
         Ok(Self {
             state: State::decode(snapshot)?,
             pending: Pending::default(),
+            statuses: ProposedStatuses::default(),
             limits,
         })
     }
@@ -154,6 +184,7 @@ impl PartitionMachine {
             ));
         }
         (self.state, self.pending) = (later, Pending::default());
+        self.statuses = ProposedStatuses::default();
         Ok(())
     }
 
@@ -183,12 +214,21 @@ impl PartitionMachine {
                 batch,
                 header,
                 first_sequence,
-            } => self.decide_produce(config, batch, &header, first_sequence, now),
+                transaction,
+            } => self.decide_produce(config, batch, &header, first_sequence, transaction, now),
+            Command::EndTransaction(marker) => Ok(self.decide_end(marker)),
+            Command::Probe {
+                abort,
+                next_sequence,
+            } => Ok(self.decide_probe(abort, next_sequence)),
+            Command::AbortOrphan(orphan) => Ok(self.decide_orphan(orphan)),
             Command::Trim { to } => self.decide_trim(to),
             Command::ExpireProducers { trusted } => Ok(self.decide_expiry(trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),
             Command::ListProducers => Ok(answer_now(Response::Producers(
-                self.state.producers.summaries(now),
+                self.state
+                    .producers
+                    .summaries(now, self.state.transactions.view()),
             ))),
         }
     }
@@ -201,6 +241,7 @@ impl PartitionMachine {
         batch: Bytes,
         header: &BatchHeader,
         first: FirstSequence,
+        transaction: Option<u64>,
         now: Timestamp,
     ) -> Result<Decision<Response>, Error> {
         if let Some(stamp) = &header.producer
@@ -208,6 +249,8 @@ impl PartitionMachine {
         {
             return Ok(answer);
         }
+        let control_batch = self.check_transaction(header, transaction)?;
+        let base_offset = self.log_end().plus(control_batch.is_some().into());
         check_size(config, batch.len() as u64)?;
         let mut facts = BatchFacts::from(header);
         let data = match config.timestamp_type {
@@ -222,13 +265,14 @@ impl PartitionMachine {
             }
         };
         let by_leader = config.timestamp_type == TimestampType::LogAppendTime;
+        let entry = NewEntry {
+            kind: EntryKind::Batch(facts),
+            data,
+        };
         Ok(Decision::Propose {
-            entries: vec![NewEntry {
-                kind: EntryKind::Batch(facts),
-                data,
-            }],
+            entries: control_batch.into_iter().chain([entry]).collect(),
             response: Response::Produced {
-                base_offset: self.log_end(),
+                base_offset,
                 log_append_time: by_leader.then_some(now),
                 log_start: self.state.log_start,
             },
@@ -242,6 +286,7 @@ impl PartitionMachine {
         record_count: u32,
         first: FirstSequence,
     ) -> Result<Option<Decision<Response>>, Error> {
+        self.check_fence(stamp)?;
         let Some(progress) = self.progress(stamp) else {
             return self.admit(stamp, first).map(|()| None);
         };
@@ -378,28 +423,27 @@ impl PartitionMachine {
             return answer_now(Response::ProducersExpired { count: 0 });
         }
         let producers = &self.state.producers;
-        let crowded =
-            producers.len().saturating_mul(4) > self.limits.max_producers.saturating_mul(3);
+        let count = producers.len().max(self.state.transactions.fence_count());
+        let crowded = count.saturating_mul(4) > self.limits.max_producers.saturating_mul(3);
         let silence_ms = if crowded {
             self.limits.producer_expiration_min_ms
         } else {
             self.limits.producer_expiration_ms
         };
-        let mut expired = producers.silent(now, silence_ms);
+        let mut expired = self.idle_producers(now, silence_ms);
         expired.retain(|id| !self.pending.concerns(*id));
         let response = Response::ProducersExpired {
             count: expired.len(),
         };
-        let noted = producers
-            .wants_time()
+        let noted = (producers.wants_time() || self.state.transactions.wants_time())
             .then(|| self.state.marks.not_before_last(now));
         if expired.is_empty() && noted.is_none() {
             return answer_now(response);
         }
         let events = Events {
-            log_start: None,
             expired,
             noted,
+            ..Events::default()
         };
         propose_events(&events, response)
     }
@@ -410,7 +454,8 @@ impl PartitionMachine {
         match entry.kind {
             EntryKind::Batch(facts) => {
                 let count = facts.offset_count;
-                let producer = facts.producer.map(|stamp| {
+                self.project_batch(index, base_offset, &facts);
+                let producer = facts.producer.filter(|_| !facts.is_control).map(|stamp| {
                     let progress = match self.progress(&stamp) {
                         Some(progress) => progress.after(&stamp, count),
                         None => Progress::begin(&stamp, count),
@@ -423,6 +468,9 @@ impl PartitionMachine {
             EntryKind::Events => {
                 let events =
                     decode_events(&entry.data).expect("decide proposes events of this version");
+                if let Some(marker) = &events.marker {
+                    self.project_marker(index, marker);
+                }
                 self.pending
                     .push_events(index, base_offset, events.log_start, events.expired);
             }
@@ -432,6 +480,7 @@ impl PartitionMachine {
     /// See [`Machine::retract`](highwater_consensus::machine::Machine::retract).
     pub fn retract(&mut self, from: RaftIndex) {
         self.pending.retract(from);
+        self.statuses.retract(from);
     }
 
     /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).
@@ -449,6 +498,7 @@ impl PartitionMachine {
             reason,
         })?;
         self.pending.applied(entry.index);
+        self.statuses.applied(entry.index);
         Ok(())
     }
 

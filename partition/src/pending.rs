@@ -52,6 +52,11 @@ impl Pending {
         self.proposals.back().map(|proposal| proposal.next_offset)
     }
 
+    /// The index of the last proposal.
+    pub(super) fn last_index(&self) -> Option<RaftIndex> {
+        self.proposals.back().map(|proposal| proposal.index)
+    }
+
     /// The last proposed log start, and where it is proposed.
     pub(super) fn log_start(&self) -> Option<(Offset, RaftIndex)> {
         let set = |proposal: &Proposal| proposal.log_start.map(|offset| (offset, proposal.index));

@@ -26,6 +26,8 @@ use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ProducerEpoch, ProducerId, REMEMBERED_BATCHES, Sequence};
 use highwater_storage::Offset;
 
+use super::transactions::TransactionView;
+
 /// A sequence at least this far behind the last one is taken for one that lies ahead: half of the
 /// circle.
 const HALF_CIRCLE: u64 = 1 << 30;
@@ -152,6 +154,8 @@ pub struct ProducerSummary {
     pub last_sequence: Sequence,
     /// It has written nothing since this time.
     pub last_seen: Timestamp,
+    /// The first offset of its open transaction.
+    pub transaction_start: Option<Offset>,
 }
 
 /// The producers of a partition.
@@ -172,7 +176,11 @@ impl ProducerTable {
     }
 
     /// All producers, by id. One that wrote since the last noted time counts as seen `now`.
-    pub(super) fn summaries(&self, now: Timestamp) -> Vec<ProducerSummary> {
+    pub(super) fn summaries(
+        &self,
+        now: Timestamp,
+        transactions: &TransactionView,
+    ) -> Vec<ProducerSummary> {
         let summary = |(id, producer): (&ProducerId, &Producer)| ProducerSummary {
             id: *id,
             epoch: producer.progress.epoch,
@@ -181,6 +189,7 @@ impl ProducerTable {
                 Sequence(next) => Sequence(next - 1),
             },
             last_seen: producer.last_seen.unwrap_or(now),
+            transaction_start: transactions.open_of(*id).map(|open| open.first_offset),
         };
         let mut summaries: Vec<_> = self.producers.iter().map(summary).collect();
         summaries.sort_by_key(|producer| producer.id);

@@ -106,7 +106,12 @@ impl Machine for PartitionReplica {
         let state = self.machine.state();
         self.shared.set_log_end(self.machine.log_end());
         self.shared.set_marks(&state.marks);
-        self.shared.publish(state.log_start, state.next_offset);
+        self.shared.set_transactions(state.transactions.view());
+        self.shared.publish(
+            state.log_start,
+            state.last_stable_offset(),
+            state.next_offset,
+        );
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use super::leaderships::Leaderships;
 use super::marks::TimeMarks;
+use super::transactions::TransactionView;
 
 /// Where the replica stands, for readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +80,8 @@ pub struct PartitionShared {
     /// asks.
     leaderless_since: Mutex<Option<Instant>>,
     high_watermark: AtomicU64,
+    last_stable_offset: AtomicU64,
+    transactions: ArcSwap<TransactionView>,
     log_start: AtomicU64,
     log_end: AtomicU64,
     marks: ArcSwap<TimeMarks>,
@@ -96,6 +99,8 @@ impl PartitionShared {
             leader: AtomicU64::new(NO_LEADER),
             leaderless_since: Mutex::new(Some(Instant::now())),
             high_watermark: AtomicU64::new(0),
+            last_stable_offset: AtomicU64::new(0),
+            transactions: ArcSwap::default(),
             log_start: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
             marks: ArcSwap::default(),
@@ -134,6 +139,17 @@ impl PartitionShared {
         Offset(self.high_watermark.load(Ordering::SeqCst))
     }
 
+    /// The offset below which all transactions have ended. It lies between the log start and the
+    /// high watermark for a reader that loads the three in that order.
+    pub fn last_stable_offset(&self) -> Offset {
+        Offset(self.last_stable_offset.load(Ordering::SeqCst))
+    }
+
+    /// The open and aborted transactions. They are at least as new as any offset loaded before.
+    pub fn transactions(&self) -> Arc<TransactionView> {
+        self.transactions.load_full()
+    }
+
     /// First offset held.
     pub fn log_start(&self) -> Offset {
         Offset(self.log_start.load(Ordering::SeqCst))
@@ -161,7 +177,7 @@ impl PartitionShared {
         self.config.store(config);
     }
 
-    /// Wakes `notify` after each change of standing, high watermark or log start, until the answer
+    /// Wakes `notify` after each change of standing or of a published offset, until the answer
     /// is dropped. One `notify` may watch many partitions. Look at the partition *after*
     /// registering: what changed before does not wake.
     pub fn watch(&self, notify: Arc<Notify>) -> Watch {
@@ -228,18 +244,29 @@ impl PartitionShared {
         }
     }
 
+    pub(super) fn set_transactions(&self, view: &Arc<TransactionView>) {
+        if !Arc::ptr_eq(&self.transactions.load(), view) {
+            self.transactions.store(Arc::clone(view));
+        }
+    }
+
     pub(super) fn set_log_end(&self, log_end: Offset) {
         self.log_end.store(log_end.0, Ordering::Relaxed);
     }
 
     /// Shows readers what is applied. The high watermark goes first, so that the log start never
     /// passes it.
-    pub(super) fn publish(&self, log_start: Offset, high_watermark: Offset) {
+    pub(super) fn publish(&self, log_start: Offset, stable: Offset, high_watermark: Offset) {
         let before = self.high_watermark.swap(high_watermark.0, Ordering::SeqCst);
         debug_assert!(before <= high_watermark.0, "the high watermark went back");
+        let stable_before = self.last_stable_offset.swap(stable.0, Ordering::SeqCst);
+        debug_assert!(
+            stable_before <= stable.0,
+            "the last stable offset went back"
+        );
         let start_before = self.log_start.swap(log_start.0, Ordering::SeqCst);
         debug_assert!(start_before <= log_start.0, "the log start went back");
-        if before != high_watermark.0 || start_before != log_start.0 {
+        if before != high_watermark.0 || stable_before != stable.0 || start_before != log_start.0 {
             self.watchers.wake();
         }
     }
@@ -398,17 +425,17 @@ mod tests {
             .collect();
         assert!(!woken(&notify));
         for partition in &partitions {
-            partition.publish(Offset(0), Offset(1));
+            partition.publish(Offset(0), Offset(1), Offset(1));
             assert!(woken(&notify));
-            partition.publish(Offset(0), Offset(1));
+            partition.publish(Offset(0), Offset(1), Offset(1));
             assert!(!woken(&notify), "nothing changed");
-            partition.publish(Offset(1), Offset(1));
+            partition.publish(Offset(1), Offset(1), Offset(1));
             assert!(woken(&notify));
             partition.set_role(Role::Quarantined);
             assert!(woken(&notify));
         }
         drop(watches);
-        partitions[0].publish(Offset(1), Offset(2));
+        partitions[0].publish(Offset(1), Offset(2), Offset(2));
         assert!(!woken(&notify));
     }
 
@@ -419,7 +446,7 @@ mod tests {
         let first = shared.watch(Arc::clone(&notifies[0]));
         let _second = shared.watch(Arc::clone(&notifies[1]));
         drop(first);
-        shared.publish(Offset(0), Offset(1));
+        shared.publish(Offset(0), Offset(1), Offset(1));
         assert!(!woken(&notifies[0]));
         assert!(woken(&notifies[1]));
     }
@@ -431,7 +458,7 @@ mod tests {
         let last = 20_000;
         let writing = std::thread::spawn(move || {
             for offset in 1..=last {
-                writer.publish(Offset(0), Offset(offset));
+                writer.publish(Offset(0), Offset(offset), Offset(offset));
             }
         });
         let runtime = tokio::runtime::Builder::new_current_thread()

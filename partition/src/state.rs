@@ -8,14 +8,18 @@ use highwater_consensus::machine::{BatchFacts, Timestamp};
 use highwater_proto::ProducerId;
 use highwater_proto::batch::TimestampType;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::transaction::Marker;
 use highwater_storage::Offset;
 use prost::Message;
 
 use super::marks::TimeMarks;
 use super::producers::{ProducerTable, StoredBatch};
+use super::transactions::TransactionTable;
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
+/// Version of a snapshot with state of feature level 3, which older brokers would silently drop.
+const LEVEL_3_VERSION: u32 = 2;
 
 /// What the log says.
 ///
@@ -28,6 +32,8 @@ pub struct State {
     pub log_start: Offset,
     /// Idempotent producers.
     pub producers: ProducerTable,
+    /// Their transactions.
+    pub transactions: TransactionTable,
     /// When the records were in the log. Readers hold it, too.
     pub marks: Arc<TimeMarks>,
 }
@@ -41,6 +47,13 @@ pub struct BadSnapshot {
 }
 
 impl State {
+    /// The first offset of the oldest open transaction, or the next offset if none is open. Never
+    /// below the log start.
+    pub fn last_stable_offset(&self) -> Offset {
+        let stable = self.transactions.view().stable_offset(self.next_offset);
+        stable.max(self.log_start)
+    }
+
     /// Applies a batch that stands at `base_offset`. The error says why no correct leader wrote it.
     pub(super) fn apply_batch(
         &mut self,
@@ -53,6 +66,7 @@ impl State {
             self.producers
                 .store(stamp, stored_batch(facts, base_offset));
         }
+        self.transactions.apply_batch(base_offset, facts);
         self.next_offset = base_offset.plus(facts.offset_count);
         Ok(())
     }
@@ -95,10 +109,16 @@ impl State {
             }
             self.log_start = log_start;
             Arc::make_mut(&mut self.marks).forget_below(log_start);
+            self.transactions.set_log_start(log_start);
         }
+        if let Some(marker) = &events.marker {
+            self.transactions.apply_marker(marker, self.next_offset);
+        }
+        self.transactions.forget(&events.expired);
         self.producers.forget(events.expired);
         if let Some(now) = events.noted {
             self.producers.note_time(now);
+            self.transactions.note_time(now);
             Arc::make_mut(&mut self.marks).note(self.next_offset, now);
         }
         Ok(())
@@ -106,8 +126,14 @@ impl State {
 
     /// The state as bytes; equal states give equal bytes.
     pub(super) fn encode(&self) -> Bytes {
+        let transactions = self.transactions.encode();
         let snapshot = wire::PartitionSnapshot {
-            version: VERSION,
+            version: if transactions.is_some() {
+                LEVEL_3_VERSION
+            } else {
+                VERSION
+            },
+            transactions,
             next_offset: self.next_offset.0,
             log_start: self.log_start.0,
             producers: self.producers.encode(),
@@ -124,7 +150,7 @@ impl State {
         let bad = |reason: String| BadSnapshot { reason };
         let snapshot =
             wire::PartitionSnapshot::decode(snapshot).map_err(|error| bad(error.to_string()))?;
-        if snapshot.version != VERSION {
+        if ![VERSION, LEVEL_3_VERSION].contains(&snapshot.version) {
             return Err(bad(format!("version {} is not known", snapshot.version)));
         }
         if snapshot.log_start > snapshot.next_offset {
@@ -135,9 +161,12 @@ impl State {
             Some(marks) => TimeMarks::decode(&marks).map_err(bad)?,
             None => TimeMarks::undated(next_offset),
         };
+        let log_start = Offset(snapshot.log_start);
+        let transactions = snapshot.transactions.unwrap_or_default();
         Ok(Self {
             next_offset,
-            log_start: Offset(snapshot.log_start),
+            log_start,
+            transactions: TransactionTable::decode(transactions, log_start).map_err(bad)?,
             producers: ProducerTable::decode(snapshot.producers).map_err(bad)?,
             marks: Arc::new(marks),
         })
@@ -165,6 +194,8 @@ pub(super) fn stored_batch(facts: &BatchFacts, base_offset: Offset) -> StoredBat
 pub(super) struct Events {
     /// New log start.
     pub(super) log_start: Option<Offset>,
+    /// The end of a transaction.
+    pub(super) marker: Option<Marker>,
     /// Producers to forget.
     pub(super) expired: Vec<ProducerId>,
     /// The leader's clock.
@@ -177,6 +208,9 @@ impl Events {
         let mut events = Vec::new();
         if let Some(offset) = self.log_start {
             events.push(Event::LogStartSet(wire::LogStartSet { offset: offset.0 }));
+        }
+        if let Some(marker) = self.marker {
+            events.push(Event::TransactionEnded(marker.into()));
         }
         if !self.expired.is_empty() {
             let producer_ids = self.expired.iter().map(|id| id.0).collect();
@@ -212,6 +246,9 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
     for event in message.events {
         match event.event {
             Some(Event::LogStartSet(set)) => events.log_start = Some(Offset(set.offset)),
+            Some(Event::TransactionEnded(marker)) => {
+                events.marker = Some(Marker::decode(Some(marker))?);
+            }
             Some(Event::ProducersExpired(expired)) => {
                 events
                     .expired

@@ -60,5 +60,6 @@ pub(crate) fn produce(producer: Option<ProducerStamp>, record_count: u32) -> Com
         batch,
         header,
         first_sequence: crate::FirstSequence::Zero,
+        transaction: None,
     }
 }

@@ -7,6 +7,7 @@ mod codec;
 mod error;
 mod ids;
 mod reason;
+pub mod transaction;
 
 /// Messages and services for clients, generated from `proto/highwater/v1`.
 #[allow(

@@ -25,9 +25,12 @@ pub(crate) enum Access {
     /// A permission on each group that the request names, and for [`Read`] and [`Delete`] also
     /// [`Read`] on the topics.
     Group(Permission),
+    /// A permission on the transactional id. For a member's transaction it is needed on the group,
+    /// with [`Read`] in place of [`Write`].
+    Transaction(Permission),
 }
 
-use Access::{Cluster, Filtered, Group, Open, Topic};
+use Access::{Cluster, Filtered, Group, Open, Topic, Transaction};
 
 /// Each method by its path, in order.
 pub(crate) const METHODS: &[(&str, Access)] = &[
@@ -141,6 +144,26 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
     (
         "/highwater.v1.SlowLogService/ListSlowOperations",
         Cluster(Describe),
+    ),
+    (
+        "/highwater.v1.TransactionsService/AbortTransaction",
+        Transaction(Write),
+    ),
+    (
+        "/highwater.v1.TransactionsService/CommitAndProduce",
+        Transaction(Write),
+    ),
+    (
+        "/highwater.v1.TransactionsService/DescribeTransaction",
+        Transaction(Describe),
+    ),
+    (
+        "/highwater.v1.TransactionsService/EndTransaction",
+        Transaction(Write),
+    ),
+    (
+        "/highwater.v1.TransactionsService/ListTransactions",
+        Filtered,
     ),
 ];
 

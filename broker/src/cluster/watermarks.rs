@@ -33,27 +33,36 @@ pub(crate) struct Watermarks {
 }
 
 impl Watermarks {
-    /// Whether a request that names `asking` is from a broker of the same cluster, and not too
+    /// Whether a request is from a broker of the same cluster, and not too
     /// large.
     fn check(
         &self,
         origin: Option<&ConnectionInfo>,
-        (cluster_id, asking): (&[u8], u32),
+        sender: (&[u8], u32),
         questions: usize,
     ) -> Result<(), ApiError> {
-        let image = self.cluster.image();
-        let own = image.cluster_id();
-        if own.is_none_or(|own| *cluster_id != own.as_bytes()[..]) {
-            let message = "this broker does not belong to the cluster of the one that asks";
-            return Err(ApiError::new(Reason::ClusterAuthorizationFailed, message));
-        }
-        check_member(origin, asking, &image)?;
+        check_sender(&self.cluster, origin, sender)?;
         if questions > MAX_QUESTIONS {
             let message = format!("at most {MAX_QUESTIONS} partitions may be asked about at once");
             return Err(ApiError::new(Reason::LimitExceeded, message));
         }
         Ok(())
     }
+}
+
+/// Checks that a request which names `asking` is from a broker of the same cluster.
+pub(super) fn check_sender(
+    cluster: &ClusterView,
+    origin: Option<&ConnectionInfo>,
+    (cluster_id, asking): (&[u8], u32),
+) -> Result<(), ApiError> {
+    let image = cluster.image();
+    let own = image.cluster_id();
+    if own.is_none_or(|own| *cluster_id != own.as_bytes()[..]) {
+        let message = "this broker does not belong to the cluster of the one that asks";
+        return Err(ApiError::new(Reason::ClusterAuthorizationFailed, message));
+    }
+    check_member(origin, asking, &image)
 }
 
 #[tonic::async_trait]

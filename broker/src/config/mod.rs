@@ -23,6 +23,7 @@ mod requests;
 mod server;
 mod setting;
 mod tls;
+mod transactions;
 mod upkeep;
 
 use std::path::PathBuf;
@@ -45,6 +46,7 @@ pub use server::{
     PeerListenerConfig, ServerConfig,
 };
 pub use tls::TlsConfig;
+pub use transactions::TransactionsConfig;
 pub use upkeep::{ShardsConfig, StorageConfig, TopicsConfig, UpkeepConfig};
 
 use check::Check;
@@ -88,6 +90,8 @@ settings! {
         pub admin: AdminConfig = AdminConfig::default();
         /// Consumer groups and their offsets.
         pub groups: GroupsConfig = GroupsConfig::default();
+        /// Transactions.
+        pub transactions: TransactionsConfig = TransactionsConfig::default();
         /// Defaults and limits of topics.
         pub topics: TopicsConfig = TopicsConfig::default();
         /// The threads that own the partitions.

@@ -5,7 +5,7 @@ use highwater_proto::{ApiError, Reason, TopicId, v1};
 use tonic::Request;
 
 use crate::access::Caller;
-use crate::ops::{Named, PartitionName};
+use crate::ops::{Isolation, Named, PartitionName};
 
 /// Who makes the call. The gate has said so.
 ///
@@ -60,5 +60,19 @@ pub(super) fn optional_topic_id(bytes: &Bytes) -> Result<Option<TopicId>, ApiErr
     match bytes.is_empty() {
         true => Ok(None),
         false => topic_id(bytes).map(Some),
+    }
+}
+
+/// The isolation that a request asks for.
+///
+/// # Errors
+/// `INVALID_REQUEST` for an unknown one.
+pub(super) fn isolation(isolation: i32) -> Result<Isolation, ApiError> {
+    match v1::Isolation::try_from(isolation) {
+        Ok(v1::Isolation::Unspecified | v1::Isolation::Committed) => Ok(Isolation::Committed),
+        Ok(v1::Isolation::Uncommitted) => Ok(Isolation::Uncommitted),
+        Err(_) => Err(invalid(format!(
+            "`isolation` is {isolation}, which is not a known value"
+        ))),
     }
 }

@@ -11,13 +11,16 @@ use tonic::{Request, Response, Status, Streaming};
 use v1::fetch_service_server::FetchService;
 use v1::fetched_partition::Data;
 
-use super::decode::{caller, invalid, partition};
+use super::decode::{caller, invalid, isolation, partition};
 use super::encode::topic_id;
 use super::subscribe::{Subscription, SubscriptionStream};
 use crate::access::Caller;
 use crate::config::FetchConfig;
 use crate::net::AnswerCharges;
-use crate::ops::{Form, Found, Marks, PartitionReader, PollLimits, Polled, ReadFrom, Reader};
+use crate::ops::{
+    FilteredBy, Form, Found, Isolation, Marks, PartitionReader, PollLimits, Polled, ReadFrom,
+    Reader,
+};
 
 /// The fetch service.
 #[derive(Clone)]
@@ -39,7 +42,8 @@ impl FetchService for Fetch {
         };
         let form = form(request.format)?;
         let wanted = &request.partitions;
-        let readers = open(&self.0, &caller, request.allow_follower, wanted)?;
+        let isolation = isolation(request.isolation)?;
+        let readers = open(&self.0, &caller, request.allow_follower, isolation, wanted)?;
         let answer = self.0.poll(&readers, limits, form).await?;
         let partitions: Vec<_> = request
             .partitions
@@ -79,6 +83,7 @@ pub(super) fn open(
     reader: &Reader,
     caller: &Caller,
     allow_follower: bool,
+    isolation: Isolation,
     wanted: &[v1::FetchPartition],
 ) -> Result<Vec<Result<PartitionReader, ApiError>>, ApiError> {
     reader.check_count(wanted.len())?;
@@ -92,6 +97,8 @@ pub(super) fn open(
                 max_bytes: wanted.max_bytes,
                 known_epoch: wanted.leader_epoch,
                 allow_follower,
+                isolation,
+                filtered_by: FilteredBy::Broker,
             };
             reader.open(caller, from)
         });
@@ -169,6 +176,7 @@ pub(super) fn name(reader: &PartitionReader) -> v1::TopicPartition {
 pub(super) fn with_marks(answer: v1::FetchedPartition, marks: Marks) -> v1::FetchedPartition {
     v1::FetchedPartition {
         high_watermark: marks.high_watermark.0,
+        last_stable_offset: Some(marks.last_stable_offset.0),
         log_start_offset: marks.log_start.0,
         leader_epoch: marks.leader_epoch,
         ..answer

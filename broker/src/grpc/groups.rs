@@ -12,7 +12,9 @@ use v1::groups_service_server::GroupsService;
 use super::decode::{caller, partition, partitions, topic_id};
 use super::encode::item_error;
 use crate::metrics::Metrics;
-use crate::ops::{self, Asker, Dialect, Heartbeat, OffsetToCommit, Subscription, within};
+use crate::ops::{
+    self, Asker, Dialect, Heartbeat, OffsetToCommit, Stability, Subscription, within,
+};
 
 /// What each connection is told that shares its member id with another one.
 const SHARED_ID: &str = "another connection uses this member id, so both read the same partitions \
@@ -86,7 +88,7 @@ fn subscription(wanted: &v1::Subscription) -> Subscription {
     }
 }
 
-fn offset_to_commit(offset: &v1::OffsetToCommit) -> OffsetToCommit<'_> {
+pub(super) fn offset_to_commit(offset: &v1::OffsetToCommit) -> OffsetToCommit<'_> {
     OffsetToCommit {
         partition: partition(offset.partition.as_ref()),
         offset: offset.offset,
@@ -178,7 +180,12 @@ impl GroupsService for Groups {
         };
         let named = partitions(&request.partitions);
         let named = (!named.is_empty()).then_some(&named[..]);
-        let found = self.groups.committed(&caller, asker, named).await?;
+        // Consumers name their partitions. Tools ask for all, and must not hang with a transaction.
+        let stability = named.map_or(Stability::Preferred, |_| Stability::Required);
+        let found = self
+            .groups
+            .committed(&caller, asker, named, stability)
+            .await?;
         let offsets = found.into_iter().enumerate().map(|(at, found)| {
             let asked = request.partitions.get(at).cloned();
             match found {

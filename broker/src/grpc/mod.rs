@@ -20,6 +20,7 @@ mod produce_stream;
 mod recovery;
 mod slow_log;
 mod subscribe;
+mod transactions;
 
 pub(crate) use access::Access;
 pub(crate) use admin::Admin;
@@ -33,3 +34,4 @@ pub(crate) use placement::Placement;
 pub(crate) use produce::Produce;
 pub(crate) use recovery::Recovery;
 pub(crate) use slow_log::SlowLog;
+pub(crate) use transactions::Transactions;

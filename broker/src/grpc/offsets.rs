@@ -8,10 +8,10 @@ use tonic::{Request, Response, Status};
 use v1::offset_spec::Spec;
 use v1::offsets_service_server::OffsetsService;
 
-use super::decode::{caller, invalid, partition};
+use super::decode::{caller, invalid, isolation, partition};
 use super::encode::item_error;
 use crate::access::Caller;
-use crate::ops::{FoundOffset, OffsetAt, Reader, within};
+use crate::ops::{FoundOffset, Isolation, OffsetAt, Reader, within};
 
 /// The offsets service.
 #[derive(Clone)]
@@ -22,6 +22,7 @@ impl Offsets {
         &self,
         caller: &Caller,
         item: &v1::ListOffsetsItem,
+        isolation: Isolation,
     ) -> Result<FoundOffset, ApiError> {
         let spec = item.spec.as_ref().and_then(|spec| spec.spec);
         let spec = spec.ok_or_else(|| {
@@ -36,7 +37,7 @@ impl Offsets {
             Spec::AtOffset(offset) => OffsetAt::Record(Offset(offset)),
         };
         let named = partition(item.partition.as_ref())?;
-        self.0.find_offset(caller, named, None, at).await
+        self.0.find_offset(caller, named, None, at, isolation).await
     }
 }
 
@@ -47,12 +48,13 @@ impl OffsetsService for Offsets {
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         let caller = caller(&request)?;
+        let isolation = isolation(request.get_ref().isolation)?;
         let items = request.into_inner().items;
         let most = self.0.config.offsets.max_items;
         within(items.len(), "offsets", "offsets.max_items", most)?;
         let mut offsets = Vec::with_capacity(items.len());
         for item in items {
-            let (found, error) = match self.find(&caller, &item).await {
+            let (found, error) = match self.find(&caller, &item, isolation).await {
                 Ok(found) => (Some(found), None),
                 Err(error) => {
                     let error = item_error(&self.0.metrics, "ListOffsets", error);

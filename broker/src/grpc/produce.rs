@@ -15,14 +15,19 @@ use v1::produce_service_server::ProduceService;
 
 use super::decode::{caller, invalid, partition};
 use super::produce_stream::ProduceStream;
+use super::transactions;
 use crate::access::{Caller, QuotaKind};
 use crate::config::ProduceConfig;
 use crate::net::MessageCharges;
-use crate::ops::{Acks, Appended, Appender, Lanes, Outcome, Writable, within};
+use crate::ops::transaction::Protocol;
+use crate::ops::{
+    Acks, Appended, Appender, Lanes, NewProducer, Outcome, OwnerName, Transactions, Writable,
+    within,
+};
 
 /// The produce service.
 #[derive(Clone)]
-pub(crate) struct Produce(pub(crate) Arc<Appender>);
+pub(crate) struct Produce(pub(crate) Arc<Appender>, pub(crate) Transactions);
 
 #[tonic::async_trait]
 impl ProduceService for Produce {
@@ -31,11 +36,24 @@ impl ProduceService for Produce {
         request: Request<v1::InitProducerIdRequest>,
     ) -> Result<Response<v1::InitProducerIdResponse>, Status> {
         let caller = caller(&request)?;
-        let transactional_id = request.into_inner().transactional_id;
-        let producer_id = self.0.init_producer(&caller, &transactional_id).await?;
+        let request = request.into_inner();
+        let owner = match (request.transactional_id.as_str(), &request.member) {
+            ("", member) => member.as_ref().map(transactions::lane),
+            (id, None) => Some(OwnerName::Id(id)),
+            _ => return Err(invalid("give `transactional_id` or `member`, not both").into()),
+        };
+        let new = NewProducer {
+            previous: request.previous.map(transactions::producer).transpose()?,
+            timeout_ms: Some(request.transaction_timeout_ms).filter(|ms| *ms > 0),
+            is_native: true,
+        };
+        let producer = match owner {
+            Some(owner) => self.1.init(&caller, owner, new).await?,
+            None => self.0.init_producer(&caller).await?,
+        };
         Ok(Response::new(v1::InitProducerIdResponse {
-            producer_id: producer_id.0,
-            producer_epoch: 0,
+            producer_id: producer.id.0,
+            producer_epoch: producer.epoch.0.into(),
         }))
     }
 
@@ -53,11 +71,13 @@ impl ProduceService for Produce {
         let arrived = Instant::now();
         let deadline = arrived + timeout(config, request.timeout_ms)?;
 
+        let owner = transactions::owner(request.transaction.as_ref());
         let lanes = Lanes::default();
         let mut waiting = Vec::with_capacity(request.items.len());
         for item in request.items {
             let sent = open(&self.0, &caller, Some(&item)).and_then(|to| {
                 let batch = self.0.check(batch_of(item.payload, self.0.now_ms())?)?;
+                let batch = batch.owned_by(&caller, owner, Protocol::V2)?;
                 Ok(self.0.append(&lanes, to, batch, acks, charge.clone()))
             });
             waiting.push(sent);
@@ -191,18 +211,19 @@ pub(super) fn check_item_count(config: &ProduceConfig, count: usize) -> Result<(
     within(count, "batches", "produce.max_items", config.max_items)
 }
 
+/// Where a batch was appended.
+pub(super) fn ack(appended: Appended) -> v1::ProduceAck {
+    v1::ProduceAck {
+        base_offset: appended.base_offset.0,
+        log_append_time_ms: appended.log_append_time_ms.unwrap_or(-1),
+        log_start_offset: appended.log_start.0,
+    }
+}
+
 /// What became of a batch.
 pub(super) fn encode(outcome: Outcome) -> v1::ProduceOutcome {
     let outcome = match outcome {
-        Ok(Appended {
-            base_offset,
-            log_append_time_ms,
-            log_start,
-        }) => Known::Ack(v1::ProduceAck {
-            base_offset: base_offset.0,
-            log_append_time_ms: log_append_time_ms.unwrap_or(-1),
-            log_start_offset: log_start.0,
-        }),
+        Ok(appended) => Known::Ack(ack(appended)),
         Err(error) => Known::Error(error.into()),
     };
     v1::ProduceOutcome {

@@ -23,12 +23,15 @@ use tonic::{Status, Streaming};
 
 use self::requests::{Arrived, Requests};
 use super::in_flight::{Entry, InFlight};
-use super::produce;
+use super::{produce, transactions};
 use crate::access::{Caller, QuotaKind};
 use crate::api_error;
 use crate::budget::Charge;
 use crate::net::{MessageCharges, explain};
-use crate::ops::{Acks, Appender, Lanes, Outcome, OutcomeQueue, Writable, Written, not_in_time};
+use crate::ops::transaction::Protocol;
+use crate::ops::{
+    Acks, Appender, Lanes, Outcome, OutcomeQueue, OwnerName, Writable, Written, not_in_time,
+};
 use crate::raft::GroupId;
 
 /// Messages read in one go before other streams of the thread get their turn.
@@ -175,8 +178,9 @@ impl ProduceStream {
         };
         produce::check_item_count(&self.appender.config.produce, message.items.len())?;
         let deadline = Instant::now() + terms.timeout;
+        let owner = transactions::owner(message.transaction.as_ref());
         for item in message.items {
-            self.append(item, terms.acks, deadline, charge);
+            self.append(item, owner, terms.acks, deadline, charge);
         }
         self.pause = self.caller.pause(QuotaKind::Produce);
         Ok(())
@@ -185,6 +189,7 @@ impl ProduceStream {
     fn append(
         &mut self,
         item: v1::ProduceStreamItem,
+        owner: Option<OwnerName<'_>>,
         acks: Acks,
         deadline: Instant,
         charge: Option<&Arc<Charge>>,
@@ -212,6 +217,7 @@ impl ProduceStream {
             let payload = item.item.and_then(|item| item.payload);
             let batch = produce::batch_of(payload, self.appender.now_ms())?;
             let batch = self.appender.check(batch)?;
+            let batch = batch.owned_by(&self.caller, owner, Protocol::V2)?;
             let queue = (&self.outcomes, tag);
             self.appender
                 .append_tagged(&self.lanes, &to, batch, acks, charge.cloned(), queue);

@@ -15,7 +15,7 @@ use tokio_stream::StreamExt as _;
 use tonic::{Status, Streaming};
 use v1::subscribe_request::Request as Asked;
 
-use super::decode::invalid;
+use super::decode::{invalid, isolation};
 use super::fetch::{count_errors, data, form, name, open, with_marks};
 use crate::access::{Caller, QuotaKind};
 use crate::api_error;
@@ -43,6 +43,9 @@ struct Reading {
     reader: PartitionReader,
     /// Since when it waits for a leader or a commit.
     waits_since: Option<Instant>,
+    /// Whether the client wants to hear of the end and has had no item yet. Any later item shows
+    /// by itself whether it reaches the end.
+    owes_report: bool,
 }
 
 /// One subscription.
@@ -188,13 +191,21 @@ impl Subscription {
             ));
         }
         let wanted = &assign.partitions;
-        let opened = open(&self.reader, &self.caller, assign.allow_follower, wanted)?;
+        let isolation = isolation(assign.isolation)?;
+        let opened = open(
+            &self.reader,
+            &self.caller,
+            assign.allow_follower,
+            isolation,
+            wanted,
+        )?;
         let (mut reads, mut refused) = (Vec::new(), Vec::new());
         for (opened, wanted) in opened.into_iter().zip(assign.partitions) {
             match opened {
                 Ok(reader) => reads.push(Reading {
                     reader,
                     waits_since: None,
+                    owes_report: assign.report_end,
                 }),
                 Err(error) => refused.push(v1::FetchedPartition {
                     partition: wanted.partition,
@@ -318,9 +329,11 @@ async fn push(
         };
     }
     reading.waits_since = None;
-    if read.next_offset == reading.reader.offset() {
+    let reports = reading.owes_report && read.next_offset >= reading.reader.end(read.marks);
+    if read.next_offset == reading.reader.offset() && !reports {
         return Ok(None);
     }
+    reading.owes_report = false;
     reading.reader.seek(read.next_offset);
     let fetched = v1::FetchedPartition {
         partition: Some(name(&reading.reader)),

@@ -1,13 +1,17 @@
 //! ApiVersions: which requests the broker answers.
 
 use highwater_kafka::ErrorCode;
-use highwater_kafka::messages::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
+use highwater_kafka::messages::{
+    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+};
 
 use super::call::Call;
 use super::dispatch::SERVED;
 
 /// The first version in which clients name their software.
 const NAMES_SOFTWARE: i16 = 3;
+/// The feature by which clients choose their transaction protocol (KIP-890).
+const TRANSACTION_VERSION: &str = "transaction.version";
 
 pub(super) async fn list(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let software = [
@@ -27,6 +31,18 @@ pub(super) fn response(error_code: ErrorCode) -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code,
         api_keys,
+        // Clients that use version 3 fail on a minimum of 0.
+        supported_features: vec![SupportedFeatureKey {
+            name: TRANSACTION_VERSION.to_owned(),
+            min_version: 1,
+            max_version: 2,
+        }],
+        finalized_features_epoch: 1,
+        finalized_features: vec![FinalizedFeatureKey {
+            name: TRANSACTION_VERSION.to_owned(),
+            min_version_level: 2,
+            max_version_level: 2,
+        }],
         ..Default::default()
     }
 }

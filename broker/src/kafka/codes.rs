@@ -22,9 +22,11 @@ const PRODUCE: Row = Row {
         CorruptMessage,
         DuplicateSequenceNumber,
         InvalidProducerEpoch,
+        InvalidProducerIdMapping,
         InvalidRecord,
         InvalidRequest,
         InvalidTimestamp,
+        InvalidTxnState,
         KafkaStorageError,
         MessageTooLarge,
         NotEnoughReplicas,
@@ -32,6 +34,8 @@ const PRODUCE: Row = Row {
         OutOfOrderSequenceNumber,
         RequestTimedOut,
         TopicAuthorizationFailed,
+        TransactionAbortable,
+        TransactionalIdAuthorizationFailed,
         UnknownServerError,
         UnknownTopicId,
         UnknownTopicOrPartition,
@@ -40,8 +44,29 @@ const PRODUCE: Row = Row {
     permanent: InvalidRecord,
 };
 
-const PRODUCER_ID: Row = Row {
-    expected: &[ClusterAuthorizationFailed, InvalidRequest],
+const TRANSACTIONS: Row = Row {
+    expected: &[
+        ClusterAuthorizationFailed,
+        ConcurrentTransactions,
+        CoordinatorNotAvailable,
+        FencedInstanceId,
+        GroupAuthorizationFailed,
+        IllegalGeneration,
+        InvalidGroupId,
+        InvalidProducerIdMapping,
+        InvalidRequest,
+        InvalidTransactionTimeout,
+        InvalidTxnState,
+        NotCoordinator,
+        OffsetMetadataTooLarge,
+        ProducerFenced,
+        TopicAuthorizationFailed,
+        TransactionAbortable,
+        TransactionalIdAuthorizationFailed,
+        TransactionalIdNotFound,
+        UnknownMemberId,
+        UnknownTopicOrPartition,
+    ],
     retriable: CoordinatorLoadInProgress,
     permanent: UnknownServerError,
 };
@@ -100,9 +125,11 @@ const GROUPS: Row = Row {
         RebalanceInProgress,
         StaleMemberEpoch,
         TopicAuthorizationFailed,
+        TransactionalIdAuthorizationFailed,
         UnknownMemberId,
         UnknownTopicOrPartition,
         UnreleasedInstanceId,
+        UnstableOffsetCommit,
         UnsupportedAssignor,
         UnsupportedVersion,
     ],
@@ -120,7 +147,13 @@ const ADMINISTRATION: Row = Row {
 fn row(api: Api) -> &'static Row {
     match api {
         Api::Produce => &PRODUCE,
-        Api::InitProducerId => &PRODUCER_ID,
+        Api::InitProducerId
+        | Api::AddPartitionsToTxn
+        | Api::AddOffsetsToTxn
+        | Api::TxnOffsetCommit
+        | Api::EndTxn
+        | Api::ListTransactions
+        | Api::DescribeTransactions => &TRANSACTIONS,
         Api::Fetch | Api::ListOffsets | Api::OffsetForLeaderEpoch => &READ,
         Api::Metadata | Api::DescribeTopicPartitions => &METADATA,
         Api::FindCoordinator
@@ -145,13 +178,18 @@ pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
     let row = row(api);
     match (api, reason) {
         // Producers retry this one without asking for metadata.
-        (Api::Produce, Reason::Throttled) => NotEnoughReplicas,
+        (Api::Produce, Reason::Throttled | Reason::ConcurrentTransactions) => NotEnoughReplicas,
+        // Only a transaction's coordinator uses these codes.
+        (Api::Produce | Api::TxnOffsetCommit, Reason::ProducerFenced) => InvalidProducerEpoch,
+        (Api::TxnOffsetCommit, Reason::ConcurrentTransactions) => CoordinatorLoadInProgress,
+        // Producers know only the codes of classic groups.
+        (Api::TxnOffsetCommit, Reason::FencedMemberEpoch | Reason::StaleMemberEpoch) => {
+            IllegalGeneration
+        }
         // An earlier batch of the producer was refused. UNKNOWN_PRODUCER_ID would stop librdkafka.
         (Api::Produce, Reason::UnknownProducerId) => OutOfOrderSequenceNumber,
         // The only refusal of transactions that all clients report instead of retrying.
-        (Api::InitProducerId | Api::FindCoordinator, Reason::Unsupported) => {
-            TransactionalIdAuthorizationFailed
-        }
+        (Api::InitProducerId, Reason::Unsupported) => TransactionalIdAuthorizationFailed,
         // Clients take UNSUPPORTED_VERSION to mean that the whole API is missing.
         (
             Api::CreateTopics | Api::AlterConfigs | Api::IncrementalAlterConfigs,
@@ -168,6 +206,19 @@ pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
             _ if reason.is_retriable() => row.retriable,
             _ => row.permanent,
         },
+    }
+}
+
+/// Replaces a code that is newer than the request's version.
+pub(super) fn for_version(api: Api, version: i16, code: ErrorCode) -> ErrorCode {
+    match (code, api, version) {
+        (ProducerFenced, Api::InitProducerId, ..4) | (ProducerFenced, _, ..2) => {
+            InvalidProducerEpoch
+        }
+        (TransactionAbortable, Api::Produce, ..11) | (TransactionAbortable, _, ..4) => {
+            InvalidTxnState
+        }
+        _ => code,
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) struct Operations {
     pub(crate) appender: Arc<ops::Appender>,
     pub(crate) reader: Arc<ops::Reader>,
     pub(crate) groups: ops::Groups,
+    pub(crate) transactions: ops::Transactions,
     pub(crate) topics: ops::Topics,
     pub(crate) cluster: ops::Cluster,
     pub(crate) placement: ops::Placement,
@@ -75,12 +76,11 @@ macro_rules! handlers {
 handlers! {
     ApiVersions => api_versions::list();
     Metadata => metadata::describe(cluster, topics);
-    InitProducerId => produce::init_producer_id(appender);
     ListOffsets => list_offsets::list(reader);
     OffsetForLeaderEpoch => list_offsets::epoch_ends(reader);
 
     // Groups.
-    FindCoordinator => find_coordinator::find(groups);
+    FindCoordinator => find_coordinator::find(transactions);
     JoinGroup => classic_groups::join(groups);
     SyncGroup => classic_groups::sync(groups);
     Heartbeat => classic_groups::heartbeat(groups);
@@ -93,6 +93,15 @@ handlers! {
     DescribeGroups => group_administration::describe(groups);
     ConsumerGroupDescribe => group_administration::describe_consumers(groups);
     DeleteGroups => group_administration::delete(groups);
+
+    // Transactions.
+    InitProducerId => transactions::init_producer_id(transactions);
+    AddPartitionsToTxn => transactions::add_partitions(transactions);
+    AddOffsetsToTxn => transactions::add_offsets(transactions);
+    TxnOffsetCommit => transactions::commit_offsets(transactions);
+    EndTxn => transactions::end(transactions);
+    ListTransactions => transaction_administration::list(transactions);
+    DescribeTransactions => transaction_administration::describe(transactions);
 
     // Administration.
     CreateTopics => topics::create(topics);

@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use highwater_kafka::messages::{
-    FetchPartition, FetchRequest, FetchResponse, FetchResponsePartition, FetchTopic,
-    FetchableTopicResponse,
+    AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchResponsePartition,
+    FetchTopic, FetchableTopicResponse,
 };
 use highwater_kafka::{ErrorCode, RecordBatches};
 use highwater_proto::{ApiError, batch};
@@ -20,10 +20,10 @@ use super::metadata::LeaderHints;
 use super::{ids, items};
 use crate::budget::Charge;
 use crate::ops::{
-    Form, Found, PartitionName, PartitionReader, PollLimits, Polled, ReadFrom, Reader,
+    FilteredBy, Form, Found, Isolation, PartitionName, PartitionReader, PollLimits, Polled,
+    ReadFrom, Reader,
 };
 
-const READ_COMMITTED: i8 = 1;
 /// One response takes at most this part of the free memory: clients ask for 50 MiB by default.
 const MEMORY_PART: u64 = 4;
 
@@ -48,14 +48,12 @@ pub(super) async fn answer(
     }
     let (polled, memory) = poll(&operations.reader, call, &body).await;
     let mut polled = polled.into_iter();
+    let isolation = ids::isolation(body.isolation_level);
     let mut hints = LeaderHints::new(&operations.cluster, call);
     let topics = body.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut polled);
-        let partitions = partitions.map(|(wanted, polled)| FetchResponsePartition {
-            // Clients that read uncommitted records expect null.
-            aborted_transactions: (body.isolation_level == READ_COMMITTED).then(Vec::new),
-            ..partition(call, &mut hints, wanted, polled)
-        });
+        let partitions = partitions
+            .map(|(wanted, polled)| partition(call, &mut hints, isolation, wanted, polled));
         FetchableTopicResponse {
             partitions: partitions.collect(),
             topic: topic.topic,
@@ -85,7 +83,7 @@ async fn poll(
             .ok_or_else(items::repeated)
     };
     for topic in &request.topics {
-        let open = |wanted| open(reader, call, &request.rack_id, topic, wanted).and_then(&mut once);
+        let open = |wanted| open(reader, call, request, topic, wanted).and_then(&mut once);
         readers.extend(topic.partitions.iter().map(open));
     }
     let config = &reader.config.fetch;
@@ -117,7 +115,7 @@ async fn poll(
 fn open(
     reader: &Reader,
     call: &Call,
-    rack: &str,
+    request: &FetchRequest,
     topic: &FetchTopic,
     wanted: &FetchPartition,
 ) -> Result<PartitionReader, ApiError> {
@@ -131,10 +129,12 @@ fn open(
         max_bytes: wanted.partition_max_bytes.max(1).unsigned_abs(),
         known_epoch: ids::known_term(wanted.current_leader_epoch),
         allow_follower: false,
+        isolation: ids::isolation(request.isolation_level),
+        filtered_by: FilteredBy::Client,
     };
     let mut opened = reader.open(&call.caller, from)?;
-    if !rack.is_empty() {
-        reader.prefer_rack(&call.caller, &mut opened, rack);
+    if !request.rack_id.is_empty() {
+        reader.prefer_rack(&call.caller, &mut opened, &request.rack_id);
     }
     Ok(opened)
 }
@@ -142,12 +142,15 @@ fn open(
 fn partition(
     call: &Call,
     hints: &mut LeaderHints<'_>,
+    isolation: Isolation,
     wanted: &FetchPartition,
     polled: Polled,
 ) -> FetchResponsePartition {
     let mut response = FetchResponsePartition {
         partition_index: wanted.partition,
         high_watermark: -1,
+        // Clients that read uncommitted records expect null.
+        aborted_transactions: (isolation == Isolation::Committed).then(Vec::new),
         ..Default::default()
     };
     let read = match polled.outcome {
@@ -159,7 +162,13 @@ fn partition(
         }
     };
     response.high_watermark = ids::offset(read.marks.high_watermark);
-    response.last_stable_offset = response.high_watermark;
+    response.last_stable_offset = ids::offset(read.marks.last_stable_offset);
+    if let Some(list) = &mut response.aborted_transactions {
+        list.extend(read.aborted.iter().map(|aborted| AbortedTransaction {
+            producer_id: aborted.producer_id.0,
+            first_offset: ids::offset(aborted.first_offset),
+        }));
+    }
     response.log_start_offset = ids::offset(read.marks.log_start);
     let from = wanted.fetch_offset.cast_unsigned();
     match read.found {

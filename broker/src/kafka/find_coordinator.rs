@@ -5,7 +5,7 @@ use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
 use super::ids;
-use crate::ops::Groups;
+use crate::ops::Transactions;
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -13,13 +13,13 @@ const TRANSACTION_KEY: i8 = 1;
 const BATCHED: i16 = 4;
 
 pub(super) async fn find(
-    groups: &Groups,
+    transactions: &Transactions,
     call: &Call,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
     let mut response = FindCoordinatorResponse::default();
     if call.version < BATCHED {
-        let found = find_one(groups, call, request.key_type, request.key).await;
+        let found = find_one(transactions, call, request.key_type, request.key).await;
         return FindCoordinatorResponse {
             error_code: found.error_code,
             error_message: found.error_message,
@@ -30,22 +30,24 @@ pub(super) async fn find(
         };
     }
     for key in request.coordinator_keys {
-        let found = find_one(groups, call, request.key_type, key).await;
+        let found = find_one(transactions, call, request.key_type, key).await;
         response.coordinators.push(found);
     }
     response
 }
 
-async fn find_one(groups: &Groups, call: &Call, key_type: i8, key: String) -> Coordinator {
+async fn find_one(
+    transactions: &Transactions,
+    call: &Call,
+    key_type: i8,
+    key: String,
+) -> Coordinator {
     let found = match key_type {
-        GROUP_KEY => groups.coordinator(&call.caller, &key).await,
-        TRANSACTION_KEY => Err(ApiError::new(
-            Reason::Unsupported,
-            "Highwater does not support transactions: remove transactional.id",
-        )),
+        GROUP_KEY => transactions.groups.coordinator(&call.caller, &key).await,
+        TRANSACTION_KEY => transactions.coordinator(&call.caller, &key).await,
         _ => Err(ApiError::new(
             Reason::InvalidRequest,
-            format!("key type {key_type} is not known: only consumer groups have coordinators"),
+            format!("key type {key_type} is not known: ask for a group or a transactional id"),
         )),
     };
     match found {

@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse,
-    OffsetCommitResponsePartition, OffsetCommitResponseTopic, OffsetDeleteRequest,
-    OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic, OffsetDeleteRequest, OffsetDeleteResponse,
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic, OffsetFetchRequest,
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
@@ -15,7 +15,9 @@ use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
 use super::{ids, members};
-use crate::ops::{Asker, CommittedOffset, Groups, OffsetChange, OffsetToCommit};
+use crate::ops::{
+    Asker, CommittedOffset, Groups, OffsetChange, OffsetToCommit, PartitionName, Stability,
+};
 
 /// The first OffsetCommit whose clients know GROUP_ID_NOT_FOUND.
 const REPORTS_UNKNOWN_GROUP: i16 = 9;
@@ -31,7 +33,14 @@ pub(super) async fn commit(
 ) -> OffsetCommitResponse {
     let mut changes = Vec::new();
     for topic in &request.topics {
-        changes.extend(topic.partitions.iter().map(|one| change(&topic.name, one)));
+        changes.extend(topic.partitions.iter().map(|one| {
+            change(
+                ids::partition(&topic.name, one.partition_index),
+                one.committed_offset,
+                one.committed_leader_epoch,
+                one.committed_metadata.as_deref(),
+            )
+        }));
     }
     let count = changes.len();
     let identity = members::identity(&request.member_id, request.group_instance_id.as_deref());
@@ -64,16 +73,21 @@ pub(super) async fn commit(
 }
 
 /// Clients commit a negative offset to have `auto.offset.reset` apply again.
-fn change<'a>(topic: &'a str, asked: &'a OffsetCommitRequestPartition) -> OffsetChange<'a> {
-    let partition = Ok(ids::partition(topic, asked.partition_index));
-    let Ok(offset) = u64::try_from(asked.committed_offset) else {
+pub(super) fn change<'a>(
+    partition: PartitionName<'a>,
+    offset: i64,
+    leader_epoch: i32,
+    metadata: Option<&'a str>,
+) -> OffsetChange<'a> {
+    let partition = Ok(partition);
+    let Ok(offset) = u64::try_from(offset) else {
         return OffsetChange::Clear(partition);
     };
     OffsetChange::Set(OffsetToCommit {
         partition,
         offset,
-        leader_epoch: ids::known_term(asked.committed_leader_epoch),
-        metadata: asked.committed_metadata.as_deref().unwrap_or_default(),
+        leader_epoch: ids::known_term(leader_epoch),
+        metadata: metadata.unwrap_or_default(),
     })
 }
 
@@ -83,12 +97,19 @@ pub(super) async fn fetch(
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let mut response = OffsetFetchResponse::default();
+    let stability = if request.require_stable {
+        Stability::Required
+    } else {
+        Stability::Ignored
+    };
     if call.version >= BATCHED_FETCH {
         // Repeated groups and partitions are answered once, which bounds the response.
         let mut seen = HashSet::new();
         for asked in request.groups {
             if seen.insert(asked.group_id.clone()) {
-                response.groups.push(fetch_group(groups, call, asked).await);
+                response
+                    .groups
+                    .push(fetch_group(groups, call, asked, stability).await);
             }
         }
         return response;
@@ -106,7 +127,7 @@ pub(super) async fn fetch(
         topics,
         ..OffsetFetchRequestGroup::default()
     };
-    let found = fetch_group(groups, call, asked).await;
+    let found = fetch_group(groups, call, asked, stability).await;
     response.error_code = found.error_code;
     response.topics = found.topics.into_iter().map(unbatched).collect();
     response
@@ -116,6 +137,7 @@ async fn fetch_group(
     groups: &Groups,
     call: &Call,
     asked: OffsetFetchRequestGroup,
+    stability: Stability,
 ) -> OffsetFetchResponseGroup {
     // A consumer that assigns partitions itself may send a member id, but has no epoch.
     let member = asked.member_id.filter(|_| asked.member_epoch > 0);
@@ -128,12 +150,20 @@ async fn fetch_group(
     let wanted = asked.topics.as_deref().map(distinct_partitions);
     let mut response = OffsetFetchResponseGroup::default();
     let found = match &wanted {
-        Some(wanted) => named_offsets(groups, call, asker, wanted).await,
-        None => all_offsets(groups, call, asker).await,
+        Some(wanted) => named_offsets(groups, call, asker, stability, wanted).await,
+        None => all_offsets(groups, call, asker, stability).await,
     };
     match found {
         Ok(topics) => response.topics = topics,
-        Err(error) if call.version >= HAS_GROUP_ERROR => response.error_code = call.code(&error),
+        // Clients know this code only for partitions.
+        Err(error) if error.reason == Reason::UnstableOffsetCommit && wanted.is_none() => {
+            response.error_code = ErrorCode::CoordinatorLoadInProgress
+        }
+        Err(error)
+            if error.reason != Reason::UnstableOffsetCommit && call.version >= HAS_GROUP_ERROR =>
+        {
+            response.error_code = call.code(&error)
+        }
         Err(error) => {
             let code = call.code(&error);
             for (topic, index) in wanted.into_iter().flatten() {
@@ -163,6 +193,7 @@ async fn named_offsets(
     groups: &Groups,
     call: &Call,
     asker: Asker<'_>,
+    stability: Stability,
     wanted: &[(&str, i32)],
 ) -> Result<Vec<OffsetFetchResponseTopics>, ApiError> {
     groups.check_partition_count(wanted.len())?;
@@ -174,7 +205,9 @@ async fn named_offsets(
         bytes: size_of_val(wanted),
         ..asker
     };
-    let found = groups.committed(&call.caller, asker, Some(&named)).await?;
+    let found = groups
+        .committed(&call.caller, asker, Some(&named), stability)
+        .await?;
     let mut topics = Vec::new();
     for (&(topic, index), found) in wanted.iter().zip(found) {
         let partition = match found {
@@ -194,9 +227,13 @@ async fn all_offsets(
     groups: &Groups,
     call: &Call,
     asker: Asker<'_>,
+    stability: Stability,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ApiError> {
     let mut topics = Vec::new();
-    for found in groups.committed(&call.caller, asker, None).await? {
+    for found in groups
+        .committed(&call.caller, asker, None, stability)
+        .await?
+    {
         let (partition, committed) = found?;
         let (topic, index) = (groups.topic_name(partition.topic), partition.index.0);
         // A deleted topic has no name.

@@ -6,7 +6,7 @@ use highwater_proto::{BrokerId, TopicId};
 use highwater_storage::Offset;
 use uuid::Uuid;
 
-use crate::ops::PartitionName;
+use crate::ops::{Isolation, PartitionName};
 
 /// A broker's id. A broker whose id does not fit cannot open a Kafka listener.
 pub(super) fn node_id(broker: BrokerId) -> i32 {
@@ -53,4 +53,12 @@ pub(super) fn leader_epoch(term: u64) -> i32 {
 /// The term that a request names, if any. Some clients send 0 for none, and no leader has that.
 pub(super) fn known_term(leader_epoch: i32) -> Option<u64> {
     u64::try_from(leader_epoch).ok().filter(|term| *term > 0)
+}
+
+/// An isolation level.
+pub(super) fn isolation(level: i8) -> Isolation {
+    match level {
+        0 => Isolation::Uncommitted,
+        _ => Isolation::Committed,
+    }
 }

@@ -12,7 +12,7 @@ use highwater_kafka::messages::{
 
 use super::call::Call;
 use super::{ids, items};
-use crate::ops::{FoundOffset, OffsetAt, PartitionName, Reader, within};
+use crate::ops::{FoundOffset, Isolation, OffsetAt, PartitionName, Reader, within};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -21,8 +21,8 @@ const EARLIEST_LOCAL: i64 = -4;
 /// Partitions that are searched at once. Each may have to elect its leader or read from disk.
 const AT_ONCE: usize = 64;
 
-/// A partition, the leader epoch that the client knows, and the offset that it wants.
-type Query<'a> = (PartitionName<'a>, i32, OffsetAt);
+/// A partition, the leader epoch that the client knows, and what it wants to know.
+type Query<'a> = (PartitionName<'a>, i32, OffsetAt, Isolation);
 
 pub(super) async fn list(
     reader: &Reader,
@@ -41,7 +41,12 @@ pub(super) async fn list(
                 timestamp_ms => OffsetAt::Timestamp(timestamp_ms),
             };
             let partition = ids::partition(&topic.name, wanted.partition_index);
-            queries.push((partition, wanted.current_leader_epoch, at));
+            queries.push((
+                partition,
+                wanted.current_leader_epoch,
+                at,
+                ids::isolation(request.isolation_level),
+            ));
         }
     }
     let mut found = find(reader, call, &queries).await.into_iter();
@@ -74,7 +79,12 @@ pub(super) async fn epoch_ends(
         for wanted in &topic.partitions {
             let at = OffsetAt::EndOfEpoch(u64::try_from(wanted.leader_epoch).unwrap_or(u64::MAX));
             let partition = ids::partition(&topic.topic, wanted.partition);
-            queries.push((partition, wanted.current_leader_epoch, at));
+            queries.push((
+                partition,
+                wanted.current_leader_epoch,
+                at,
+                Isolation::Uncommitted,
+            ));
         }
     }
     let mut found = find(reader, call, &queries).await.into_iter();
@@ -130,9 +140,15 @@ async fn find(
 }
 
 async fn find_one(reader: &Reader, call: &Call, query: Query<'_>) -> ListOffsetsPartitionResponse {
-    let (partition, known_epoch, at) = query;
+    let (partition, known_epoch, at, isolation) = query;
     match reader
-        .find_offset(&call.caller, partition, ids::known_term(known_epoch), at)
+        .find_offset(
+            &call.caller,
+            partition,
+            ids::known_term(known_epoch),
+            at,
+            isolation,
+        )
         .await
     {
         Ok(FoundOffset {

@@ -3,7 +3,7 @@
 //! A handler translates its request, calls the [operations](crate::ops) that gRPC calls, and
 //! translates the answer. `dispatch` lists the handlers, `codes` maps reasons to error codes.
 //!
-//! Left out: transactions, SASL, fetch sessions, share groups.
+//! Left out: SASL, fetch sessions, share groups.
 
 mod acls;
 mod api_versions;
@@ -34,6 +34,8 @@ mod reassignments;
 mod scram_credentials;
 mod throttle;
 mod topics;
+mod transaction_administration;
+mod transactions;
 
 pub(crate) use connection::serve;
 pub(crate) use dispatch::{Operations, method_names};

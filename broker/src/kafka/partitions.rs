@@ -115,7 +115,7 @@ pub(super) async fn producers(
             last_sequence: producer.last_sequence.0,
             last_timestamp: producer.last_seen.0,
             coordinator_epoch: -1,
-            current_txn_start_offset: -1,
+            current_txn_start_offset: producer.transaction_start.map_or(-1, ids::offset),
         });
         Ok(states.collect::<Vec<_>>())
     };

@@ -1,4 +1,4 @@
-//! Produce and InitProducerId. A batch stays a slice of its frame until it is in the log.
+//! Produce. A batch stays a slice of its frame until it is in the log.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
-    InitProducerIdRequest, InitProducerIdResponse, PartitionProduceResponse, ProduceRequest,
-    ProduceResponse, TopicProduceResponse,
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
 use highwater_proto::batch::ProducerStamp;
 use highwater_proto::{ApiError, Reason};
@@ -18,10 +17,12 @@ use tokio::time::Instant;
 use super::call::Call;
 use super::dispatch::{Answering, Operations, Request};
 use super::frames::{self, Disconnect, Response};
-use super::{ids, metadata};
+use super::{ids, metadata, transactions};
 use crate::access::QuotaKind;
 use crate::budget::Charge;
-use crate::ops::{Acks, Appender, FirstSequence, Lanes, Outcome, PartitionName, Pending};
+use crate::ops::{
+    Acks, Appender, FirstSequence, Lanes, Outcome, OwnerName, PartitionName, Pending,
+};
 
 /// Memory that a topic or a batch of a request takes until it is answered, beside its frame.
 const ITEM_BYTES: usize = 512;
@@ -29,29 +30,6 @@ const ITEM_BYTES: usize = 512;
 const MAX_OPEN: usize = 16_384;
 /// A refused batch that has not come again after this time went to another broker.
 const RETRIED_WITHIN: Duration = Duration::from_secs(120);
-
-/// A producer that asks again gets a new id instead of a new epoch, as from Kafka.
-pub(super) async fn init_producer_id(
-    appender: &Appender,
-    call: &Call,
-    request: InitProducerIdRequest,
-) -> InitProducerIdResponse {
-    let transactional_id = request.transactional_id.unwrap_or_default();
-    match appender
-        .init_producer(&call.caller, &transactional_id)
-        .await
-    {
-        Ok(id) => InitProducerIdResponse {
-            producer_id: id.0,
-            ..Default::default()
-        },
-        Err(error) => InitProducerIdResponse {
-            error_code: call.code(&error),
-            producer_epoch: -1,
-            ..Default::default()
-        },
-    }
-}
 
 /// The batches of one connection that are on their way.
 ///
@@ -101,11 +79,17 @@ impl Pipeline {
         }
         let (memory, arrived) = (Arc::new(memory), Instant::now());
         let mut sent = Vec::with_capacity(items);
+        // Some clients send an empty id for none.
+        let owner = body
+            .transactional_id
+            .as_deref()
+            .filter(|id| !id.is_empty())
+            .map(OwnerName::Id);
         for topic in &mut body.topic_data {
             for data in &mut topic.partition_data {
                 let to = ids::partition(&topic.name, data.index);
                 let batch = data.records.take().unwrap_or_default();
-                let send = |acks| self.send(appender, &call, to, batch, acks, &memory);
+                let send = |acks| self.send(appender, &call, to, (batch, owner), acks, &memory);
                 sent.push(acks(body.acks).and_then(send));
             }
         }
@@ -140,7 +124,7 @@ impl Pipeline {
         appender: &Appender,
         call: &Call,
         to: PartitionName<'_>,
-        batch: Bytes,
+        (batch, owner): (Bytes, Option<OwnerName<'_>>),
         acks: Acks,
         memory: &Arc<Charge>,
     ) -> Result<Sent, ApiError> {
@@ -149,6 +133,7 @@ impl Pipeline {
             Ok(batch) => batch,
             Err(error) => return Err(partition.err().unwrap_or(error)),
         };
+        batch = batch.owned_by(&call.caller, owner, transactions::protocol(call))?;
         // Noted also where the partition is not here yet: it may be for the next batch.
         let key = batch.header.producer.map(|stamp| {
             let mut open = self.oldest_open();

@@ -11,6 +11,7 @@ mod logins;
 mod peers;
 mod records;
 mod requests;
+mod transactions;
 
 use crate::raft::Instruments;
 
@@ -21,6 +22,7 @@ pub(crate) use logins::Logins;
 pub(crate) use peers::Peers;
 pub(crate) use records::Records;
 pub(crate) use requests::{OpenStream, Requests};
+pub(crate) use transactions::Transactions;
 
 /// All metrics of one broker.
 #[derive(Debug)]
@@ -31,6 +33,8 @@ pub(crate) struct Metrics {
     pub(crate) access: access::Access,
     /// Records in and out.
     pub(crate) records: Records,
+    /// Transactions.
+    pub(crate) transactions: Transactions,
     /// The shards, the journal and checkpoints.
     pub(crate) raft: Instruments,
     /// The other brokers.
@@ -44,12 +48,14 @@ impl Metrics {
     pub(crate) fn new(catalog: &mut Catalog, methods: &[String]) -> Self {
         let requests = Requests::new(catalog, methods);
         let records = Records::new(catalog);
+        let transactions = Transactions::new(catalog);
         let raft = instruments(catalog);
         let peers = Peers::new(catalog);
         Self {
             requests,
             records,
             access: access::Access::new(catalog),
+            transactions,
             raft,
             peers,
             logins: Logins::new(catalog),

@@ -184,7 +184,8 @@ impl Rules {
         let longest = self.requests.timeout();
         let deadline = (!is_stream).then(|| asked.map_or(longest, |asked| asked.min(longest)));
 
-        let is_produce = path.starts_with("/highwater.v1.ProduceService/Produce");
+        let is_produce = path.starts_with("/highwater.v1.ProduceService/Produce")
+            || path == "/highwater.v1.TransactionsService/CommitAndProduce";
         let measure = Measure {
             schema: Arc::clone(&self.schema),
             message: method.map(|method| method.request),

@@ -29,6 +29,8 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 mod timekeeping;
+mod transaction_cleanup;
+mod transaction_upkeep;
 mod upkeep;
 
 use std::sync::Arc;
@@ -41,7 +43,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::cluster::{ControllerClient, Coordination};
+use crate::cluster::{ControllerClient, Coordination, TransactionSteps};
 use crate::config::Config;
 use crate::controller::{ClusterImage, ClusterView, Registration};
 use crate::health::{Health, HealthState, Readiness, finding};
@@ -71,6 +73,7 @@ pub(crate) struct Node {
     pub(crate) health: Arc<Health>,
     pub(crate) shards: Shards<GroupMachine>,
     pub(crate) peers: Peers,
+    pub(crate) transaction_steps: TransactionSteps,
     /// Cancelled when the cluster has removed this broker.
     removed: CancellationToken,
     engine: Engine,

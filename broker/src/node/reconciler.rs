@@ -127,6 +127,7 @@ impl Reconciler {
             max_producers: topics.max_producers,
             producer_expiration_ms: topics.producer_expiration_ms,
             producer_expiration_min_ms: topics.producer_expiration_min_ms,
+            max_aborted: parts.config.transactions.max_aborted,
         };
         let reconciler = Self {
             me: BrokerId(parts.config.broker_id),
@@ -134,6 +135,8 @@ impl Reconciler {
                 max_groups: parts.config.groups.max_groups,
                 max_members: parts.config.groups.max_members,
                 initial_rebalance_delay_ms: parts.config.groups.initial_rebalance_delay_ms,
+                max_owners: parts.config.transactions.max_ids,
+                max_participants: parts.config.transactions.max_partitions,
                 ..coordinator::Limits::default()
             },
             parts,

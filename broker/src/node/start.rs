@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use highwater_consensus::Clock;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
+use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
 use highwater_storage::Store;
 use rand::Rng as _;
@@ -25,21 +26,25 @@ use super::replica_repair::ReplicaRepair;
 use super::room::Room;
 use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
+use super::transaction_upkeep::TransactionUpkeep;
 use super::{
     Error, Node, controller_service, group_upkeep, note_removal, removal, strangers, upkeep,
 };
 use crate::api_error::REMOVED_BROKER;
-use crate::cluster::{ControllerClient, Coordination, Watermarks};
+use crate::cluster::{ControllerClient, Coordination, Partitions, TransactionSteps, Watermarks};
 use crate::config::Config;
 use crate::controller::{ClusterImage, ClusterView, LATEST_FEATURE_LEVEL, Registration};
 use crate::health::{Health, Readiness};
-use crate::metrics::Metrics;
+use crate::metrics::{self, Metrics};
 use crate::net::Listener;
 use crate::partition::Leaderships;
 use crate::peer::{self, LocalBroker, Peers, PeersSpec};
 use crate::raft::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
 use crate::replica::{GroupMachine, Hosted};
 use crate::trusted_clock::TrustedClock;
+
+/// Bytes of one step of a transaction, which may carry all offsets of a commit.
+const MAX_STEP_BYTES: usize = 64 << 20;
 
 /// A node whose shards run. A start that fails, or that nobody waits for any more, drops it, which
 /// stops what was started.
@@ -52,6 +57,7 @@ pub(super) struct Running {
     clock: Arc<TrustedClock>,
     shards: Shards<GroupMachine>,
     store: Arc<Store>,
+    transaction_metrics: metrics::Transactions,
     tasks: Tasks,
     engine: Engine,
 }
@@ -99,6 +105,7 @@ impl Running {
             cluster,
             peers,
             clock: trusted_clock,
+            transaction_metrics: metrics.transactions.clone(),
             shards,
             store,
         };
@@ -114,10 +121,13 @@ impl Running {
             cluster: Arc::clone(&self.cluster),
             peers: self.peers.clone(),
         };
+        let transactions = TransactionServiceServer::new(self.transaction_steps())
+            .max_decoding_message_size(MAX_STEP_BYTES);
         let services = self
             .peers
             .services(self.shards.clone())
             .add_service(ControllerServiceServer::new(answering))
+            .add_service(transactions)
             .add_service(WatermarkServiceServer::new(Watermarks {
                 hosted: Arc::clone(&self.hosted),
                 cluster: Arc::clone(&self.cluster),
@@ -201,9 +211,11 @@ impl Running {
         self.wait_for_replicas(reconciled.clone()).await;
         let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
         self.look_after_replicas(&health, &coordination);
+        self.look_after_transactions();
         let removed = CancellationToken::new();
         self.look_after_broker(&health, &removed);
         Node {
+            transaction_steps: self.transaction_steps(),
             hosted: self.hosted,
             coordination,
             cluster: self.cluster,
@@ -267,6 +279,26 @@ impl Running {
             self.shards.clone(),
             Arc::clone(&self.clock),
         ));
+    }
+
+    fn transaction_steps(&self) -> TransactionSteps {
+        let (cluster, hosted) = (Arc::clone(&self.cluster), Arc::clone(&self.hosted));
+        TransactionSteps {
+            partitions: Partitions::new(self.peers.me().broker, cluster, hosted, &self.peers),
+            peers: self.peers.clone(),
+            controller: self.controller.clone(),
+        }
+    }
+
+    fn look_after_transactions(&self) {
+        let upkeep = Arc::new(TransactionUpkeep {
+            steps: self.transaction_steps(),
+            clock: Arc::clone(&self.clock),
+            metrics: self.transaction_metrics.clone(),
+        });
+        self.tasks.spawn(Arc::clone(&upkeep).run());
+        self.tasks
+            .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
     }
 
     fn look_after_broker(&self, health: &Arc<Health>, removed: &CancellationToken) {

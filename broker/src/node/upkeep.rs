@@ -170,7 +170,7 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
         &config,
         now,
         log_start,
-        shared.high_watermark(),
+        shared.last_stable_offset(),
     );
     let Some(offset) = offset.filter(|_| may_lead(partition)) else {
         return;

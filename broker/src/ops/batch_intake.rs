@@ -4,6 +4,7 @@ use bytes::Bytes;
 use highwater_proto::batch::{self, BatchHeader, Compression};
 use highwater_proto::{ApiError, Reason};
 
+use super::transactions::Enlistment;
 use crate::config::{Config, ProduceConfig, RequestsConfig};
 use crate::partition::FirstSequence;
 
@@ -23,6 +24,8 @@ pub(crate) struct CheckedBatch {
     /// Whether a wrong max timestamp is corrected when its records are read.
     pub(crate) normalizes: bool,
     pub(crate) first_sequence: FirstSequence,
+    /// Present if it is transactional.
+    pub(crate) transaction: Option<Enlistment>,
 }
 
 impl CheckedBatch {
@@ -34,6 +37,7 @@ impl CheckedBatch {
             is_readable: false,
             normalizes: false,
             first_sequence: FirstSequence::Zero,
+            transaction: None,
         }
     }
 

@@ -211,7 +211,7 @@ impl Coordinators {
     }
 
     /// The error with the coordinator, where it says that this broker is not the one to ask.
-    fn with_coordinator(&self, place: &LocalCoordinator, error: ApiError) -> ApiError {
+    pub(super) fn with_coordinator(&self, place: &LocalCoordinator, error: ApiError) -> ApiError {
         if error.reason != Reason::NotCoordinator {
             return error;
         }

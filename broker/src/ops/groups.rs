@@ -10,6 +10,7 @@ mod connections;
 mod identity;
 mod intake;
 mod owners;
+mod stable_offsets;
 mod tasks;
 mod unchecked_commit;
 
@@ -35,7 +36,8 @@ use crate::coordinator::{
 };
 
 use connections::MemberConnections;
-pub(crate) use intake::{client_host, is_about_regex};
+pub(crate) use intake::{client_host, is_about_regex, member_id};
+pub(crate) use stable_offsets::Stability;
 pub(crate) use tasks::{Stage, TaskReport};
 pub(crate) use unchecked_commit::OffsetChange;
 
@@ -149,8 +151,17 @@ impl Groups {
         group: &str,
     ) -> Result<BrokerMetadata, ApiError> {
         caller.may(Permission::Describe, Resource::Group(group))?;
+        self.coordinating_broker(caller, group).await
+    }
+
+    /// The broker that coordinates a group or transactional id.
+    pub(super) async fn coordinating_broker(
+        &self,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<BrokerMetadata, ApiError> {
         let partitions = &self.coordinators.partitions;
-        let id = match self.coordinators.place_of(group).await {
+        let id = match self.coordinators.place_of(name).await {
             Ok(_) => partitions.me().0,
             Err(error) => hint_of(&error).ok_or(error)?,
         };
@@ -266,24 +277,13 @@ impl Groups {
         offsets: Vec<OffsetToCommit<'_>>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let coordinators = &self.coordinators;
-        let group = allowed(caller, asker.group, Permission::Read)?;
-        let member = intake::member(asker.member, asker.epoch)?;
-        self.owners.check(caller, &group, asker.member)?;
-        let config = &coordinators.config.groups;
-        intake::check_items(offsets.len(), config)?;
-        let item = |offset: OffsetToCommit<'_>| {
-            let partition = self.identity(caller, Permission::Read, &offset.partition)?;
-            intake::offset_to_commit(partition, &offset, config)
-        };
-        let mut items = Items::new(offsets.into_iter().map(item));
-        items.refuse_repeated()?;
-        let place = coordinators.place_of(&group).await?;
+        let (commit, mut items) = self.native_commit(caller, asker, offsets)?;
+        let place = coordinators.place_of(&commit.group).await?;
         coordinators.check_watermarks(&mut items).await;
         let (positions, valid) = items.valid();
         let command = Command::Commit(coordinator::Commit {
-            group,
-            member,
             items: valid,
+            ..commit
         });
         let response = coordinators.ask(&place, command, asker.bytes).await?;
         let coordinator::Response::Items(refusals) = response else {
@@ -297,6 +297,34 @@ impl Groups {
         Ok(items.into_results().collect())
     }
 
+    /// Checks a request. Returns its commit without offsets, and the offsets.
+    pub(super) fn native_commit(
+        &self,
+        caller: &Caller,
+        asker: Asker<'_>,
+        offsets: Vec<OffsetToCommit<'_>>,
+    ) -> Result<(coordinator::Commit, Items), ApiError> {
+        let group = allowed(caller, asker.group, Permission::Read)?;
+        let member = intake::member(asker.member, asker.epoch)?;
+        self.owners.check(caller, &group, asker.member)?;
+        let config = self.config();
+        intake::check_items(offsets.len(), config)?;
+        let item = |offset: OffsetToCommit<'_>| {
+            let partition = self.identity(caller, Permission::Read, &offset.partition)?;
+            intake::offset_to_commit(partition, &offset, config)
+        };
+        let items = Items::new(offsets.into_iter().map(item));
+        items.refuse_repeated()?;
+        Ok((
+            coordinator::Commit {
+                group,
+                member,
+                items: Vec::new(),
+            },
+            items,
+        ))
+    }
+
     /// What a group has committed: of these partitions, in their order, or of all that it has an
     /// offset of.
     ///
@@ -307,6 +335,7 @@ impl Groups {
         caller: &Caller,
         asker: Asker<'_>,
         partitions: Option<&[Named<'_>]>,
+        stability: Stability,
     ) -> Result<Vec<Result<Committed, ApiError>>, ApiError> {
         let coordinators = &self.coordinators;
         let count = partitions.map_or(0, <[_]>::len);
@@ -316,11 +345,14 @@ impl Groups {
         let place = coordinators.place_of(&group).await?;
         let identified =
             partitions.map(|named| self.identities(caller, Permission::Describe, named));
-        let wanted = identified
+        let wanted: Option<Vec<_>> = identified
             .as_ref()
             .map(|identified| identified.iter().flatten().copied().collect());
         // What others were told before this call is in what is read now.
         coordinators.confirm_leadership(&place).await?;
+        stability
+            .wait(&place.coordinator, &group, wanted.as_deref())
+            .await?;
         let command = Command::FetchOffsets(FetchOffsets {
             group,
             member,
@@ -482,8 +514,17 @@ impl Groups {
 }
 
 /// The id of a group that the caller may do this with.
-fn allowed(caller: &Caller, group: &str, permission: Permission) -> Result<Arc<str>, ApiError> {
+pub(super) fn allowed(
+    caller: &Caller,
+    group: &str,
+    permission: Permission,
+) -> Result<Arc<str>, ApiError> {
     let group = intake::group_id(group)?;
     caller.may(permission, Resource::Group(&group))?;
     Ok(group)
+}
+
+/// The memory that offsets take in a command.
+pub(super) fn memory_of(items: &[coordinator::CommitItem]) -> usize {
+    size_of_val(items) + items.iter().map(|item| item.metadata.len()).sum::<usize>()
 }

@@ -137,8 +137,10 @@ impl Answer {
         self.offsets += read.next_offset.0.saturating_sub(from.offset().0);
         // Whole batches seldom fill a partition's limit exactly, and waiting adds nothing then.
         let is_full =
-            read.next_offset < read.marks.high_watermark && !matches!(read.found, Found::Awaits(_));
+            read.next_offset < from.end(read.marks) && !matches!(read.found, Found::Awaits(_));
         self.available_bytes += read.bytes.max(if is_full { from.max_bytes } else { 0 });
+        // The client must learn that it has passed offsets without records.
+        self.is_urgent |= read.bytes == 0 && read.next_offset > from.offset();
         self.is_urgent |= matches!(read.found, Found::Nearer(_));
         self.partitions.push(Polled {
             marks: Some(read.marks),

@@ -11,6 +11,7 @@ mod cluster;
 mod coordinators;
 mod findings;
 mod groups;
+mod isolation;
 mod limits;
 mod long_poll;
 mod lookup;
@@ -28,6 +29,7 @@ mod records;
 mod recovery;
 mod screening;
 mod topics;
+mod transactions;
 
 pub(crate) use crate::controller::{
     AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,
@@ -36,7 +38,7 @@ pub(crate) use crate::controller::{
 pub(crate) use crate::coordinator::{
     ClassicBytes, CommittedOffset, Dialect, Expiry, GroupKind, GroupState, GroupSummary, GroupView,
     MemberClock, MemberState, MemberView, Omitted, PausedPartition, RemovedMember, Subscription,
-    classic,
+    classic, transaction,
 };
 pub(crate) use crate::partition::{FirstSequence, Watch};
 pub(crate) use crate::replica::PartitionName;
@@ -45,9 +47,10 @@ pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::partition_findings;
 pub(crate) use groups::{
-    Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stage, TaskReport, client_host,
-    is_about_regex,
+    Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stability, Stage, TaskReport,
+    client_host, is_about_regex,
 };
+pub(crate) use isolation::{FilteredBy, Isolation};
 pub(crate) use limits::within;
 pub(crate) use long_poll::{PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
@@ -65,4 +68,7 @@ pub(crate) use screening::Lanes;
 pub(crate) use topics::{
     ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, ReplicaStanding,
     TopicDescription, Topics,
+};
+pub(crate) use transactions::{
+    LastBatches, NewProducer, OffsetsToCommit, OwnerName, TransactionName, Transactions,
 };

@@ -7,7 +7,8 @@ use highwater_proto::{ApiError, Reason, batch};
 use highwater_storage::{Error, FrameKind, LogReader, Offset, Term};
 use tokio::time::Instant;
 
-use super::reader::Reader;
+use super::isolation::Isolation;
+use super::reader::{Marks, Reader};
 use super::{named, position};
 use crate::access::{Caller, Permission};
 use crate::api_error;
@@ -22,7 +23,7 @@ const LEAST_TIMESTAMP_MS: i64 = -1;
 pub(crate) enum OffsetAt {
     /// The first that the partition holds.
     Earliest,
-    /// The next that a record gets once it is committed.
+    /// The one up to which the reader may read.
     Latest,
     /// That of the first record at or after a time, in milliseconds since the Unix epoch.
     Timestamp(i64),
@@ -56,19 +57,21 @@ impl Reader {
         partition: PartitionName<'_>,
         known_epoch: Option<u64>,
         at: OffsetAt,
+        isolation: Isolation,
     ) -> Result<FoundOffset, ApiError> {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
         let leader_epoch = self.leader_epoch(&partition, known_epoch).await?;
         let shared = &partition.shared;
-        let timed = |(offset, timestamp_ms)| (offset, Some(timestamp_ms));
+        let end = isolation.end(Marks::of(&position::View::of(shared)));
+        let timed = |(offset, timestamp_ms)| (offset < end).then_some((offset, Some(timestamp_ms)));
         let found = match at {
             OffsetAt::Earliest => Some((shared.log_start(), None)),
-            OffsetAt::Latest => Some((shared.high_watermark(), None)),
-            OffsetAt::Timestamp(time) => self.at_time(&partition, time).await?.map(timed),
-            OffsetAt::Record(offset) => self.time_at(&partition, offset).await?.map(timed),
+            OffsetAt::Latest => Some((end, None)),
+            OffsetAt::Timestamp(time) => self.at_time(&partition, time).await?.and_then(timed),
+            OffsetAt::Record(offset) => self.time_at(&partition, offset).await?.and_then(timed),
             OffsetAt::MaxTimestamp => match self.search(&partition, max_timestamp).await? {
-                Some(time) => self.at_time(&partition, time).await?.map(timed),
+                Some(time) => self.at_time(&partition, time).await?.and_then(timed),
                 None => None,
             },
             // A sole replica whose log failed serves without an epoch.

@@ -12,15 +12,17 @@ use crate::replica::HostedPartition;
 pub(super) struct View {
     pub(super) role: PartitionRole,
     pub(super) log_start: Offset,
+    pub(super) last_stable_offset: Offset,
     pub(super) high_watermark: Offset,
 }
 
 impl View {
-    /// Looks. The log start comes before the high watermark, so that it never passes it.
+    /// Looks. The offsets are loaded in rising order, so that none passes the next.
     pub(super) fn of(shared: &PartitionShared) -> Self {
         Self {
             role: shared.role(),
             log_start: shared.log_start(),
+            last_stable_offset: shared.last_stable_offset(),
             high_watermark: shared.high_watermark(),
         }
     }

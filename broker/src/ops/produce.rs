@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use highwater_consensus::Clock;
-use highwater_proto::{ApiError, ProducerId, Reason, batch};
+use highwater_proto::transaction::Producer;
+use highwater_proto::{ApiError, Reason, TopicIdPartition, batch};
 use highwater_storage::Offset;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ use super::screening::{Lanes, Screening, Sending};
 use crate::access::{Caller, Permission};
 use crate::api_error;
 use crate::budget::Charge;
-use crate::cluster::{Partitions, ProducerIds};
+use crate::cluster::{Partitions, ProducerIds, TransactionSteps};
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::partition;
@@ -37,7 +38,7 @@ pub(crate) struct Appender {
     screening: Arc<Screening>,
     partitions: Partitions,
     peers: Peers,
-    producer_ids: ProducerIds,
+    pub(super) producer_ids: ProducerIds,
     /// What dates records that come without a time.
     clock: Clock,
 }
@@ -47,6 +48,10 @@ pub(crate) struct Appender {
 pub(crate) struct Writable(Arc<HostedPartition>);
 
 impl Writable {
+    pub(super) fn id(&self) -> TopicIdPartition {
+        self.0.id()
+    }
+
     /// What tells partitions apart.
     pub(crate) fn group(&self) -> GroupId {
         self.0.group
@@ -136,8 +141,7 @@ pub(crate) struct Pending {
 impl Appender {
     pub(crate) fn new(
         config: Arc<Config>,
-        partitions: Partitions,
-        peers: Peers,
+        steps: TransactionSteps,
         producer_ids: ProducerIds,
         metrics: Arc<Metrics>,
         clock: Clock,
@@ -145,10 +149,10 @@ impl Appender {
     ) -> Self {
         Self {
             batch_limits: batch_intake::limits(&config.requests, &config.produce),
-            screening: Screening::new(&config, Arc::clone(&metrics)),
+            screening: Screening::new(&config, steps.clone(), Arc::clone(&metrics)),
             config,
-            partitions,
-            peers,
+            partitions: steps.partitions,
+            peers: steps.peers,
             producer_ids,
             metrics,
             clock,
@@ -165,20 +169,10 @@ impl Appender {
     /// epoch is 0.
     ///
     /// # Errors
-    /// `UNSUPPORTED` with a transactional id; what the controller says where it has to grant more.
-    pub(crate) async fn init_producer(
-        &self,
-        caller: &Caller,
-        transactional_id: &str,
-    ) -> Result<ProducerId, ApiError> {
+    /// What the controller says where it has to grant more.
+    pub(crate) async fn init_producer(&self, caller: &Caller) -> Result<Producer, ApiError> {
         caller.may_get_producer_id()?;
-        if !transactional_id.is_empty() {
-            return Err(ApiError::new(
-                Reason::Unsupported,
-                "transactions are not supported yet: leave `transactional_id` empty",
-            ));
-        }
-        self.producer_ids.next().await
+        Ok(Producer::new(self.producer_ids.next().await?.0, 0))
     }
 
     /// A partition to append to.
@@ -223,6 +217,12 @@ impl Appender {
         charge: Option<Arc<Charge>>,
         reply: Reply<GroupMachine>,
     ) {
+        // A commit must not count on a batch that can still be lost.
+        let acks = if checked.header.transactional {
+            Acks::All
+        } else {
+            acks
+        };
         let acks = match acks {
             Acks::None => raft::Acks::None,
             Acks::Leader => raft::Acks::Leader,

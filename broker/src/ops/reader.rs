@@ -12,6 +12,7 @@ use highwater_storage::{Batches, FrameKind, Offset};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::isolation::{FilteredBy, Isolation};
 use super::metadata::reached_by;
 use super::position::{self, Position, ReadPosition, View};
 use super::read_pool::ReadPool;
@@ -22,7 +23,7 @@ use crate::budget::Budget;
 use crate::cluster::Partitions;
 use crate::config::Config;
 use crate::metrics::Metrics;
-use crate::partition::{PartitionRole, Watch};
+use crate::partition::{AbortedTransaction, PartitionRole, Watch};
 use crate::replica::{HostedPartition, PartitionName};
 
 /// Reads the partitions that are here.
@@ -47,6 +48,8 @@ pub(crate) struct ReadFrom<'a> {
     pub(crate) known_epoch: Option<u64>,
     /// Whether the client takes what a follower has.
     pub(crate) allow_follower: bool,
+    pub(crate) isolation: Isolation,
+    pub(crate) filtered_by: FilteredBy,
 }
 
 /// A place in a partition that its caller may read.
@@ -55,6 +58,8 @@ pub(crate) struct PartitionReader {
     pub(super) caller: Caller,
     partition: Arc<HostedPartition>,
     place: ReadPosition,
+    isolation: Isolation,
+    filtered_by: FilteredBy,
     pub(super) max_bytes: u64,
     /// Another broker whose replica is nearer to the client.
     nearer: Option<BrokerId>,
@@ -75,6 +80,7 @@ pub(crate) struct Marks {
     /// 0 where the log failed.
     pub(crate) leader_epoch: u64,
     pub(crate) log_start: Offset,
+    pub(crate) last_stable_offset: Offset,
     pub(crate) high_watermark: Offset,
 }
 
@@ -83,6 +89,8 @@ pub(crate) struct Marks {
 pub(crate) struct Read {
     pub(crate) marks: Marks,
     pub(crate) found: Found,
+    /// The aborted transactions among the batches, for a client that filters them itself.
+    pub(crate) aborted: Vec<AbortedTransaction>,
     /// Where to go on: behind what was found, or where it was.
     pub(crate) next_offset: Offset,
     /// Memory that the data takes.
@@ -166,6 +174,8 @@ impl Reader {
             },
             max_bytes: u64::from(max_bytes),
             nearer: None,
+            isolation: from.isolation,
+            filtered_by: from.filtered_by,
         })
     }
 
@@ -241,14 +251,16 @@ impl Reader {
         let nothing = |found| Read {
             marks: Marks::of(&view),
             found,
+            aborted: Vec::new(),
             next_offset: place.offset,
             bytes: 0,
         };
         if let (Some(broker), Position::Data | Position::End) = (from.nearer, &position) {
             return Ok(nothing(Found::Nearer(broker)));
         }
+        let end = from.end(Marks::of(&view));
         match position {
-            Position::Data if room.bytes > 0 => {}
+            Position::Data if room.bytes > 0 && place.offset < end => {}
             Position::Data | Position::End => return Ok(nothing(Found::Nothing)),
             Position::Opening => return Ok(nothing(Found::Awaits(Awaited::Leader))),
             Position::Uncommitted => return Ok(nothing(Found::Awaits(Awaited::Commit))),
@@ -257,9 +269,7 @@ impl Reader {
         from.caller
             .may(Permission::Read, Resource::Topic(from.topic()))?;
         let max_bytes = from.max_bytes.min(room.bytes);
-        let stored = self
-            .read_batches(partition, place.offset, view.high_watermark, max_bytes)
-            .await?;
+        let (stored, aborted) = self.read_isolated(from, end, max_bytes).await?;
         let fits = |bytes| room.is_empty || bytes <= room.bytes;
         if !fits(stored.bytes) {
             return Ok(nothing(Found::Nothing));
@@ -267,6 +277,7 @@ impl Reader {
         let read = match form {
             Form::Batches => Read {
                 marks: Marks::of(&view),
+                aborted,
                 next_offset: stored.next_offset,
                 bytes: stored.bytes,
                 found: match stored.batches.is_empty() {
@@ -282,6 +293,7 @@ impl Reader {
                 let decoded = decoding.await??;
                 Read {
                     marks: Marks::of(&view),
+                    aborted,
                     next_offset: decoded.next_offset,
                     bytes: decoded.bytes,
                     found: match decoded.records.is_empty() {
@@ -295,6 +307,25 @@ impl Reader {
             true => read,
             false => nothing(Found::Nothing),
         })
+    }
+
+    /// Reads the batches below `end` that the reader may see.
+    async fn read_isolated(
+        &self,
+        from: &PartitionReader,
+        end: Offset,
+        max_bytes: u64,
+    ) -> Result<(StoredBatches, Vec<AbortedTransaction>), ApiError> {
+        let (offset, known) = (from.offset(), from.partition.shared.transactions());
+        // A trim has just dropped what is known about these records. The next look reports it.
+        if offset < known.log_start {
+            return Ok((StoredBatches::of(Batches::default(), offset), Vec::new()));
+        }
+        let mut stored = self
+            .read_batches(&from.partition, offset, end, max_bytes)
+            .await?;
+        let aborted = stored.isolate(offset, &known.aborted, from.isolation, from.filtered_by);
+        Ok((stored, aborted))
     }
 
     /// Reads whole batches from `offset` on, below `high_watermark`: from memory where that is
@@ -326,10 +357,7 @@ impl Reader {
 impl PartitionReader {
     /// The partition's identity.
     pub(crate) fn partition(&self) -> TopicIdPartition {
-        TopicIdPartition {
-            topic: self.topic_id(),
-            index: self.index(),
-        }
+        self.partition.id()
     }
 
     /// Its topic's name.
@@ -350,6 +378,11 @@ impl PartitionReader {
     /// Where it is read next.
     pub(crate) fn offset(&self) -> Offset {
         self.place.offset
+    }
+
+    /// The offset up to which it may read.
+    pub(crate) fn end(&self, marks: Marks) -> Offset {
+        self.isolation.end(marks)
     }
 
     /// Goes on at another offset.
@@ -387,7 +420,7 @@ impl PartitionReader {
 }
 
 impl Marks {
-    fn of(view: &View) -> Self {
+    pub(super) fn of(view: &View) -> Self {
         let leader_epoch = match view.role {
             PartitionRole::Serving { term }
             | PartitionRole::Opening { term }
@@ -397,6 +430,7 @@ impl Marks {
         Self {
             leader_epoch,
             log_start: view.log_start,
+            last_stable_offset: view.last_stable_offset,
             high_watermark: view.high_watermark,
         }
     }

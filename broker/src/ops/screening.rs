@@ -6,22 +6,31 @@
 //! their time decompress them, a few at once. What the same client sends to the same partition
 //! meanwhile waits behind them, so that its order stays; everything else goes on.
 //!
+//! The first batches of a transaction in a partition wait in the same way, until the transaction's
+//! coordinator has enlisted the partition.
+//!
 //! Of records like JSON, a MB takes a processor about half a millisecond to a whole one with lz4,
 //! and one and a half to two with zstd.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use super::batch_intake::{self, CheckedBatch};
 use crate::budget::Charge;
+use crate::cluster::TransactionSteps;
 use crate::config::Config;
+use crate::coordinator::transaction::Participants;
 use crate::metrics::Metrics;
 use crate::partition;
 use crate::raft::{Acks, GroupId, Reply};
 use crate::replica::{self, GroupMachine, HostedPartition};
+
+/// Pairs of partition and producer whose enlistment one stream remembers.
+const MAX_ENLISTED: usize = 16_384;
 
 /// A batch on its way to its partition.
 #[derive(Debug)]
@@ -35,8 +44,8 @@ pub(crate) struct Sending {
 }
 
 /// Looks into batches.
-#[derive(Debug)]
 pub(crate) struct Screening {
+    steps: TransactionSteps,
     /// Of those that decompress.
     threads: Arc<Semaphore>,
     max_decompressed_bytes: usize,
@@ -46,14 +55,26 @@ pub(crate) struct Screening {
 
 /// What waits behind batches that are looked into, by partition: of one stream or request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lanes(Arc<Mutex<HashMap<GroupId, VecDeque<Sending>>>>);
+pub(crate) struct Lanes(Arc<Mutex<Held>>);
+
+#[derive(Debug, Default)]
+struct Held {
+    waiting: HashMap<GroupId, VecDeque<Sending>>,
+    /// The last epoch for which a coordinator has enlisted the partition.
+    enlisted: HashMap<(GroupId, ProducerId), ProducerEpoch>,
+}
 
 impl Screening {
-    pub(crate) fn new(config: &Config, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(crate) fn new(
+        config: &Config,
+        steps: TransactionSteps,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             threads: Arc::new(Semaphore::new(config.produce.check_threads)),
             max_decompressed_bytes: batch_intake::max_decompressed_bytes(config),
             metrics,
+            steps,
             lanes: TaskTracker::new(),
         })
     }
@@ -63,13 +84,13 @@ impl Screening {
     pub(crate) fn send(self: &Arc<Self>, lanes: &Lanes, sending: Sending) {
         let group = sending.partition.group;
         let mut held = lanes.held();
-        if let Some(waiting) = held.get_mut(&group) {
+        if let Some(waiting) = held.waiting.get_mut(&group) {
             waiting.push_back(sending);
-        } else if sending.checked.is_readable {
+        } else if sending.checked.is_readable && !held.must_enlist(&sending) {
             drop(held);
             self.deliver(sending);
         } else {
-            held.insert(group, VecDeque::from([sending]));
+            held.waiting.insert(group, VecDeque::from([sending]));
             drop(held);
             // It ends with the last batch that waits, and answers each.
             let (screening, lanes) = (Arc::clone(self), lanes.clone());
@@ -81,6 +102,12 @@ impl Screening {
     /// Sends what waits for a partition, and gives up the lane when nothing does any more.
     async fn empty(&self, lanes: &Lanes, group: GroupId) {
         while let Some(mut sending) = lanes.next(group) {
+            if let Err(error) = self.enlist(lanes, &mut sending).await {
+                sending
+                    .reply
+                    .answer(Err(replica::Error::Enlistment(Box::new(error))));
+                continue;
+            }
             if sending.checked.is_readable {
                 self.deliver(sending);
                 continue;
@@ -104,6 +131,26 @@ impl Screening {
         }
     }
 
+    /// Asks the coordinator of the batch's transaction, if that is needed.
+    async fn enlist(&self, lanes: &Lanes, sending: &mut Sending) -> Result<(), ApiError> {
+        let is_needed = lanes.held().must_enlist(sending);
+        let Some(of) = sending.checked.transaction.as_mut().filter(|_| is_needed) else {
+            return Ok(());
+        };
+        let added = Participants::partition(sending.partition.id());
+        of.number = Some(
+            self.steps
+                .enlist(&of.owner, of.producer, &added, of.protocol)
+                .await?,
+        );
+        let enlisted = &mut lanes.held().enlisted;
+        if enlisted.len() >= MAX_ENLISTED {
+            enlisted.clear();
+        }
+        enlisted.insert((sending.partition.group, of.producer.id), of.producer.epoch);
+        Ok(())
+    }
+
     fn deliver(&self, sending: Sending) {
         let Sending {
             partition,
@@ -112,6 +159,7 @@ impl Screening {
                     batch,
                     header,
                     first_sequence,
+                    transaction,
                     ..
                 },
             acks,
@@ -124,6 +172,7 @@ impl Screening {
             batch,
             header,
             first_sequence,
+            transaction: transaction.and_then(|enlistment| enlistment.number),
         };
         partition.send(command, bytes, acks, reply);
         // From here on the shard's mailbox counts the batch.
@@ -131,16 +180,38 @@ impl Screening {
     }
 }
 
+impl Held {
+    /// An open transaction alone proves nothing: it may be the orphan of a parallel commit.
+    fn must_enlist(
+        &self,
+        Sending {
+            partition, checked, ..
+        }: &Sending,
+    ) -> bool {
+        let Some(enlistment) = checked
+            .transaction
+            .as_ref()
+            .filter(|one| one.number.is_none())
+        else {
+            return false;
+        };
+        let producer = enlistment.producer;
+        let open = partition.shared.transactions().open_of(producer.id);
+        open.is_none_or(|open| open.producer != producer)
+            || self.enlisted.get(&(partition.group, producer.id)) != Some(&producer.epoch)
+    }
+}
+
 impl Lanes {
     /// A panic while the lock was held leaves the queues whole.
-    fn held(&self) -> MutexGuard<'_, HashMap<GroupId, VecDeque<Sending>>> {
+    fn held(&self) -> MutexGuard<'_, Held> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The next batch that waits for a partition. Where there is none, later ones need not wait any
     /// more.
     fn next(&self, group: GroupId) -> Option<Sending> {
-        let mut held = self.held();
+        let held = &mut self.held().waiting;
         let next = held.get_mut(&group).and_then(VecDeque::pop_front);
         if next.is_none() {
             held.remove(&group);
@@ -188,7 +259,7 @@ mod tests {
         let broker = Broker::builder().in_memory().start().await.unwrap();
         let (partition, batch) = (partition_of(&broker).await, batch());
         let metrics = Arc::new(Metrics::new(&mut Catalog::default(), &[]));
-        let screening = Screening::new(&Config::default(), metrics);
+        let screening = Screening::new(&Config::default(), broker.transaction_steps(), metrics);
         let all = u32::try_from(Config::default().produce.check_threads).unwrap();
         let busy = screening.threads.acquire_many(all).await.unwrap();
         let (budget, lanes) = (Budget::new(100), Lanes::default());

@@ -41,6 +41,14 @@ impl std::fmt::Debug for HostedPartition {
 }
 
 impl HostedPartition {
+    /// Its identity.
+    pub(crate) fn id(&self) -> TopicIdPartition {
+        TopicIdPartition {
+            topic: self.topic.id,
+            index: self.index,
+        }
+    }
+
     /// Hands a command of `bytes` bytes to the shard, which answers `reply` when `acks` says.
     pub(crate) fn send(
         &self,

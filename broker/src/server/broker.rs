@@ -185,6 +185,11 @@ impl Broker {
         &self.node.cluster
     }
 
+    #[cfg(test)]
+    pub(crate) fn transaction_steps(&self) -> crate::cluster::TransactionSteps {
+        self.node.transaction_steps.clone()
+    }
+
     /// Its services without the gate before them.
     #[cfg(test)]
     pub(super) fn routes(&self) -> &Routes {

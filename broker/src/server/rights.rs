@@ -145,6 +145,14 @@ fn request(method: &str) -> Vec<u8> {
             operation: Permission::Alter.encode(),
             resource_type: ResourceType::Cluster.encode()
         }),
+        // Their requests begin with the same fields.
+        "AbortTransaction" | "CommitAndProduce" | "DescribeTransaction" | "EndTransaction" => {
+            let owner = Some(v1::transaction_owner::Owner::TransactionalId(group));
+            message!(AbortTransactionRequest {
+                owner: Some(v1::TransactionOwner { owner }),
+                producer: Some(v1::ProducerIdentity::default())
+            })
+        }
         // Nothing that could be named.
         _ => Vec::new(),
     }
@@ -157,6 +165,9 @@ fn needs(method: &str, access: Access) -> Vec<Rule> {
         Access::Open | Access::Filtered => None,
         Access::Cluster(permission) => Some(allow(permission, Resource::Cluster)),
         Access::Topic(permission) => Some(allow(permission, topic)),
+        Access::Transaction(permission) => {
+            Some(allow(permission, Resource::TransactionalId(GROUP)))
+        }
         Access::Group(permission) => Some(allow(permission, group)),
     };
     let of_topic = match method {

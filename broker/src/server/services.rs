@@ -48,8 +48,7 @@ impl Services<'_> {
         let broker = BrokerId(self.config.broker_id);
         Appender::new(
             Arc::clone(self.config),
-            self.partitions.clone(),
-            self.node.peers.clone(),
+            self.node.transaction_steps.clone(),
             ProducerIds::new(self.node.controller.clone(), broker),
             Arc::clone(self.metrics),
             self.clock.clone(),
@@ -134,13 +133,19 @@ impl Services<'_> {
     /// The operations that both protocols share, with their limits.
     pub(super) fn operations(&self) -> Operations {
         let access = self.access();
+        let appender = Arc::new(self.appender());
         Operations {
             authorizer: Arc::clone(&access.authorizer),
             access,
             config: Arc::clone(self.config),
             budget: self.budget.clone(),
             metrics: Arc::clone(self.metrics),
-            appender: Arc::new(self.appender()),
+            transactions: ops::Transactions {
+                groups: self.groups(),
+                appender: Arc::clone(&appender),
+                steps: self.node.transaction_steps.clone(),
+            },
+            appender,
             reader: Arc::new(self.reader()),
             groups: self.groups(),
             topics: self.topics(),
@@ -163,9 +168,11 @@ impl Services<'_> {
         use v1::produce_service_server::ProduceServiceServer;
         use v1::recovery_service_server::RecoveryServiceServer;
         use v1::slow_log_service_server::SlowLogServiceServer;
+        use v1::transactions_service_server::TransactionsServiceServer;
         const ANY: usize = usize::MAX;
         let (reader, cluster) = (Arc::clone(&shared.reader), shared.cluster.clone());
-        let produce = grpc::Produce(Arc::clone(&shared.appender));
+        let produce = grpc::Produce(Arc::clone(&shared.appender), shared.transactions.clone());
+        let transactions = grpc::Transactions(shared.transactions.clone());
         let fetch = grpc::Fetch(Arc::clone(&reader));
         let offsets = grpc::Offsets(reader);
         let groups = grpc::Groups {
@@ -188,6 +195,9 @@ impl Services<'_> {
             .add_service(OffsetsServiceServer::new(offsets).max_decoding_message_size(ANY))
             .add_service(GroupsServiceServer::new(groups).max_decoding_message_size(ANY))
             .add_service(AccessServiceServer::new(access).max_decoding_message_size(ANY))
+            .add_service(
+                TransactionsServiceServer::new(transactions).max_decoding_message_size(ANY),
+            )
             .add_service(AdminServiceServer::new(admin).max_decoding_message_size(ANY))
             .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY))
             .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))

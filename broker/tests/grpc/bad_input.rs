@@ -335,7 +335,7 @@ async fn produce_refuses_batches_that_are_not_what_they_say() {
             Reason::InvalidTimestamp,
             tampered(22, &[8]),
         ),
-        batch_row("a transaction", Reason::Unsupported, tampered(22, &[16])),
+        batch_row("a transaction of nobody", invalid, tampered(22, &[16])),
         batch_row("a control batch", invalid, tampered(22, &[32])),
         batch_row("a transaction marker", invalid, tampered(22, &[48])),
         batch_row("a delete horizon", invalid, tampered(22, &[64])),
@@ -457,12 +457,12 @@ async fn produce_refuses_requests_that_make_no_sense() {
         ..Default::default()
     };
     let transactional = v1::InitProducerIdRequest {
-        transactional_id: "x".to_owned(),
+        transactional_id: "x".repeat(2_000),
         ..Default::default()
     };
     let no_records = Payload::Records(v1::Records::default());
     let unknown = Reason::UnknownTopicOrPartition;
-    let (invalid, unsupported) = (Reason::InvalidRequest, Reason::Unsupported);
+    let invalid = Reason::InvalidRequest;
     refuse_all(vec![
         row(
             "no records",
@@ -519,8 +519,8 @@ async fn produce_refuses_requests_that_make_no_sense() {
             Ask::ProduceStream(without_item),
         ),
         row(
-            "a transactional id",
-            unsupported,
+            "a long transactional id",
+            Reason::InvalidRequest,
             Ask::InitProducerId(transactional),
         ),
     ])

@@ -18,3 +18,4 @@ mod serving;
 mod subscription;
 mod test_broker;
 mod tiny_messages;
+mod transactions;

@@ -9,14 +9,14 @@ use v1::subscribe_request::Request as Asked;
 
 use crate::test_broker::{TestBroker, config, fetch_from, values_of};
 
-struct Subscriber {
+pub(crate) struct Subscriber {
     requests: mpsc::Sender<v1::SubscribeRequest>,
     responses: Streaming<v1::SubscribeResponse>,
 }
 
 impl Subscriber {
     /// Opens a subscription whose first messages are `first`.
-    async fn open(broker: &TestBroker, first: Vec<Asked>) -> Self {
+    pub(crate) async fn open(broker: &TestBroker, first: Vec<Asked>) -> Self {
         let (requests, receiver) = mpsc::channel(16);
         for asked in first {
             send(&requests, asked).await;
@@ -31,7 +31,7 @@ impl Subscriber {
         }
     }
 
-    async fn next(&mut self) -> Result<v1::SubscribeResponse, ApiError> {
+    pub(crate) async fn next(&mut self) -> Result<v1::SubscribeResponse, ApiError> {
         let next = self.responses.next().await.expect("the stream goes on");
         next.map_err(ApiError::from)
     }
@@ -54,7 +54,7 @@ fn assign(assignment_id: u64, partitions: Vec<v1::FetchPartition>) -> Asked {
     })
 }
 
-fn credit(bytes: u64) -> Asked {
+pub(crate) fn credit(bytes: u64) -> Asked {
     Asked::Credit(v1::SubscribeCredit { bytes })
 }
 

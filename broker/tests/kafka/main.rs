@@ -11,3 +11,4 @@ mod metadata;
 mod produce;
 mod records;
 mod replicas;
+mod transactions;

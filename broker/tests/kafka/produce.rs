@@ -199,7 +199,7 @@ async fn the_time_of_the_append_is_answered_and_stored() {
 }
 
 #[tokio::test]
-async fn producers_get_ids_of_their_own_and_no_transactions() {
+async fn producers_get_ids_of_their_own_and_transactions_need_a_timeout() {
     let (_broker, mut client) = start(builder(), &[]).await;
     let first = client.ask(0, InitProducerIdRequest::default()).await;
     let second = client.ask(4, InitProducerIdRequest::default()).await;
@@ -210,6 +210,6 @@ async fn producers_get_ids_of_their_own_and_no_transactions() {
     };
     assert_eq!(
         client.ask(4, request).await.error_code,
-        ErrorCode::TransactionalIdAuthorizationFailed
+        ErrorCode::InvalidTransactionTimeout
     );
 }

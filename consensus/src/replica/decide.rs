@@ -115,7 +115,7 @@ impl<M: Machine> GroupReplica<M> {
     }
 
     /// Whether there is room for `entries`, in Raft's memory and on the disk, and whether those who
-    /// are to have them are there. Trims and deletes go on with a full disk.
+    /// are to have them are there. Trims, deletes and aborts go on with a full disk.
     fn admit(
         &self,
         entries: &[NewEntry],
@@ -142,7 +142,9 @@ impl<M: Machine> GroupReplica<M> {
         if !group.has_room(gathered.bytes, bytes) {
             return Err(Refusal::Busy { limit: UNCOMMITTED });
         }
-        if is_disk_full && entries.iter().any(|entry| entry.kind != EntryKind::Events) {
+        let has_records =
+            |entry: &NewEntry| matches!(entry.kind, EntryKind::Batch(facts) if !facts.is_control);
+        if is_disk_full && entries.iter().any(has_records) {
             return Err(Refusal::DiskFull);
         }
         Ok(())

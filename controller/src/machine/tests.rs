@@ -860,6 +860,7 @@ fn an_invalid_entry_is_refused() {
             timestamp_type: Default::default(),
             producer: None,
             is_control: false,
+            is_transactional: false,
         };
         let entry = |kind, data| CommittedEntry {
             index,

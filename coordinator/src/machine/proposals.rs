@@ -9,6 +9,8 @@ use highwater_storage::RaftIndex;
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
 use crate::event::{Change, Event};
 use crate::group::Group;
+use crate::transaction::Owner;
+use crate::transaction::table::Change as TransactionChange;
 use crate::wire;
 
 impl CoordinatorMachine {
@@ -34,8 +36,25 @@ impl CoordinatorMachine {
         events.map(|event| &event.group).collect()
     }
 
+    /// The owners whose transaction the last proposal completes.
+    pub(crate) fn last_completed_owners(&self) -> impl Iterator<Item = &Owner> {
+        let events = self
+            .proposals
+            .back()
+            .into_iter()
+            .flat_map(|last| &last.events);
+        events.filter_map(|event| event.change.idle_owner())
+    }
+
     fn project(&mut self, index: RaftIndex, events: &[Event]) {
         for event in events {
+            if let Change::Transaction(change) = &event.change {
+                if let TransactionChange::Set(owner, new) = change {
+                    self.projected_transactions
+                        .insert(owner.clone(), (new.clone(), index));
+                }
+                continue;
+            }
             let is_new = self.shared(&event.group).is_none();
             if !event.change.is_of_members() && !is_new {
                 continue;
@@ -84,6 +103,7 @@ impl CoordinatorMachine {
             return;
         }
         self.projected.clear();
+        self.projected_transactions.clear();
         let proposals = std::mem::take(&mut self.proposals);
         for proposal in &proposals {
             self.project(proposal.index, &proposal.events);
@@ -116,6 +136,8 @@ impl CoordinatorMachine {
             .pop_front_if(|proposal| proposal.index <= entry.index)
             .is_some()
         {}
+        self.projected_transactions
+            .retain(|_, (_, last)| *last > entry.index);
         for Event { group, .. } in &events {
             let is_through = |projected: &Projected| projected.last <= entry.index;
             if self.projected.get(group).is_some_and(is_through) {

@@ -54,6 +54,7 @@ impl Default for ClassicStage {
             max_members: 5,
             max_bytes: 16 << 10,
             initial_rebalance_delay_ms: 30,
+            ..Limits::default()
         };
         let mut stage = Self {
             coordinator: Coordinator::new(limits),

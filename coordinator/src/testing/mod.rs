@@ -4,6 +4,7 @@ mod chance;
 mod classic;
 mod room;
 mod stage;
+mod transactions;
 
 use std::path::Path;
 
@@ -19,4 +20,10 @@ fn every_script_ends_as_written() {
 fn every_script_of_classic_groups_ends_as_written() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/classic/testscripts");
     highwater_testscript::run_all::<classic::ClassicStage>(&folder);
+}
+
+#[test]
+fn every_script_of_transactions_ends_as_written() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/transaction/testscripts");
+    highwater_testscript::run_all::<transactions::TransactionStage>(&folder);
 }

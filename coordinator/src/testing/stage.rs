@@ -523,6 +523,7 @@ impl Coordinator {
         match response {
             Response::Done => Vec::new(),
             Response::Classic(answer) => vec![format!("{answer:?}")],
+            Response::Transaction(answer) => vec![format!("{answer:?}")],
             Response::More => vec!["more".to_owned()],
             Response::Member {
                 epoch,
@@ -598,7 +599,7 @@ impl Coordinator {
         }
     }
 
-    fn name(&self, partitions: &[TopicIdPartition]) -> String {
+    pub(crate) fn name(&self, partitions: &[TopicIdPartition]) -> String {
         let mut by_topic: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for partition in partitions {
             let named = self

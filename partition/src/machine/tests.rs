@@ -1,3 +1,5 @@
+mod transactions;
+
 use std::collections::HashMap;
 
 use highwater_proto::batch::{Limits as BatchLimits, ProducerStamp, validate};
@@ -12,6 +14,7 @@ const LIMITS: Limits = Limits {
     max_producers: 3,
     producer_expiration_ms: 1_000,
     producer_expiration_min_ms: 100,
+    max_aborted: 3,
 };
 const NOW: Timestamp = Timestamp(1_000_000);
 
@@ -392,6 +395,7 @@ fn size_and_timestamps_are_held_against_the_configuration() {
             batch,
             header,
             first_sequence: crate::FirstSequence::Zero,
+            transaction: None,
         }
     };
     let too_large = leader.refusal_of(dated(NOW.0, 2));
@@ -439,6 +443,7 @@ fn the_leader_dates_the_batch_where_the_topic_says_so() {
             batch,
             header,
             first_sequence: crate::FirstSequence::Zero,
+            transaction: None,
         }
     };
     leader.handle(command(stamp(1, 0, 0))).unwrap();
@@ -569,7 +574,7 @@ fn producers_go_on_behind_a_hole_whose_loss_was_accepted() {
 fn a_snapshot_of_another_version_is_refused() {
     let mut snapshot = Leader::new().machine.snapshot().to_vec();
     assert_eq!(snapshot[..2], [0x08, 1]);
-    snapshot[1] = 2;
+    snapshot[1] = 3;
     assert!(PartitionMachine::new(&snapshot, LIMITS).is_err());
 }
 
@@ -578,6 +583,7 @@ fn events_and_snapshot_have_their_bytes() {
     let events = Events {
         log_start: Some(Offset(5)),
         expired: vec![ProducerId(3)],
+        marker: None,
         noted: Some(Timestamp(9)),
     };
     #[rustfmt::skip]

@@ -105,8 +105,8 @@ pub enum Error {
     /// Control batches are written by brokers only.
     #[error("a client must not send control batches")]
     Control,
-    /// Transactions do not exist yet.
-    #[error("transactional batches are not supported")]
+    /// A transactional batch names no producer.
+    #[error("a transactional batch needs a producer id: get one with InitProducerId")]
     Transactional,
     /// Delete horizons are written by compaction only.
     #[error("a client must not send a delete horizon")]
@@ -217,7 +217,6 @@ impl Error {
             | Self::RecordLimit { .. }
             | Self::DecompressedTooLarge { .. } => Reason::MessageTooLarge,
             Self::TimestampType | Self::MaxTimestamp { .. } => Reason::InvalidTimestamp,
-            Self::Transactional => Reason::Unsupported,
             Self::Magic { .. }
             | Self::Attributes { .. }
             | Self::Codec { .. }
@@ -228,6 +227,7 @@ impl Error {
             | Self::LeaderEpoch { .. }
             | Self::Producer { .. }
             | Self::Control
+            | Self::Transactional
             | Self::DeleteHorizon
             // The checksum fits: it was sent like this, and would be again.
             | Self::Decompress { .. }

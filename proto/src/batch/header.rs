@@ -178,6 +178,13 @@ impl BatchHeader {
         out
     }
 
+    /// Whether `batch` has the transactional attribute, without decoding the rest of its header.
+    #[must_use]
+    pub fn is_transactional(batch: &[u8]) -> bool {
+        let header = batch.first_chunk::<HEADER_BYTES>();
+        header.is_some_and(|header| u16::from_be_bytes(field(header, 21)) & TRANSACTIONAL_BIT != 0)
+    }
+
     /// The offset after this batch.
     #[must_use]
     pub fn next_offset(&self) -> Offset {

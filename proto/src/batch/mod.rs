@@ -16,10 +16,10 @@
 //! Nothing here allocates by a number it has read: lengths and counts are compared with the bytes
 //! at hand first, and decompression stops at a limit of the caller.
 //!
-//! Left out: message formats 0 and 1, which no client has written since 2017, and the contents of
-//! control batches.
+//! Left out: message formats 0 and 1, which no client has written since 2017.
 
 mod compression;
+mod control;
 mod encode;
 mod error;
 mod header;
@@ -32,6 +32,7 @@ mod validate;
 mod varint;
 
 pub use compression::{Compression, Compressor, UnknownCompression};
+pub use control::abort_marker;
 pub use encode::BatchBuilder;
 pub use error::Error;
 pub use header::{

@@ -122,7 +122,7 @@ fn check_sender(header: &BatchHeader) -> Result<(), Error> {
     if header.control {
         return Err(Error::Control);
     }
-    if header.transactional {
+    if header.transactional && header.producer.is_none() {
         return Err(Error::Transactional);
     }
     if header.delete_horizon {
@@ -273,7 +273,7 @@ mod tests {
                 error_with(22, &[8]),
                 Reason::InvalidTimestamp,
             ),
-            ("transaction", error_with(22, &[16]), Reason::Unsupported),
+            ("no producer", error_with(22, &[16]), invalid),
             ("control", error_with(22, &[32]), invalid),
             ("delete horizon", error_with(22, &[64]), invalid),
             ("last offset delta", error_with(26, &[1]), invalid),

@@ -65,6 +65,7 @@ impl Attempt {
                     batch: batch.clone(),
                     header: *header,
                     first_sequence: partition::FirstSequence::Zero,
+                    transaction: None,
                 };
                 (Command::Partition(produce), batch.len())
             }

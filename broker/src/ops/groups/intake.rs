@@ -44,7 +44,7 @@ pub(super) fn group_id(text: &str) -> Result<Arc<str>, ApiError> {
     ))
 }
 
-fn member_id(text: &str) -> Result<Arc<str>, ApiError> {
+pub(crate) fn member_id(text: &str) -> Result<Arc<str>, ApiError> {
     if is_name(text) {
         return Ok(text.into());
     }

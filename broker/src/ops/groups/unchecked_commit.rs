@@ -2,10 +2,10 @@
 
 use highwater_proto::ApiError;
 
-use super::{Groups, OffsetToCommit, allowed, intake};
+use super::{Groups, OffsetToCommit, allowed, intake, memory_of};
 use crate::access::{Caller, Permission};
 use crate::coordinator::classic::Identity;
-use crate::coordinator::{Command, CommitItem, KafkaCommit};
+use crate::coordinator::{Command, KafkaCommit};
 use crate::ops::named::Named;
 
 /// What a commit does to one partition.
@@ -31,18 +31,35 @@ impl Groups {
         generation: i32,
         changes: Vec<OffsetChange<'_>>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+        let (commit, results) = self.kafka_commit(caller, group, identity, generation, &changes)?;
+        let place = self.coordinators.place_of(group).await?;
+        let bytes = memory_of(&commit.items) + size_of_val(&commit.cleared[..]);
+        if !commit.items.is_empty() || !commit.cleared.is_empty() {
+            self.coordinators
+                .ask(&place, Command::KafkaCommit(commit), bytes)
+                .await?;
+        }
+        Ok(results)
+    }
+
+    /// Checks a request. Returns the commit of its valid changes, and the verdict on each.
+    pub(in crate::ops) fn kafka_commit(
+        &self,
+        caller: &Caller,
+        group: &str,
+        identity: Identity,
+        generation: i32,
+        changes: &[OffsetChange<'_>],
+    ) -> Result<(KafkaCommit, Vec<Result<(), ApiError>>), ApiError> {
         let group = allowed(caller, group, Permission::Read)?;
         self.owners.check(caller, &group, &identity.member)?;
         intake::check_items(changes.len(), self.config())?;
-        let place = self.coordinators.place_of(&group).await?;
-        let mut bytes = changes.len() * size_of::<CommitItem>();
         let (mut items, mut cleared) = (Vec::new(), Vec::new());
         let take = |change: &OffsetChange<'_>| {
             match change {
                 OffsetChange::Set(offset) => {
                     let partition = self.identity(caller, Permission::Read, &offset.partition)?;
                     items.push(intake::offset_to_commit(partition, offset, self.config())?);
-                    bytes += offset.metadata.len();
                 }
                 OffsetChange::Clear(named) => {
                     cleared.push(self.identity(caller, Permission::Read, named)?);
@@ -51,19 +68,17 @@ impl Groups {
             Ok(())
         };
         let results = changes.iter().map(take).collect();
-        if items.is_empty() && cleared.is_empty() {
-            return Ok(results);
-        }
         let at = self.coordination.now();
-        let command = Command::KafkaCommit(KafkaCommit {
-            group,
-            identity,
-            generation,
-            items,
-            cleared,
-            at,
-        });
-        self.coordinators.ask(&place, command, bytes).await?;
-        Ok(results)
+        Ok((
+            KafkaCommit {
+                group,
+                identity,
+                generation,
+                items,
+                cleared,
+                at,
+            },
+            results,
+        ))
     }
 }

@@ -104,13 +104,13 @@ fn commit_codes(response: OffsetCommitResponse) -> Vec<ErrorCode> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_groups_have_a_coordinator() {
+async fn groups_and_transactional_ids_have_a_coordinator() {
     let (broker, mut client) = start().await;
     let port = i32::from(broker.kafka_address().unwrap().port());
     assert_eq!(coordinator(&mut client).await.port, port);
     for (key_type, expected) in [
         (0, (ErrorCode::None, port)),
-        (1, (ErrorCode::TransactionalIdAuthorizationFailed, -1)),
+        (1, (ErrorCode::None, port)),
         (9, (ErrorCode::InvalidRequest, -1)),
     ] {
         let request = FindCoordinatorRequest {

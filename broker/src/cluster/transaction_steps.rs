@@ -1,0 +1,266 @@
+//! Takes a step of a transaction at a coordinator or partition, on whichever broker leads it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::transaction::{Marker, Producer, decode_partition};
+use highwater_proto::{ApiError, Reason, Sequence, TopicIdPartition};
+use tokio::time::{Instant, timeout, timeout_at};
+use tonic::{Request, Response, Status};
+use wire::TakeStepResponse as Taken;
+use wire::take_step_request::Step;
+use wire::transaction_service_client::TransactionServiceClient;
+use wire::transaction_service_server::TransactionService;
+
+use super::watermarks::check_sender;
+use super::{ControllerClient, Partitions, coordinator_of};
+use crate::coordinator::transaction::{self, Answer, Command, Owner, Participants, Protocol};
+use crate::net::ConnectionInfo;
+use crate::peer::Peers;
+use crate::raft::machine::Refusal;
+use crate::replica::{self, HostedCoordinator, HostedPartition};
+use crate::{api_error, coordinator, partition};
+
+/// How long a request waits for the completion of a transaction. A client that is told to retry
+/// backs off for much longer than a completion takes.
+pub(crate) const COMPLETION_WAIT: Duration = Duration::from_secs(3);
+/// How long a step may take.
+const STEP_LIMIT: Duration = Duration::from_secs(10);
+/// Memory of a command without its lists, for the mailbox.
+pub(super) const COMMAND_BYTES: usize = 512;
+
+/// See the module's documentation.
+#[derive(Clone)]
+pub(crate) struct TransactionSteps {
+    pub(crate) partitions: Partitions,
+    pub(crate) peers: Peers,
+    pub(crate) controller: ControllerClient,
+}
+
+impl TransactionSteps {
+    /// Makes sure that `participants` are in the producer's transaction, and returns its number.
+    ///
+    /// # Errors
+    /// What the coordinator refuses. Every failure that passes is `CONCURRENT_TRANSACTIONS`: the
+    /// client has asked the right broker, and should ask it again.
+    pub(crate) async fn enlist(
+        &self,
+        owner: &Owner,
+        producer: Producer,
+        participants: &Participants,
+        protocol: Protocol,
+    ) -> Result<u64, ApiError> {
+        let step = transaction::wire::enlist_step(owner, producer, participants, protocol);
+        Ok(self.at_coordinator(owner.name(), step).await?.number)
+    }
+
+    /// Takes a step at the coordinator of a group or transactional id.
+    ///
+    /// # Errors
+    /// As [`enlist`](Self::enlist).
+    pub(crate) async fn at_coordinator(&self, name: &str, step: Step) -> Result<Taken, ApiError> {
+        let image = self.partitions.cluster.image();
+        let taking = async {
+            let topic = image.coordinators().ok_or_else(no_leader)?;
+            let index = coordinator_of(name, topic.partitions.len());
+            self.take(
+                TopicIdPartition {
+                    topic: topic.id,
+                    index,
+                },
+                step,
+            )
+            .await
+        };
+        taking.await.map_err(|error| {
+            let passes = error.is_retriable() || !error.is_definite();
+            if !passes || error.reason == Reason::StaleMemberEpoch {
+                return error;
+            }
+            let message = format!("the coordinator of {name} is not ready: {}", error.message);
+            ApiError::new(Reason::ConcurrentTransactions, message)
+        })
+    }
+
+    /// Takes a step at a partition or coordinator.
+    ///
+    /// # Errors
+    /// What its leader refuses, or why that cannot be reached.
+    pub(crate) async fn take(
+        &self,
+        target: TopicIdPartition,
+        step: Step,
+    ) -> Result<Taken, ApiError> {
+        let me = self.partitions.me();
+        let leader = self.partitions.leader_of_partition(target);
+        let Some(leader) = leader.filter(|leader| *leader != me) else {
+            return self.take_here(target, step).await;
+        };
+        let cluster_id = self.peers.cluster_id().unwrap_or_default();
+        let request = wire::TakeStepRequest {
+            cluster_id: Bytes::copy_from_slice(cluster_id.as_bytes()),
+            asking_broker_id: me.0,
+            target: Some(target.into()),
+            step: Some(step),
+        };
+        let mut client = TransactionServiceClient::new(self.peers.channel(leader)?);
+        tokio::select! {
+            biased;
+            answer = client.take_step(request) => Ok(answer?.into_inner()),
+            _ = timeout(STEP_LIMIT, self.leader_change(target, leader)) => Err(api_error::of_raft(&Refusal::Indefinite)),
+        }
+    }
+
+    /// Waits until `leader` is not known to lead `target` any more. A broker that is cut off would
+    /// otherwise hold up a transaction long after its successor is elected.
+    async fn leader_change(&self, target: TopicIdPartition, leader: highwater_proto::BrokerId) {
+        while self.partitions.leader_of_partition(target) == Some(leader) {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    async fn take_here(&self, target: TopicIdPartition, step: Step) -> Result<Taken, ApiError> {
+        let hosted = self.partitions.hosted.load();
+        if let Some(command) = partition_command(&step).map_err(malformed)? {
+            let partition = hosted
+                .get(target.topic, target.index)
+                .ok_or_else(no_leader)?;
+            return at_partition(partition, command).await;
+        }
+        let coordinator = hosted.coordinator(target.index).ok_or_else(no_leader)?;
+        let bytes = step.encoded_len();
+        let command = transaction::wire::decode_step(step).map_err(malformed)?;
+        Ok(
+            match ask_about_transaction(coordinator, command, bytes).await? {
+                Answer::Number(number) => Taken {
+                    number,
+                    ..Taken::default()
+                },
+                Answer::Claimed(claimed) => Taken {
+                    claimed,
+                    ..Taken::default()
+                },
+                _ => Taken::default(),
+            },
+        )
+    }
+}
+
+#[tonic::async_trait]
+impl TransactionService for TransactionSteps {
+    async fn take_step(
+        &self,
+        request: Request<wire::TakeStepRequest>,
+    ) -> Result<Response<Taken>, Status> {
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
+        let request = request.into_inner();
+        let sender = (&request.cluster_id[..], request.asking_broker_id);
+        check_sender(&self.partitions.cluster, origin.as_ref(), sender)?;
+        let target = decode_partition(request.target).map_err(malformed)?;
+        let step = request
+            .step
+            .ok_or_else(|| malformed("the step is not known".to_owned()))?;
+        Ok(Response::new(self.take_here(target, step).await?))
+    }
+}
+
+/// Asks a coordinator on this broker. A command that has to wait for the owner's previous
+/// transaction does so here, for up to [`COMPLETION_WAIT`].
+///
+/// # Errors
+/// What the coordinator refuses.
+pub(crate) async fn ask_about_transaction(
+    coordinator: &HostedCoordinator,
+    command: Command,
+    bytes: usize,
+) -> Result<Answer, ApiError> {
+    let Command::Act(owner, _) = &command else {
+        return ask_once(coordinator, command, bytes).await;
+    };
+    let watch = coordinator.view.watch(&owner.watch_key());
+    let by = Instant::now() + COMPLETION_WAIT;
+    loop {
+        let answer = ask_once(coordinator, command.clone(), bytes).await;
+        let must_wait =
+            matches!(&answer, Err(error) if error.reason == Reason::ConcurrentTransactions);
+        if !must_wait || timeout_at(by, watch.changed()).await.is_err() {
+            return answer;
+        }
+    }
+}
+
+async fn ask_once(
+    coordinator: &HostedCoordinator,
+    command: Command,
+    bytes: usize,
+) -> Result<Answer, ApiError> {
+    let (replica, by) = (&coordinator.partition, Instant::now() + STEP_LIMIT);
+    let answer = match replica
+        .execute(
+            coordinator::Command::from(command),
+            COMMAND_BYTES + bytes,
+            by,
+        )
+        .await
+    {
+        Ok(coordinator::Response::Transaction(answer)) => answer,
+        Ok(_) => return Err(super::unexpected()),
+        Err(replica::Error::Refused(refusal)) => {
+            return Err(api_error::of_raft_to_coordinator(&refusal));
+        }
+        Err(error) => return Err(api_error::of_replica(error)),
+    };
+    // These depend on what the coordinator does not know, and a deposed leader knows too little.
+    if matches!(
+        answer,
+        Answer::Refused(_) | Answer::Claimed(_) | Answer::Transactions(_)
+    ) {
+        let confirmed = replica.shards.confirm_leadership(replica.group, by).await;
+        confirmed
+            .map_err(|_| api_error::of_raft_to_coordinator(&Refusal::NotLeader { leader: None }))?;
+    }
+    match answer {
+        Answer::Refused(error) => Err(api_error::of_coordinator(&error)),
+        answer => Ok(answer),
+    }
+}
+
+async fn at_partition(
+    partition: &HostedPartition,
+    command: partition::Command,
+) -> Result<Taken, ApiError> {
+    let response = partition
+        .execute(command, COMMAND_BYTES, Instant::now() + STEP_LIMIT)
+        .await;
+    let is_stored = response.map_err(api_error::of_replica)? == partition::Response::BatchStored;
+    Ok(Taken {
+        is_stored,
+        ..Taken::default()
+    })
+}
+
+/// The command that a step stands for, if it is one for a partition.
+fn partition_command(step: &Step) -> Result<Option<partition::Command>, String> {
+    Ok(Some(match step {
+        Step::EndInPartition(marker) => {
+            partition::Command::EndTransaction(Marker::decode(Some(*marker))?)
+        }
+        Step::Probe(probe) => partition::Command::Probe {
+            abort: Marker::decode(probe.abort)?,
+            next_sequence: Sequence(probe.next_sequence),
+        },
+        _ => return Ok(None),
+    }))
+}
+
+fn no_leader() -> ApiError {
+    ApiError::new(
+        Reason::LeaderNotAvailable,
+        "its leader is not known at the moment: try again",
+    )
+}
+
+fn malformed(problem: String) -> ApiError {
+    ApiError::new(Reason::InvalidRequest, problem)
+}

@@ -1,0 +1,48 @@
+//! Transactions.
+
+use prometheus::{Gauge, IntCounter, IntGauge};
+
+use super::catalog::Catalog;
+
+/// What becomes of the transactions that this broker coordinates.
+#[derive(Clone, Debug)]
+pub(crate) struct Transactions {
+    pub(crate) committed: IntCounter,
+    pub(crate) aborted: IntCounter,
+    pub(crate) timed_out: IntCounter,
+    pub(crate) orphans: IntCounter,
+    pub(crate) open: IntGauge,
+    pub(crate) oldest_seconds: Gauge,
+}
+
+impl Transactions {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        catalog.section("Transactions");
+        Self {
+            committed: catalog.counter(
+                "highwater_transactions_committed_total",
+                "Transactions whose commit markers this broker has delivered",
+            ),
+            aborted: catalog.counter(
+                "highwater_transactions_aborted_total",
+                "Transactions whose abort markers this broker has delivered",
+            ),
+            timed_out: catalog.counter(
+                "highwater_transactions_timed_out_total",
+                "Transactions that this broker aborted because of their timeout",
+            ),
+            orphans: catalog.counter(
+                "highwater_transactions_orphaned_total",
+                "Transactions that a partition aborted because no coordinator knew them",
+            ),
+            open: catalog.gauge(
+                "highwater_transactions_open",
+                "Transactions that this broker coordinates and that are not complete",
+            ),
+            oldest_seconds: catalog.real_gauge(
+                "highwater_transactions_oldest_open_seconds",
+                "Age of the oldest of them. Readers of committed records wait for it",
+            ),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Expires unused transactional ids, and aborts orphans.
+//!
+//! An orphan is a transaction that is open in a partition and that no coordinator is going to end.
+//! It remains if the coordinator's entry of a parallel commit is lost, or after a recovery that
+//! gave up data. It would hold back the partition's readers for ever.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, TopicIdPartition};
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+use super::tasks::every;
+use super::transaction_upkeep::TransactionUpkeep;
+use crate::cluster::{MAX_QUESTIONS, ask_about_transaction};
+use crate::controller::Feature;
+use crate::coordinator::transaction::{Answer, Command};
+use crate::partition::{self, OpenTransaction};
+
+/// Time between two checks. The coordinators are asked about what is open at both.
+const INTERVAL: Duration = Duration::from_secs(4);
+
+type Open = (TopicIdPartition, OpenTransaction);
+
+impl TransactionUpkeep {
+    /// Runs until it is dropped.
+    pub(super) async fn clean_up(self: Arc<Self>, id_expiration_ms: u64) {
+        let (mut checks, mut open_before) = (every(INTERVAL), HashSet::new());
+        loop {
+            checks.tick().await;
+            if !self
+                .steps
+                .partitions
+                .cluster
+                .image()
+                .has_feature(Feature::Transactions)
+            {
+                continue;
+            }
+            let open = self.open_here();
+            let suspects: Vec<_> = open.intersection(&open_before).copied().collect();
+            for some in suspects.chunks(MAX_QUESTIONS) {
+                if let Err(error) = self.abort_orphans(some.to_vec()).await {
+                    debug!(%error, "the coordinators cannot be asked about open transactions");
+                }
+            }
+            open_before = open;
+            self.expire_ids(id_expiration_ms).await;
+        }
+    }
+
+    /// The open transactions of the partitions that are led here.
+    fn open_here(&self) -> HashSet<Open> {
+        let (hosted, mut all) = (self.steps.partitions.hosted.load(), HashSet::new());
+        for partition in hosted.iter().filter(|one| one.shared.role().is_serving()) {
+            let view = partition.shared.transactions();
+            all.extend(view.open.iter().map(|open| (partition.id(), *open)));
+        }
+        all
+    }
+
+    /// Aborts the suspects that every coordinator denies.
+    async fn abort_orphans(&self, mut suspects: Vec<Open>) -> Result<(), ApiError> {
+        let image = self.steps.partitions.cluster.image();
+        let Some(topic) = image.coordinators() else {
+            return Ok(());
+        };
+        let coordinators: Vec<_> = topic.numbered().map(|(index, _)| index).collect();
+        for index in coordinators {
+            let open = suspects
+                .iter()
+                .map(|&(partition, open)| wire::OpenInPartition {
+                    producer: Some(open.producer.into()),
+                    partition: Some(partition.into()),
+                })
+                .collect();
+            let step = wire::take_step_request::Step::Claim(wire::ClaimStep { open });
+            let answer = self
+                .steps
+                .take(
+                    TopicIdPartition {
+                        topic: topic.id,
+                        index,
+                    },
+                    step,
+                )
+                .await?;
+            let mut claimed = answer.claimed.into_iter();
+            suspects.retain(|_| claimed.next() == Some(false));
+        }
+        let hosted = self.steps.partitions.hosted.load();
+        for (id, orphan) in suspects {
+            let Some(partition) = hosted.get(id.topic, id.index) else {
+                continue;
+            };
+            let abort = partition::Command::AbortOrphan(orphan);
+            let aborting = partition.execute(abort, size_of::<Open>(), Instant::now() + INTERVAL);
+            if let Ok(partition::Response::OrphanAborted) = aborting.await {
+                self.metrics.orphans.inc();
+                warn!(
+                    ?partition,
+                    ?orphan,
+                    "aborted a transaction that no coordinator knows"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn expire_ids(&self, retention_ms: u64) {
+        let hosted = self.steps.partitions.hosted.load();
+        for coordinator in hosted.coordinators() {
+            while coordinator.partition.shared.role().is_serving()
+                && let Some(trusted) = self.clock.now()
+            {
+                let expire = Command::Expire {
+                    retention_ms,
+                    trusted,
+                };
+                if !matches!(
+                    ask_about_transaction(coordinator, expire, 0).await,
+                    Ok(Answer::Done)
+                ) {
+                    break;
+                }
+            }
+        }
+    }
+}

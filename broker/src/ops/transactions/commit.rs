@@ -1,0 +1,250 @@
+//! A commit that brings its offsets, and perhaps its last batches.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_proto::transaction::{Outcome, Producer};
+use highwater_proto::{ApiError, Reason};
+use tokio::time::{Instant, timeout_at};
+
+use super::{TransactionName, Transactions, producer_in};
+use crate::access::Caller;
+use crate::budget::Charge;
+use crate::cluster::settle_later;
+use crate::coordinator::Commit;
+use crate::coordinator::transaction::{self, Action, Answer, End, Owner, Participants, Phase};
+use crate::ops::batch_intake::CheckedBatch;
+use crate::ops::coordinators::LocalCoordinator;
+use crate::ops::{
+    Acks, Appended, Asker, Lanes, OffsetToCommit, PartitionName, Pending, Writable, not_in_time,
+};
+
+/// Offsets that are committed with a transaction.
+pub(crate) type OffsetsToCommit<'a> = (Asker<'a>, Vec<OffsetToCommit<'a>>);
+
+/// Batches that are written in parallel with the decision, at most one for each partition.
+#[derive(Default)]
+pub(crate) struct LastBatches<'a> {
+    pub(crate) batches: Vec<(PartitionName<'a>, Bytes)>,
+    /// The memory of their message.
+    pub(crate) charge: Option<Arc<Charge>>,
+}
+
+/// A transaction that is committed.
+pub(crate) struct Committed {
+    pub(crate) next: Producer,
+    /// Where the last batches are. Empty if an earlier request wrote them.
+    pub(crate) appended: Vec<Appended>,
+}
+
+/// What a commit has to write besides its decision.
+struct Writes {
+    /// Offsets that go to the coordinator of their group first.
+    staged: Option<Commit>,
+    batches: Vec<(Writable, CheckedBatch)>,
+}
+
+impl Transactions {
+    /// Commits a transaction. `None` if this broker does not lead the partitions of all batches;
+    /// nothing has changed then.
+    ///
+    /// # Errors
+    /// Why an offset or a batch is refused; what the coordinator refuses.
+    pub(crate) async fn commit(
+        &self,
+        caller: &Caller,
+        name: TransactionName<'_>,
+        offsets: Option<OffsetsToCommit<'_>>,
+        last: LastBatches<'_>,
+    ) -> Result<Option<Committed>, ApiError> {
+        let owner = self.own(caller, name.owner)?;
+        let place = self.place_of(&owner).await?;
+        let mut end = self.new_end(name, Outcome::Commit).await?;
+        let writes = async {
+            let staged = self.add_offsets(caller, &owner, offsets, &mut end).await?;
+            let batches = self.add_batches(caller, name, last.batches, &mut end)?;
+            Ok::<_, ApiError>(batches.map(|batches| Writes { staged, batches }))
+        }
+        .await;
+        // A repeated request learns its outcome, whatever has become of its topics since.
+        let number = match self
+            .act(&place, &owner, Action::CheckEnd(end.clone()))
+            .await?
+        {
+            Answer::Number(number) => number,
+            answer => {
+                return Ok(Some(Committed {
+                    next: producer_in(&answer)?,
+                    appended: Vec::new(),
+                }));
+            }
+        };
+        let Some(Writes { staged, batches }) = writes? else {
+            return Ok(None);
+        };
+        if let Some(offsets) = staged {
+            let group = Arc::clone(&offsets.group);
+            let added = Participants::group(Arc::clone(&group));
+            let step = transaction::wire::stage_offsets_step(name.producer.id, number, offsets);
+            let staging = async {
+                self.act(&place, &owner, Action::Enlist(name.producer, added))
+                    .await?;
+                self.steps.at_coordinator(&group, step).await
+            };
+            if let Err(error) = staging.await {
+                return self
+                    .unless_committed(&place, &owner, end, error)
+                    .await
+                    .map(Some);
+            }
+        }
+        if batches.is_empty() {
+            let next = self.decide(&place, &owner, end).await?;
+            return Ok(Some(Committed {
+                next,
+                appended: Vec::new(),
+            }));
+        }
+        let (lanes, mut pending) = (Lanes::default(), Vec::new());
+        for (to, mut batch) in batches {
+            if let Some(enlistment) = &mut batch.transaction {
+                enlistment.number = Some(number);
+            }
+            pending.push(
+                self.appender
+                    .append(&lanes, to, batch, Acks::All, last.charge.clone()),
+            );
+        }
+        self.commit_in_parallel(&place, owner, end, number, pending)
+            .await
+            .map(Some)
+    }
+
+    /// Checks offsets. A member's go into `end`, any others are returned.
+    async fn add_offsets(
+        &self,
+        caller: &Caller,
+        owner: &Owner,
+        offsets: Option<OffsetsToCommit<'_>>,
+        end: &mut End,
+    ) -> Result<Option<Commit>, ApiError> {
+        let Some((asker, offsets)) = offsets.filter(|(_, offsets)| !offsets.is_empty()) else {
+            return Ok(None);
+        };
+        let (mut commit, mut items) = self.groups.native_commit(caller, asker, offsets)?;
+        self.groups.coordinators.check_watermarks(&mut items).await;
+        commit.items = items.valid().1;
+        items.into_results().collect::<Result<(), _>>()?;
+        match owner {
+            Owner::Id(_) => Ok(Some(commit)),
+            Owner::Member { group, member, .. }
+                if (&**group, &**member) == (asker.group, asker.member) =>
+            {
+                end.offsets = Some(commit);
+                Ok(None)
+            }
+            Owner::Member { .. } => Err(invalid(
+                "`offsets` must name the group and member of `owner`",
+            )),
+        }
+    }
+
+    /// Checks batches and lists them in `end`. `None` if a partition is not led here.
+    fn add_batches(
+        &self,
+        caller: &Caller,
+        name: TransactionName<'_>,
+        batches: Vec<(PartitionName<'_>, Bytes)>,
+        end: &mut End,
+    ) -> Result<Option<Vec<(Writable, CheckedBatch)>>, ApiError> {
+        let (partitions, mut checked) = (&self.steps.partitions, Vec::new());
+        for (named, batch) in batches {
+            let to = match self.appender.open(caller, named) {
+                Ok(to) if partitions.leader_of_partition(to.id()) == Some(partitions.me()) => to,
+                Err(error) if !error.is_retriable() => return Err(error),
+                _ => return Ok(None),
+            };
+            let batch =
+                self.appender
+                    .check(batch)?
+                    .owned_by(caller, Some(name.owner), name.protocol)?;
+            let stamp = batch
+                .header
+                .producer
+                .filter(|stamp| name.producer == (*stamp).into());
+            let stamp = stamp.ok_or_else(|| invalid("a batch does not carry `producer`"))?;
+            if end
+                .awaited
+                .insert(to.id(), stamp.sequence.plus(batch.header.record_count))
+                .is_some()
+            {
+                return Err(invalid("`items` names a partition twice"));
+            }
+            checked.push((to, batch));
+        }
+        Ok(Some(checked))
+    }
+
+    /// Writes the coordinator's entry while the batches are on their way. The transaction is
+    /// committed as soon as all of them are durable.
+    async fn commit_in_parallel(
+        &self,
+        place: &LocalCoordinator,
+        owner: Owner,
+        end: End,
+        number: u64,
+        pending: Vec<Pending>,
+    ) -> Result<Committed, ApiError> {
+        let next = producer_in(&self.act(place, &owner, Action::End(end.clone())).await?)?;
+        let by = Instant::now() + self.appender.config.requests.timeout();
+        let outcomes = futures::future::try_join_all(
+            pending
+                .into_iter()
+                .map(|one| one.outcome(&self.appender, by)),
+        );
+        let error = match outcomes.await {
+            Ok(appended) => {
+                settle_later(&place.coordinator, owner, number, Outcome::Commit);
+                return Ok(Committed { next, appended });
+            }
+            Err(error) if error.is_retriable() || !error.is_definite() => ApiError::new(
+                Reason::TransactionAbortable,
+                format!("a batch was not stored: {}", error.message),
+            ),
+            Err(error) => error,
+        };
+        // The batch may be stored all the same, by this request or by a copy of it.
+        let staging = place.coordinator.view.transactions.of(&owner);
+        if let Some(staging) =
+            staging.filter(|one| (one.number, one.phase) == (number, Phase::Staging))
+        {
+            let outcome = timeout_at(by, self.steps.probe(&staging))
+                .await
+                .map_err(|_| not_in_time())?;
+            settle_later(&place.coordinator, owner.clone(), number, outcome);
+        }
+        self.unless_committed(place, &owner, end, error).await
+    }
+
+    /// Reports `error`, unless the transaction is committed in spite of it or that is not known.
+    async fn unless_committed(
+        &self,
+        place: &LocalCoordinator,
+        owner: &Owner,
+        end: End,
+        error: ApiError,
+    ) -> Result<Committed, ApiError> {
+        match self.act(place, owner, Action::CheckEnd(end)).await {
+            Ok(Answer::Producer(next)) => Ok(Committed {
+                next,
+                appended: Vec::new(),
+            }),
+            Err(unknown) if unknown.is_retriable() => Err(not_in_time()),
+            _ => Err(error),
+        }
+    }
+}
+
+fn invalid(problem: &str) -> ApiError {
+    ApiError::new(Reason::InvalidRequest, problem)
+}

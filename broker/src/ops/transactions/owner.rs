@@ -1,0 +1,122 @@
+//! How requests name a transaction, and who may use it.
+
+use highwater_proto::transaction::Producer;
+use highwater_proto::{ApiError, Reason};
+
+use crate::access::{Caller, Permission, Resource};
+use crate::coordinator::transaction::{Owner, Protocol};
+use crate::ops::batch_intake::CheckedBatch;
+use crate::ops::groups;
+
+/// Bytes of a transactional id. Kafka Streams and Connect build theirs from several names.
+const MAX_ID_BYTES: usize = 1_024;
+
+/// The owner of a transaction, as a request names it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OwnerName<'a> {
+    Id(&'a str),
+    Member {
+        group: &'a str,
+        member: &'a str,
+        lane: u32,
+    },
+}
+
+/// A transaction, as its producer names it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TransactionName<'a> {
+    pub(crate) owner: OwnerName<'a>,
+    pub(crate) producer: Producer,
+    pub(crate) protocol: Protocol,
+}
+
+/// How a batch gets into its transaction.
+#[derive(Debug)]
+pub(crate) struct Enlistment {
+    pub(crate) owner: Owner,
+    pub(crate) producer: Producer,
+    pub(crate) protocol: Protocol,
+    /// The number of the transaction, once the coordinator has been asked.
+    pub(crate) number: Option<u64>,
+}
+
+impl OwnerName<'_> {
+    /// The owner, if the caller may do this with its transactions. Whoever may be a member of a
+    /// group may run transactions as one.
+    pub(super) fn allowed(
+        self,
+        caller: &Caller,
+        permission: Permission,
+    ) -> Result<Owner, ApiError> {
+        match self {
+            Self::Id(id)
+                if id.is_empty() || id.len() > MAX_ID_BYTES || id.contains(char::is_control) =>
+            {
+                let message = format!(
+                    "a transactional id has 1 to {MAX_ID_BYTES} bytes and no control characters"
+                );
+                Err(ApiError::new(Reason::InvalidRequest, message))
+            }
+            Self::Id(id) => {
+                caller.may(permission, Resource::TransactionalId(id))?;
+                Ok(Owner::Id(id.into()))
+            }
+            Self::Member {
+                group,
+                member,
+                lane,
+            } => {
+                let permission = if permission == Permission::Write {
+                    Permission::Read
+                } else {
+                    permission
+                };
+                let group = groups::allowed(caller, group, permission)?;
+                Ok(Owner::Member {
+                    group,
+                    member: groups::member_id(member)?,
+                    lane,
+                })
+            }
+        }
+    }
+}
+
+impl CheckedBatch {
+    /// Ties the batch to the owner that its request names.
+    ///
+    /// # Errors
+    /// The batch is transactional and there is no owner, or the other way round; what the caller
+    /// may not do.
+    pub(crate) fn owned_by(
+        mut self,
+        caller: &Caller,
+        owner: Option<OwnerName<'_>>,
+        protocol: Protocol,
+    ) -> Result<Self, ApiError> {
+        match (
+            self.header.producer.filter(|_| self.header.transactional),
+            owner,
+        ) {
+            (None, None) => Ok(self),
+            (Some(stamp), Some(owner)) => {
+                let (owner, producer) = (owner.allowed(caller, Permission::Write)?, stamp.into());
+                self.transaction = Some(Enlistment {
+                    owner,
+                    producer,
+                    protocol,
+                    number: None,
+                });
+                Ok(self)
+            }
+            (Some(_), None) => Err(ApiError::new(
+                Reason::TransactionalIdAuthorizationFailed,
+                "the batch is transactional, so the request must name the transaction's owner",
+            )),
+            (None, Some(_)) => Err(ApiError::new(
+                Reason::InvalidRecord,
+                "the request names a transaction, so its batches need the transactional attribute",
+            )),
+        }
+    }
+}

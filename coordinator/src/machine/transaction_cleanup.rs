@@ -1,0 +1,99 @@
+//! Cleaning up after producers that are gone: orphans in partitions, and unused owners.
+
+use std::collections::HashMap;
+
+use highwater_consensus::machine::Timestamp;
+use highwater_proto::TopicIdPartition;
+use highwater_proto::transaction::Producer;
+
+use super::transactions::{Verdict, set};
+use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
+use crate::transaction::table::Change;
+use crate::transaction::{Answer, Owner, Transaction};
+
+/// How long requests are assumed to be repeated or delayed at most.
+const LATE_REQUEST_MS: u64 = 15 * 60_000;
+/// How long an unused transactional id is kept while more than three quarters of the limit are in
+/// use. Some programs take a new id for each transaction.
+const CROWDED_RETENTION_MS: u64 = 3_600_000;
+
+impl CoordinatorMachine {
+    /// Claims the open transactions that will get a marker from here.
+    ///
+    /// A batch of a parallel commit whose entry was lost is in a partition that the coordinator
+    /// does not know about. Its producer might still repeat that commit, so the partition must not
+    /// abort by itself: the coordinator does, and ends the epoch.
+    pub(super) fn claim(&self, open: &[(Producer, TopicIdPartition)], now_ms: i64) -> Verdict {
+        let mut positions = HashMap::<Producer, Vec<usize>>::new();
+        for (at, (producer, _)) in open.iter().enumerate() {
+            positions.entry(*producer).or_default().push(at);
+        }
+        let of = |producer| positions.get(&producer).into_iter().flatten().copied();
+        let (mut claimed, mut events) = (vec![false; open.len()], Vec::new());
+        for (owner, transaction) in self.transactions(..) {
+            if transaction.phase.is_ending() {
+                of(transaction.writer)
+                    .chain(of(transaction.producer))
+                    .for_each(|at| claimed[at] = true);
+                continue;
+            }
+            let mut unknown = Vec::new();
+            for at in of(transaction.producer) {
+                let is_enlisted = transaction.participants.partitions.contains(&open[at].1);
+                claimed[at] = is_enlisted || transaction.is_native;
+                unknown.extend((claimed[at] && !is_enlisted).then_some(open[at].1));
+            }
+            if !unknown.is_empty() {
+                let mut aborted = Transaction::clone(transaction);
+                aborted.participants.partitions.extend(unknown);
+                aborted.abort(now_ms);
+                events.push(set(owner, aborted));
+            }
+        }
+        (Answer::Claimed(claimed), events)
+    }
+
+    /// Forgets some of what is due. Answers [`Answer::Unchanged`] if nothing is.
+    pub(super) fn expire_owners(
+        &self,
+        retention_ms: u64,
+        trusted: Timestamp,
+        now: Timestamp,
+    ) -> Verdict {
+        let is_older = |since_ms, age_ms| {
+            now.is_soon_after(trusted) && since_ms <= now.0.saturating_sub_unsigned(age_ms)
+        };
+        let table = &self.applied.transactions;
+        let is_crowded = table.owners.len() * 4 > self.limits.max_owners * 3;
+        let owners = self.transactions(..).filter(|(owner, transaction)| {
+            let kept_ms = match owner {
+                Owner::Id(_) if is_crowded => retention_ms.min(CROWDED_RETENTION_MS),
+                Owner::Id(_) => retention_ms,
+                Owner::Member { .. } if self.check_membership(owner).is_ok() => return false,
+                Owner::Member { .. } => LATE_REQUEST_MS,
+            };
+            !transaction.phase.is_unfinished() && is_older(transaction.since_ms, kept_ms)
+        });
+        let stagings = table.staged.iter().filter(|((group, producer), staged)| {
+            let is_its = |change: &Change| match change {
+                Change::Staged(id, _) => id == producer,
+                Change::StagingEnded(marker, _) => marker.producer.id == *producer,
+                _ => false,
+            };
+            staged.offsets.is_empty()
+                && is_older(staged.at_ms, LATE_REQUEST_MS)
+                && !self.proposed_in(group).any(is_its)
+        });
+        let owners = owners.map(|(owner, _)| Change::Set(owner.clone(), None).of(owner.name()));
+        let stagings = stagings.map(|((group, id), _)| Change::StagingForgotten(*id).of(group));
+        let events: Vec<_> = owners.chain(stagings).take(GROUPS_PER_ENTRY).collect();
+        (
+            if events.is_empty() {
+                Answer::Unchanged
+            } else {
+                Answer::Done
+            },
+            events,
+        )
+    }
+}

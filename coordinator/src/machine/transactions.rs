@@ -1,0 +1,296 @@
+//! Decisions about transactions, and how they meet the groups of the same coordinator.
+
+use std::collections::BTreeSet;
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+use highwater_consensus::machine::Timestamp;
+use highwater_proto::ProducerId;
+use highwater_proto::transaction::{Marker, Outcome};
+
+use super::{CoordinatorMachine, Decided, answer_now};
+use crate::command::{Commit, Response};
+use crate::event::{self, Event};
+use crate::transaction::table::{Change, Staged};
+use crate::transaction::{
+    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Phase, Transaction,
+};
+use crate::{Error, commit};
+
+/// An answer, and the events that make it true.
+pub(super) type Verdict = (Answer, Vec<Event>);
+
+impl CoordinatorMachine {
+    pub(super) fn transaction_command(&self, command: Command, now: Timestamp) -> Decided {
+        let grows = matches!(
+            command,
+            Command::Act(_, Action::Init(_) | Action::Enlist(..)) | Command::StageOffsets { .. }
+        ) || matches!(&command, Command::Act(_, Action::End(End { offsets: Some(offsets), .. }))
+                if self.grows_with(&offsets.group, &offsets.items));
+        let is_check = matches!(command, Command::Act(_, Action::CheckEnd(_)));
+        let verdict = match command {
+            Command::Act(owner, action) => self.act(&owner, action, now.0),
+            Command::StageOffsets {
+                producer_id,
+                number,
+                offsets,
+            } => self.stage_offsets(producer_id, number, offsets, now.0),
+            Command::EndInGroup(group, marker) => Ok(self.end_in_group(&group, marker, now.0)),
+            Command::Claim(open) => Ok(self.claim(&open, now.0)),
+            Command::Describe(owner) => self
+                .transaction(&owner)
+                .map(|_| self.describe(&owner..=&owner))
+                .ok_or(transaction::Error::UnknownOwner.into()),
+            Command::List => Ok(self.describe(..)),
+            Command::Expire {
+                retention_ms,
+                trusted,
+            } => Ok(self.expire_owners(retention_ms, trusted, now)),
+        };
+        let (answer, events) = match verdict {
+            // The caller asks again, so this refusal need not wait for a commit.
+            Err(error @ Error::Transaction(transaction::Error::Concurrent)) => return Err(error),
+            Err(error) => (Answer::Refused(error), Vec::new()),
+            // It promises nothing: the end is checked again.
+            Ok((answer @ Answer::Number(_), _)) if is_check => {
+                return Ok(answer_now(Response::Transaction(answer)));
+            }
+            Ok(verdict) => verdict,
+        };
+        let decision = self.propose(events, Response::Transaction(answer));
+        if grows {
+            self.check_bytes(&decision)?;
+        }
+        Ok(decision)
+    }
+
+    /// An owner's transaction as the next decision must see it.
+    fn transaction(&self, owner: &Owner) -> Option<&Arc<Transaction>> {
+        match self.projected_transactions.get(owner) {
+            Some((transaction, _)) => transaction.as_ref(),
+            None => self.applied.transactions.owners.get(owner),
+        }
+    }
+
+    /// The same for a range of owners.
+    pub(super) fn transactions(
+        &self,
+        owners: impl RangeBounds<Owner> + Clone,
+    ) -> impl Iterator<Item = (&Owner, &Arc<Transaction>)> {
+        let (applied, projected) = (
+            &self.applied.transactions.owners,
+            &self.projected_transactions,
+        );
+        let unchanged = applied
+            .range(owners.clone())
+            .filter(|(owner, _)| !projected.contains_key(owner));
+        unchanged.chain(
+            projected
+                .range(owners)
+                .filter_map(|(owner, (new, _))| Some((owner, new.as_ref()?))),
+        )
+    }
+
+    fn describe(&self, owners: impl RangeBounds<Owner> + Clone) -> Verdict {
+        let found = self
+            .transactions(owners)
+            .map(|(owner, one)| (owner.clone(), Arc::clone(one)));
+        (Answer::Transactions(found.collect()), Vec::new())
+    }
+
+    fn act(&self, owner: &Owner, action: Action, now_ms: i64) -> Result<Verdict, Error> {
+        if matches!(action, Action::Init(_) | Action::Enlist(..)) {
+            self.check_membership(owner)?;
+        }
+        let before = match (self.transaction(owner), &action) {
+            (Some(before), _) => before,
+            (None, Action::Init(init)) => return self.add_owner(owner, *init, now_ms),
+            (None, _) => return Err(transaction::Error::UnknownProducer.into()),
+        };
+        let (mut next, mut events) = (Transaction::clone(before), Vec::new());
+        let answer = match (action, before.phase) {
+            (Action::Init(init), _) => next.init(init, now_ms)?,
+            (Action::Enlist(producer, added), _) => next.enlist(producer, added, now_ms)?,
+            (Action::Verify(producer, asked), _) => next.verify(producer, &asked)?,
+            (Action::End(end) | Action::CheckEnd(end), _) if before.has_ended(&end) => {
+                next.repeat_end(&end)?
+            }
+            (Action::End(end), _) => self.end(owner, &mut next, end, &mut events, now_ms)?,
+            (Action::CheckEnd(end), _) => {
+                self.end(owner, &mut next, end, &mut events, now_ms)?;
+                return Ok((Answer::Number(before.number), Vec::new()));
+            }
+            (Action::Abort(number), Phase::Ongoing) if number == before.number => {
+                next.abort(now_ms);
+                Answer::Done
+            }
+            (Action::Settle(number, outcome), Phase::Staging) if number == before.number => {
+                if let Owner::Member { group, .. } = owner {
+                    events.push(Change::StagingEnded(before.marker(outcome), now_ms).of(group));
+                }
+                next.decide(outcome, now_ms);
+                Answer::Done
+            }
+            (Action::Complete(number), Phase::Prepare(outcome)) if number == before.number => {
+                next.complete(outcome, now_ms);
+                Answer::Done
+            }
+            (Action::Abort(_) | Action::Settle(..) | Action::Complete(_), _) => Answer::Unchanged,
+        };
+        let (setting, limit) = ("transactions.max_partitions", self.limits.max_participants);
+        if next.participants.count() > limit.max(before.participants.count()) {
+            return Err(transaction::Error::Limit { setting, limit }.into());
+        }
+        if next != **before {
+            events.push(set(owner, next));
+        }
+        Ok((answer, events))
+    }
+
+    fn add_owner(&self, owner: &Owner, init: Init, now_ms: i64) -> Result<Verdict, Error> {
+        let (setting, limit) = ("transactions.max_ids", self.limits.max_owners);
+        let at_most = self.applied.transactions.owners.len() + self.projected_transactions.len();
+        if at_most >= limit && self.transactions(..).count() >= limit {
+            return Err(transaction::Error::Limit { setting, limit }.into());
+        }
+        let new = Transaction::new(init, now_ms);
+        Ok((Answer::Producer(new.producer), vec![set(owner, new)]))
+    }
+
+    /// Ends a transaction, and adds the event that commits or stages a member's offsets.
+    fn end(
+        &self,
+        owner: &Owner,
+        next: &mut Transaction,
+        end: End,
+        events: &mut Vec<Event>,
+        at_ms: i64,
+    ) -> Result<Answer, Error> {
+        if end.outcome == Outcome::Abort {
+            return Ok(next.end(&end, at_ms)?);
+        }
+        self.check_membership(owner)?;
+        let answer = next.end(&end, at_ms)?;
+        if let Some(offsets) = end.offsets {
+            commit::check_all(self.view(&offsets.group), &offsets)?;
+            let Commit {
+                group,
+                items: offsets,
+                ..
+            } = offsets;
+            events.push(if next.phase == Phase::Staging {
+                Change::Staged(end.producer.id, Staged::new(next.number, at_ms, offsets)).of(&group)
+            } else {
+                Event {
+                    group,
+                    change: event::Change::OffsetsCommitted { at_ms, offsets },
+                }
+            });
+        }
+        Ok(answer)
+    }
+
+    /// Refuses a lane whose member is not in its group.
+    pub(super) fn check_membership(&self, owner: &Owner) -> Result<(), Error> {
+        let Owner::Member { group, member, .. } = owner else {
+            return Ok(());
+        };
+        let present = self
+            .record(group, member)
+            .filter(|record| !record.held.is_away);
+        present.map(drop).ok_or(Error::UnknownMember)
+    }
+
+    /// Adds the aborts of the open transactions of the members that leave with `events`.
+    pub(super) fn with_aborts(&self, mut events: Vec<Event>, now_ms: i64) -> Vec<Event> {
+        let leaving = events
+            .iter()
+            .filter_map(|Event { group, change }| match change {
+                event::Change::MemberRemoved { member, .. } => Some((group, member)),
+                event::Change::HeldSet { member, held } if held.is_away => Some((group, member)),
+                _ => None,
+            });
+        let mut aborts = Vec::new();
+        for (group, member) in leaving.collect::<BTreeSet<_>>() {
+            let lane = |lane| Owner::Member {
+                group: Arc::clone(group),
+                member: Arc::clone(member),
+                lane,
+            };
+            for (owner, transaction) in self.transactions(lane(0)..=lane(u32::MAX)) {
+                if transaction.phase == Phase::Ongoing {
+                    let mut aborted = Transaction::clone(transaction);
+                    aborted.abort(now_ms);
+                    aborts.push(set(owner, aborted));
+                }
+            }
+        }
+        events.extend(aborts);
+        events
+    }
+
+    fn stage_offsets(
+        &self,
+        id: ProducerId,
+        number: u64,
+        offsets: OffsetsToStage,
+        now_ms: i64,
+    ) -> Result<Verdict, Error> {
+        let (group, items) = match offsets {
+            OffsetsToStage::Native(offsets) => {
+                commit::check_all(self.view(&offsets.group), &offsets)?;
+                (offsets.group, offsets.items)
+            }
+            OffsetsToStage::Kafka(offsets) => {
+                commit::check_kafka_producer(self.view(&offsets.group), &offsets)?;
+                (offsets.group, offsets.items)
+            }
+        };
+        if self.has_staging_ended(&group, id, number) {
+            return Err(transaction::Error::NotEnlisted.into());
+        }
+        if self.view(&group).is_none() {
+            self.check_room()?;
+        }
+        Ok((
+            Answer::Done,
+            vec![Change::Staged(id, Staged::new(number, now_ms, items)).of(&group)],
+        ))
+    }
+
+    fn end_in_group(&self, group: &Arc<str>, marker: Marker, now_ms: i64) -> Verdict {
+        if self.has_staging_ended(group, marker.producer.id, marker.number) {
+            return (Answer::Unchanged, Vec::new());
+        }
+        (
+            Answer::Done,
+            vec![Change::StagingEnded(marker, now_ms).of(group)],
+        )
+    }
+
+    /// Whether the group has received the marker of this transaction or of a later one.
+    fn has_staging_ended(&self, group: &Arc<str>, id: ProducerId, number: u64) -> bool {
+        let applied = self
+            .applied
+            .transactions
+            .staged
+            .get(&(Arc::clone(group), id));
+        applied.is_some_and(|staged| number < staged.number)
+            || self.proposed_in(group).any(|change| {
+                matches!(change, Change::StagingEnded(marker, _) if marker.producer.id == id && number <= marker.number)
+            })
+    }
+
+    /// The proposed changes of transactions that concern a group.
+    pub(super) fn proposed_in(&self, group: &str) -> impl Iterator<Item = &Change> {
+        let events = self.proposals.iter().flat_map(|proposal| &proposal.events);
+        events.filter_map(move |event| match &event.change {
+            event::Change::Transaction(change) if *event.group == *group => Some(change),
+            _ => None,
+        })
+    }
+}
+
+pub(super) fn set(owner: &Owner, transaction: Transaction) -> Event {
+    Change::Set(owner.clone(), Some(Arc::new(transaction))).of(owner.name())
+}

@@ -1,0 +1,169 @@
+//! The rules for transactional batches and for the ends of transactions.
+
+use highwater_consensus::machine::{BatchFacts, Decision, EntryKind, NewEntry, Timestamp};
+use highwater_proto::batch::{self, BatchHeader, ProducerStamp};
+use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::{ProducerId, Sequence};
+use highwater_storage::{Offset, RaftIndex};
+
+use super::{PartitionMachine, Response};
+use crate::error::Error;
+use crate::state::Events;
+use crate::transactions::{OpenTransaction, Status};
+
+impl PartitionMachine {
+    /// A producer's transactions as the next decision must see them.
+    fn status(&self, id: ProducerId) -> Status {
+        let applied = || self.state.transactions.status(id);
+        self.statuses.get(id).unwrap_or_else(applied)
+    }
+
+    /// Refuses an epoch that a marker has ended.
+    pub(super) fn check_fence(&self, stamp: &ProducerStamp) -> Result<(), Error> {
+        let current = self.status(stamp.id).fence.epoch;
+        if stamp.epoch >= current {
+            return Ok(());
+        }
+        Err(Error::InvalidProducerEpoch {
+            producer_id: stamp.id,
+            found: stamp.epoch,
+            current,
+        })
+    }
+
+    /// Checks that a batch fits its producer's transaction. Returns the control batch that must
+    /// precede it if an earlier epoch has left an orphan.
+    pub(super) fn check_transaction(
+        &self,
+        header: &BatchHeader,
+        verified: Option<u64>,
+    ) -> Result<Option<NewEntry>, Error> {
+        let Some(producer) = header.producer.map(Producer::from) else {
+            return Ok(None);
+        };
+        let (Status { open, fence }, producer_id) = (self.status(producer.id), producer.id);
+        if !header.transactional {
+            return open.map_or(Ok(None), |_| Err(Error::TransactionOpen { producer_id }));
+        }
+        let continues = open.is_some_and(|open| open.producer == producer);
+        let limit = self.limits.max_aborted;
+        match verified {
+            Some(number) if number < fence.number => Err(Error::TransactionEnded { producer_id }),
+            _ if continues => Ok(None),
+            None => Err(Error::Unverified { producer_id }),
+            Some(_) if self.state.transactions.view().aborted.len() >= limit => {
+                Err(Error::TooManyAborted { limit })
+            }
+            Some(_) => Ok(open.map(control_batch)),
+        }
+    }
+
+    pub(super) fn decide_end(&self, marker: Marker) -> Decision<Response> {
+        let Status { open, fence } = self.status(marker.producer.id);
+        if marker.number < fence.number {
+            return self.answer_when_applied(Response::TransactionEnded);
+        }
+        // An orphan of another epoch is no part of a commit.
+        let aborted = open
+            .filter(|open| marker.outcome == Outcome::Abort || open.producer != marker.producer);
+        let events = Events {
+            marker: Some(marker),
+            ..Events::default()
+        };
+        let mut entries = Vec::from_iter(aborted.map(control_batch));
+        entries.push(NewEntry {
+            kind: EntryKind::Events,
+            data: events.encode(),
+        });
+        Decision::Propose {
+            entries,
+            response: Response::TransactionEnded,
+        }
+    }
+
+    pub(super) fn decide_probe(&self, abort: Marker, sequence: Sequence) -> Decision<Response> {
+        let Producer { id, epoch } = abort.producer;
+        let is_open = self
+            .status(id)
+            .open
+            .is_some_and(|open| open.producer == abort.producer);
+        let progress = self.progress(&ProducerStamp {
+            id,
+            epoch,
+            sequence,
+        });
+        if is_open && progress.is_some_and(|progress| progress.next == sequence) {
+            return self.answer_when_applied(Response::BatchStored);
+        }
+        self.decide_end(abort)
+    }
+
+    pub(super) fn decide_orphan(&self, orphan: OpenTransaction) -> Decision<Response> {
+        if self.status(orphan.producer.id).open != Some(orphan) {
+            return self.answer_when_applied(Response::TransactionEnded);
+        }
+        Decision::Propose {
+            entries: vec![control_batch(orphan)],
+            response: Response::OrphanAborted,
+        }
+    }
+
+    fn answer_when_applied(&self, response: Response) -> Decision<Response> {
+        Decision::Answer {
+            response,
+            after: self.pending.last_index(),
+        }
+    }
+
+    /// The producers that have neither written nor ended a transaction for `silence_ms`, and have
+    /// none open.
+    pub(super) fn idle_producers(&self, now: Timestamp, silence_ms: u64) -> Vec<ProducerId> {
+        let (producers, transactions) = (&self.state.producers, &self.state.transactions);
+        let since = Timestamp(now.0.saturating_sub_unsigned(silence_ms));
+        let mut idle = producers.silent(now, silence_ms);
+        idle.extend(
+            transactions
+                .fenced_producers()
+                .filter(|id| !producers.contains(*id)),
+        );
+        idle.retain(|id| {
+            transactions.is_idle_since(*id, since) && self.statuses.get(*id).is_none()
+        });
+        idle
+    }
+
+    pub(super) fn project_batch(
+        &mut self,
+        index: RaftIndex,
+        first_offset: Offset,
+        facts: &BatchFacts,
+    ) {
+        let Some(stamp) = facts.producer.filter(|_| facts.is_transactional) else {
+            return;
+        };
+        let (status, producer) = (self.status(stamp.id), stamp.into());
+        if facts.is_control || status.open.is_none() {
+            let open = (!facts.is_control).then_some(OpenTransaction {
+                producer,
+                first_offset,
+            });
+            self.statuses
+                .push(index, stamp.id, Status { open, ..status });
+        }
+    }
+
+    pub(super) fn project_marker(&mut self, index: RaftIndex, marker: &Marker) {
+        let id = marker.producer.id;
+        let fence = self.status(id).fence.after(marker);
+        self.statuses.push(index, id, Status { open: None, fence });
+    }
+}
+
+fn control_batch(aborted: OpenTransaction) -> NewEntry {
+    let data = batch::abort_marker(aborted.producer);
+    let header = BatchHeader::parse(&data).expect("the producer is that of a valid batch");
+    NewEntry {
+        kind: EntryKind::Batch(BatchFacts::from(&header)),
+        data,
+    }
+}

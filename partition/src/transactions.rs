@@ -1,0 +1,263 @@
+//! What a partition remembers of transactions: which are open, which were aborted, and which have
+//! ended.
+//!
+//! A transaction opens with its producer's first transactional batch. It ends with a [`Marker`] in
+//! an event, which takes no offset. If it is aborted, a control batch precedes that event.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use highwater_consensus::machine::{BatchFacts, Timestamp};
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::{ProducerEpoch, ProducerId};
+use highwater_storage::{Offset, RaftIndex};
+
+use super::aborted::{AbortedIndex, AbortedTransaction};
+
+/// A transaction that has written to the partition and has not ended there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct OpenTransaction {
+    /// Its producer.
+    pub producer: Producer,
+    /// The offset of its first record.
+    pub first_offset: Offset,
+}
+
+/// What readers see of a partition's transactions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TransactionView {
+    /// The open transactions, oldest first.
+    pub open: Vec<OpenTransaction>,
+    /// The aborted transactions that end at or after `log_start`.
+    pub aborted: Arc<AbortedIndex>,
+    /// The log start. Nothing is known about the records below it.
+    pub log_start: Offset,
+}
+
+/// What a producer's markers have ruled out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Fence {
+    /// Earlier epochs are over.
+    pub(super) epoch: ProducerEpoch,
+    /// Transactions with lower numbers have ended.
+    pub(super) number: u64,
+}
+
+/// The transactions of one producer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Status {
+    pub(super) open: Option<OpenTransaction>,
+    pub(super) fence: Fence,
+}
+
+/// The applied state of a partition's transactions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TransactionTable {
+    view: Arc<TransactionView>,
+    /// Each with the first time that was noted after it was set.
+    fences: BTreeMap<ProducerId, (Fence, Option<Timestamp>)>,
+}
+
+/// This term's proposals that open or end a transaction, each with the status after it.
+#[derive(Debug, Default)]
+pub(super) struct ProposedStatuses(VecDeque<(RaftIndex, ProducerId, Status)>);
+
+impl TransactionView {
+    /// The open transaction of a producer.
+    pub fn open_of(&self, id: ProducerId) -> Option<OpenTransaction> {
+        self.open
+            .iter()
+            .find(|open| open.producer.id == id)
+            .copied()
+    }
+
+    /// The last stable offset of a log that ends at `end`.
+    pub(super) fn stable_offset(&self, end: Offset) -> Offset {
+        self.open.first().map_or(end, |oldest| oldest.first_offset)
+    }
+}
+
+impl Fence {
+    pub(super) fn after(self, marker: &Marker) -> Self {
+        let next = if marker.ends_epoch {
+            marker.producer.bumped()
+        } else {
+            marker.producer
+        };
+        Self {
+            epoch: self.epoch.max(next.epoch),
+            number: marker.number.saturating_add(1),
+        }
+    }
+}
+
+impl TransactionTable {
+    /// What readers see.
+    pub fn view(&self) -> &Arc<TransactionView> {
+        &self.view
+    }
+
+    pub(super) fn status(&self, id: ProducerId) -> Status {
+        let fence = self.fences.get(&id).map(|(fence, _)| *fence);
+        Status {
+            open: self.view.open_of(id),
+            fence: fence.unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn apply_batch(&mut self, base_offset: Offset, facts: &BatchFacts) {
+        let Some(stamp) = facts.producer.filter(|_| facts.is_transactional) else {
+            return;
+        };
+        if facts.is_control {
+            self.close(stamp.id, Some(base_offset));
+        } else if self.view.open_of(stamp.id).is_none() {
+            let open = OpenTransaction {
+                producer: stamp.into(),
+                first_offset: base_offset,
+            };
+            Arc::make_mut(&mut self.view).open.push(open);
+        }
+    }
+
+    pub(super) fn apply_marker(&mut self, marker: &Marker, next_offset: Offset) {
+        let id = marker.producer.id;
+        // An aborted transaction is still open here only if a repair gave up its control batch.
+        let last_offset = Offset(next_offset.0.saturating_sub(1));
+        self.close(
+            id,
+            (marker.outcome == Outcome::Abort).then_some(last_offset),
+        );
+        let (fence, noted) = self.fences.entry(id).or_default();
+        (*fence, *noted) = (fence.after(marker), None);
+    }
+
+    fn close(&mut self, id: ProducerId, aborted_at: Option<Offset>) {
+        let Some(closed) = self.view.open_of(id) else {
+            return;
+        };
+        let view = Arc::make_mut(&mut self.view);
+        view.open.retain(|open| *open != closed);
+        if let Some(marker_offset) = aborted_at {
+            let stable_offset = view.stable_offset(marker_offset.plus(1));
+            Arc::make_mut(&mut view.aborted).push(AbortedTransaction {
+                producer_id: id,
+                first_offset: closed.first_offset,
+                marker_offset,
+                stable_offset,
+            });
+        }
+    }
+
+    pub(super) fn set_log_start(&mut self, log_start: Offset) {
+        Arc::make_mut(&mut self.view).log_start = log_start;
+        self.forget_aborted_below(log_start);
+    }
+
+    /// No replica serves aborted records below `offset` any more.
+    pub(super) fn forget_aborted_below(&mut self, offset: Offset) {
+        if let Some(rest) = self.view.aborted.trimmed(offset) {
+            Arc::make_mut(&mut self.view).aborted = Arc::new(rest);
+        }
+    }
+
+    pub(super) fn fence_count(&self) -> usize {
+        self.fences.len()
+    }
+
+    pub(super) fn fenced_producers(&self) -> impl Iterator<Item = ProducerId> {
+        self.fences.keys().copied()
+    }
+
+    /// Whether a producer has no open transaction, and has ended none after `time`.
+    pub(super) fn is_idle_since(&self, id: ProducerId, time: Timestamp) -> bool {
+        let noted = self.fences.get(&id).map(|(_, noted)| noted);
+        noted.is_none_or(|noted| noted.is_some_and(|noted| noted <= time))
+            && self.view.open_of(id).is_none()
+    }
+
+    pub(super) fn forget(&mut self, ids: &[ProducerId]) {
+        for id in ids {
+            self.fences.remove(id);
+        }
+    }
+
+    pub(super) fn wants_time(&self) -> bool {
+        self.fences.values().any(|(_, noted)| noted.is_none())
+    }
+
+    pub(super) fn note_time(&mut self, now: Timestamp) {
+        for (_, noted) in self.fences.values_mut() {
+            noted.get_or_insert(now);
+        }
+    }
+
+    /// The table for a snapshot; `None` if it is empty.
+    pub(super) fn encode(&self) -> Option<wire::PartitionTransactions> {
+        let open = self.view.open.iter().map(|open| wire::OpenTransaction {
+            producer: Some(open.producer.into()),
+            first_offset: open.first_offset.0,
+        });
+        let fences = self
+            .fences
+            .iter()
+            .map(|(id, (fence, noted))| wire::ProducerFence {
+                producer: Some(Producer::new(id.0, fence.epoch.0).into()),
+                number: fence.number,
+                noted_ms: noted.map(|noted| noted.0),
+            });
+        let table = wire::PartitionTransactions {
+            open: open.collect(),
+            aborted: self.view.aborted.encode(),
+            fences: fences.collect(),
+        };
+        (table != wire::PartitionTransactions::default()).then_some(table)
+    }
+
+    pub(super) fn decode(
+        table: wire::PartitionTransactions,
+        log_start: Offset,
+    ) -> Result<Self, String> {
+        let open = table.open.into_iter().map(|open| {
+            let first_offset = Offset(open.first_offset);
+            Producer::decode(open.producer).map(|producer| OpenTransaction {
+                producer,
+                first_offset,
+            })
+        });
+        let fences = table.fences.into_iter().map(|fence| {
+            let (Producer { id, epoch }, number) =
+                (Producer::decode(fence.producer)?, fence.number);
+            Ok((id, (Fence { epoch, number }, fence.noted_ms.map(Timestamp))))
+        });
+        let view = TransactionView {
+            open: open.collect::<Result<_, _>>()?,
+            aborted: Arc::new(AbortedIndex::decode(&table.aborted)?),
+            log_start,
+        };
+        Ok(Self {
+            view: Arc::new(view),
+            fences: fences.collect::<Result<_, String>>()?,
+        })
+    }
+}
+
+impl ProposedStatuses {
+    pub(super) fn get(&self, id: ProducerId) -> Option<Status> {
+        let last = self.0.iter().rfind(|(_, producer, _)| *producer == id);
+        last.map(|(_, _, status)| *status)
+    }
+
+    pub(super) fn push(&mut self, index: RaftIndex, id: ProducerId, status: Status) {
+        self.0.push_back((index, id, status));
+    }
+
+    pub(super) fn applied(&mut self, index: RaftIndex) {
+        while self.0.pop_front_if(|(at, ..)| *at <= index).is_some() {}
+    }
+
+    pub(super) fn retract(&mut self, from: RaftIndex) {
+        self.0.retain(|(at, ..)| *at < from);
+    }
+}
