@@ -76,6 +76,17 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ),
     ("highwater-diagnosis", &["highwater-client"]),
     ("highwater-terminal", &[]),
+    ("highwater-streams-plan", &[]),
+    // The broker is for its tests only.
+    (
+        "highwater-streams",
+        &[
+            "highwater-broker",
+            "highwater-client",
+            "highwater-proto",
+            "highwater-streams-plan",
+        ],
+    ),
     (
         "highwater-bench",
         &["highwater-client", "highwater-proto", "highwater-terminal"],
@@ -300,6 +311,13 @@ const PURE: &[&str] = &[
     "broker/src/peer/wire.rs",
     "topic/src/",
     "access/src/",
+    "streams/src/state/",
+    "streams/src/steps/",
+    "streams/src/task/",
+    "streams/src/testing/",
+    "streams/src/time/",
+    "streams/src/topic/",
+    "streams/src/topology/",
     "broker/src/trusted_clock/",
     "client/src/producer/partitioner.rs",
     "client/src/producer/accumulator.rs",
@@ -403,6 +421,7 @@ const LICENCES: &[&str] = &[
     "MIT",
     "BSD-2-Clause",
     "BSD-3-Clause",
+    "BSL-1.0",
     "ISC",
     "Unicode-3.0",
     "Zlib",
@@ -436,7 +455,11 @@ fn metadata() -> Value {
 /// Every Rust source file of the workspace with its path from the root.
 fn sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
-    for (name, _) in CRATE_EDGES {
+    // That crate lies in the folder of another.
+    for (name, _) in CRATE_EDGES
+        .iter()
+        .filter(|(name, _)| *name != "highwater-streams-plan")
+    {
         let folder = name.trim_start_matches("highwater-");
         collect(&root().join(folder), &mut found);
     }

@@ -1,0 +1,204 @@
+//! Names and records of the topics that a `highwater-streams` app keeps.
+//!
+//! Tools use this crate to inspect an app without building the stream processor. An app's consumer
+//! group has the app's name. Its plan topic is compacted, has one partition and holds JSON: a
+//! [`Plan`] under [`PLAN_KEY`], and a [`TaskStatus`] under each [`task_key`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The names of the topics that an app creates.
+pub mod topics {
+    /// The plan and the status of each task.
+    pub fn plan(app: &str) -> String {
+        format!("{app}-plan")
+    }
+
+    /// Late events that the program does not handle. Created when first needed.
+    pub fn late(app: &str) -> String {
+        format!("{app}-late")
+    }
+
+    /// Records that could not be processed. Created when first needed.
+    pub fn dead(app: &str) -> String {
+        format!("{app}-dead")
+    }
+
+    /// The changelog of a stage's state.
+    pub fn state(app: &str, stage: &str) -> String {
+        format!("{app}-{stage}-state")
+    }
+
+    /// Events that are repartitioned for a step.
+    pub fn moved(app: &str, step: &str) -> String {
+        format!("{app}-{step}-moved")
+    }
+}
+
+/// The headers that late and dead records get in addition to their own. All values are text.
+///
+/// `TOPIC`, `PARTITION` and `OFFSET` are present if key and value are those of the record at that
+/// place. Otherwise the app computed the event, and the value is JSON or missing.
+pub mod headers {
+    /// The start of all these names.
+    pub const PREFIX: &str = "highwater.app.";
+    /// Why the record was set aside.
+    pub const REASON: &str = "highwater.app.reason";
+    /// The step that set it aside.
+    pub const STEP: &str = "highwater.app.step";
+    /// The topic that it was read from.
+    pub const TOPIC: &str = "highwater.app.topic";
+    /// The partition that it was read from.
+    pub const PARTITION: &str = "highwater.app.partition";
+    /// Its offset there.
+    pub const OFFSET: &str = "highwater.app.offset";
+    /// The time of a late event, in milliseconds since 1970.
+    pub const TIME: &str = "highwater.app.time";
+    /// The watermark that a late event met, in milliseconds since 1970.
+    pub const WATERMARK: &str = "highwater.app.watermark";
+}
+
+/// The version of [`Plan`] and of the records in an app's other topics.
+pub const VERSION: u32 = 1;
+
+/// The key of the [`Plan`]. Without this record the app starts as a new one.
+pub const PLAN_KEY: &str = "plan";
+
+/// The start of every [`task_key`].
+pub const TASK_KEY_PREFIX: &str = "task/";
+
+/// The key of a [`TaskStatus`].
+pub fn task_key(stage: &str, partition: u32) -> String {
+    format!("{TASK_KEY_PREFIX}{stage}/{partition}")
+}
+
+/// How the copy that started last divides the app's work.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// See [`VERSION`].
+    pub version: u32,
+    /// The stages.
+    pub stages: Vec<Stage>,
+    /// The state of each step that has or had any, by the step's name.
+    pub state: BTreeMap<String, StepState>,
+}
+
+/// Steps that run together, without repartitioning between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// Its name.
+    pub name: String,
+    /// The number of its tasks. Task `n` reads partition `n` of each input.
+    pub tasks: u32,
+    /// Rises whenever the stage's inputs or stored formats change.
+    pub format: u64,
+    /// What it reads.
+    pub inputs: Vec<Input>,
+    /// The names of its steps, in order.
+    pub steps: Vec<String>,
+    /// The topics that it writes events to.
+    pub outputs: Vec<String>,
+    /// Its state log, if it keeps state.
+    pub state_topic: Option<String>,
+}
+
+/// A topic that a stage reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Input {
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's id. Empty for a moved topic.
+    pub id: String,
+    /// The number of its partitions.
+    pub partitions: u32,
+    /// For a moved topic, the format of its values.
+    pub moved_format: Option<u32>,
+    /// Where each partition is read from until an offset is committed. The earliest if missing.
+    pub starts: Vec<u64>,
+}
+
+/// What a step has stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepState {
+    /// The stage whose state log holds it.
+    pub stage: String,
+    /// The number of partitions that its keys are spread over.
+    pub partitions: u32,
+    /// The step's kind, and those of its settings that give the state its meaning.
+    pub definition: String,
+    /// For each of the step's stores, the formats that its values may have.
+    pub formats: Vec<BTreeSet<u32>>,
+    /// False if the program no longer has the step. The state is kept.
+    pub is_used: bool,
+}
+
+/// What the owner of a task reported last.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskStatus {
+    /// The task's stage.
+    pub stage: String,
+    /// The task's partition number.
+    pub partition: u32,
+    /// The member id of the copy that runs it.
+    pub owner: String,
+    /// When this was reported, in milliseconds since 1970.
+    pub reported_at_ms: i64,
+    /// The watermark in milliseconds since 1970, if there is one yet.
+    pub watermark_ms: Option<i64>,
+    /// Input records that are not processed yet.
+    pub lag: u64,
+    /// While the task restores its state, the records of the state log that are left.
+    pub restore_records_left: Option<u64>,
+    /// The approximate size of its state.
+    pub state_bytes: u64,
+    /// The input that keeps the watermark from rising. `None` if no step depends on time.
+    pub held_by: Option<Hold>,
+}
+
+/// The partition that holds back a task's watermark.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// Its topic.
+    pub topic: String,
+    /// Its number.
+    pub partition: u32,
+    /// When the watermark last rose or the task started, in milliseconds since 1970.
+    pub since_ms: i64,
+    /// Why.
+    pub reason: HoldReason,
+}
+
+/// Why a partition holds back a watermark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HoldReason {
+    /// Its events are the oldest. This is the normal case.
+    Oldest,
+    /// Nothing arrives, and its leader has not confirmed that there is nothing to read.
+    Unconfirmed,
+    /// All inputs are quiet, and none had a recent event.
+    NoRecentEvents,
+    /// It belongs to a moved topic, and a task that writes to it is behind.
+    Upstream {
+        /// The partition number of that task.
+        task: u32,
+    },
+}
+
+impl fmt::Display for HoldReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Oldest => f.write_str("its events are the oldest"),
+            Self::Unconfirmed => {
+                f.write_str("its leader does not answer, or a transaction is open in it")
+            }
+            Self::NoRecentEvents => f.write_str(
+                "all inputs are quiet and none had a recent event, so time does not follow the \
+                 clock",
+            ),
+            Self::Upstream { task } => write!(f, "it waits for task {task} of the stage before"),
+        }
+    }
+}

@@ -1,0 +1,374 @@
+//! Ways to reduce many values to one.
+//!
+//! A pair or triple of aggregates is an aggregate too. Closures need the type of their argument:
+//!
+//! ```
+//! use highwater_streams::aggregate::{count, mean};
+//! # struct Reading { celsius: f64 }
+//! let summary = (count(), mean(|reading: &Reading| reading.celsius));
+//! ```
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::ops::{AddAssign, SubAssign};
+
+use crate::{Stored, Time, Value};
+
+/// Reduces the values of a key, or of a key in a window, to one result.
+pub trait Aggregate<V>: Send + Sync + 'static {
+    /// What is kept between values.
+    type State: Stored;
+    /// The result.
+    type Output: Value;
+
+    /// The state before the first value.
+    fn start(&self) -> Self::State;
+    /// Adds a value.
+    fn add(&self, state: &mut Self::State, value: &V, time: Time);
+    /// Adds the state of a later session, when two sessions become one.
+    fn merge(&self, state: &mut Self::State, later: Self::State);
+    /// The result. It is only asked of a state that holds at least one value.
+    fn finish(&self, state: &Self::State) -> Self::Output;
+}
+
+/// An aggregate that values can leave again, as [`Table::regroup`](crate::Table::regroup) needs.
+pub trait Retract<V>: Aggregate<V> {
+    /// Adds a value that may be removed later. Override it if that needs more state than `add`.
+    fn insert(&self, state: &mut Self::State, value: &V, time: Time) {
+        self.add(state, value, time);
+    }
+
+    /// Removes a value that was inserted.
+    fn remove(&self, state: &mut Self::State, value: &V);
+}
+
+/// The number of values.
+pub fn count() -> Count {
+    Count
+}
+
+/// See [`count`].
+pub struct Count;
+
+impl<V> Aggregate<V> for Count {
+    type State = u64;
+    type Output = u64;
+
+    fn start(&self) -> u64 {
+        0
+    }
+    fn add(&self, state: &mut u64, _: &V, _: Time) {
+        *state += 1;
+    }
+    fn merge(&self, state: &mut u64, later: u64) {
+        *state += later;
+    }
+    fn finish(&self, state: &u64) -> u64 {
+        *state
+    }
+}
+
+impl<V> Retract<V> for Count {
+    fn remove(&self, state: &mut u64, _: &V) {
+        *state -= 1;
+    }
+}
+
+/// The sum of a number in each value.
+pub fn sum<V, N, F: Fn(&V) -> N>(number: F) -> Sum<F> {
+    Sum(number)
+}
+
+/// See [`sum`].
+pub struct Sum<F>(F);
+
+impl<V, N, F> Aggregate<V> for Sum<F>
+where
+    N: Value + Stored + Default + AddAssign,
+    F: Fn(&V) -> N + Send + Sync + 'static,
+{
+    type State = N;
+    type Output = N;
+
+    fn start(&self) -> N {
+        N::default()
+    }
+    fn add(&self, state: &mut N, value: &V, _: Time) {
+        *state += self.0(value);
+    }
+    fn merge(&self, state: &mut N, later: N) {
+        *state += later;
+    }
+    fn finish(&self, state: &N) -> N {
+        state.clone()
+    }
+}
+
+impl<V, N, F> Retract<V> for Sum<F>
+where
+    N: Value + Stored + Default + AddAssign + SubAssign,
+    F: Fn(&V) -> N + Send + Sync + 'static,
+{
+    fn remove(&self, state: &mut N, value: &V) {
+        *state -= self.0(value);
+    }
+}
+
+/// The least of something in each value. NaN is the result only if there is nothing else.
+pub fn min<V, N, F: Fn(&V) -> N>(measure: F) -> Extreme<F> {
+    Extreme {
+        measure,
+        wins: Ordering::Less,
+    }
+}
+
+/// The greatest of something in each value. NaN is the result only if there is nothing else.
+pub fn max<V, N, F: Fn(&V) -> N>(measure: F) -> Extreme<F> {
+    Extreme {
+        measure,
+        wins: Ordering::Greater,
+    }
+}
+
+/// See [`min`] and [`max`].
+pub struct Extreme<F> {
+    measure: F,
+    wins: Ordering,
+}
+
+/// Everything beats NaN, which is not even comparable with itself.
+fn beats<N: PartialOrd>(new: &N, old: &N, wins: Ordering) -> bool {
+    new.partial_cmp(old)
+        .map_or_else(|| old.partial_cmp(old).is_none(), |order| order == wins)
+}
+
+impl<V, N, F> Aggregate<V> for Extreme<F>
+where
+    N: Value + Stored + PartialOrd,
+    F: Fn(&V) -> N + Send + Sync + 'static,
+{
+    type State = Option<N>;
+    type Output = N;
+
+    fn start(&self) -> Option<N> {
+        None
+    }
+    fn add(&self, state: &mut Option<N>, value: &V, _: Time) {
+        self.merge(state, Some((self.measure)(value)));
+    }
+    fn merge(&self, state: &mut Option<N>, later: Option<N>) {
+        if let Some(new) = later
+            && state.as_ref().is_none_or(|old| beats(&new, old, self.wins))
+        {
+            *state = Some(new);
+        }
+    }
+    fn finish(&self, state: &Option<N>) -> N {
+        state.clone().expect("the state holds a value")
+    }
+}
+
+/// The arithmetic mean of a number in each value.
+pub fn mean<V, F: Fn(&V) -> f64>(number: F) -> Mean<F> {
+    Mean(number)
+}
+
+/// See [`mean`].
+pub struct Mean<F>(F);
+
+impl<V, F: Fn(&V) -> f64 + Send + Sync + 'static> Aggregate<V> for Mean<F> {
+    type State = (f64, u64);
+    type Output = f64;
+
+    fn start(&self) -> Self::State {
+        (0.0, 0)
+    }
+    fn add(&self, state: &mut Self::State, value: &V, _: Time) {
+        self.merge(state, (self.0(value), 1));
+    }
+    fn merge(&self, state: &mut Self::State, (sum, count): Self::State) {
+        *state = (state.0 + sum, state.1 + count);
+    }
+    fn finish(&self, (sum, count): &Self::State) -> f64 {
+        sum / *count as f64
+    }
+}
+
+impl<V, F: Fn(&V) -> f64 + Send + Sync + 'static> Retract<V> for Mean<F> {
+    fn remove(&self, state: &mut Self::State, value: &V) {
+        *state = (state.0 - self.0(value), state.1 - 1);
+    }
+}
+
+/// The `n` values with the highest rank, highest first. Of equal ones the earlier comes first.
+///
+/// After `regroup` it keeps all values of a group, since any of them may move up.
+pub fn top<V, N, F: Fn(&V) -> N>(n: usize, rank: F) -> Top<F> {
+    Top { n, rank }
+}
+
+/// See [`top`].
+pub struct Top<F> {
+    n: usize,
+    rank: F,
+}
+
+impl<F> Top<F> {
+    fn keep<V: Clone, N: PartialOrd>(&self, ranked: &mut Vec<V>, value: &V, most: usize)
+    where
+        F: Fn(&V) -> N,
+    {
+        let rank = (self.rank)(value);
+        let place =
+            ranked.partition_point(|kept| !beats(&rank, &(self.rank)(kept), Ordering::Greater));
+        if place < most {
+            ranked.insert(place, value.clone());
+            ranked.truncate(most);
+        }
+    }
+}
+
+impl<V, N, F> Aggregate<V> for Top<F>
+where
+    V: Value + Stored,
+    N: PartialOrd,
+    F: Fn(&V) -> N + Send + Sync + 'static,
+{
+    type State = Vec<V>;
+    type Output = Vec<V>;
+
+    fn start(&self) -> Vec<V> {
+        Vec::new()
+    }
+    fn add(&self, state: &mut Vec<V>, value: &V, _: Time) {
+        self.keep(state, value, self.n);
+    }
+    fn merge(&self, state: &mut Vec<V>, later: Vec<V>) {
+        later
+            .iter()
+            .for_each(|value| self.keep(state, value, self.n));
+    }
+    fn finish(&self, state: &Vec<V>) -> Vec<V> {
+        state.iter().take(self.n).cloned().collect()
+    }
+}
+
+impl<V, N, F> Retract<V> for Top<F>
+where
+    V: Value + Stored + PartialEq,
+    N: PartialOrd,
+    F: Fn(&V) -> N + Send + Sync + 'static,
+{
+    fn insert(&self, state: &mut Vec<V>, value: &V, _: Time) {
+        self.keep(state, value, usize::MAX);
+    }
+    fn remove(&self, state: &mut Vec<V>, value: &V) {
+        if let Some(place) = state.iter().position(|kept| kept == value) {
+            state.remove(place);
+        }
+    }
+}
+
+/// The exact number of different things in the values. The state holds each of them.
+pub fn distinct<V, T, F: Fn(&V) -> T>(thing: F) -> Distinct<F> {
+    Distinct(thing)
+}
+
+/// See [`distinct`].
+pub struct Distinct<F>(F);
+
+impl<V, T: Stored + Ord, F: Fn(&V) -> T + Send + Sync + 'static> Aggregate<V> for Distinct<F> {
+    type State = BTreeMap<T, u64>;
+    type Output = u64;
+
+    fn start(&self) -> Self::State {
+        BTreeMap::new()
+    }
+    fn add(&self, state: &mut Self::State, value: &V, _: Time) {
+        *state.entry(self.0(value)).or_default() += 1;
+    }
+    fn merge(&self, state: &mut Self::State, later: Self::State) {
+        for (thing, count) in later {
+            *state.entry(thing).or_default() += count;
+        }
+    }
+    fn finish(&self, state: &Self::State) -> u64 {
+        state.len() as u64
+    }
+}
+
+impl<V, T: Stored + Ord, F: Fn(&V) -> T + Send + Sync + 'static> Retract<V> for Distinct<F> {
+    fn remove(&self, state: &mut Self::State, value: &V) {
+        if let Some((thing, count @ 2..)) = state.remove_entry(&self.0(value)) {
+            state.insert(thing, count - 1);
+        }
+    }
+}
+
+/// The earliest values, up to `at_most` of them, in the order of their times.
+pub fn collect(at_most: usize) -> Collect {
+    Collect { at_most }
+}
+
+/// See [`collect`].
+pub struct Collect {
+    at_most: usize,
+}
+
+impl<V: Value + Stored> Aggregate<V> for Collect {
+    type State = Vec<(Time, V)>;
+    type Output = Vec<V>;
+
+    fn start(&self) -> Self::State {
+        Vec::new()
+    }
+    fn add(&self, state: &mut Self::State, value: &V, time: Time) {
+        let place = state.partition_point(|(kept, _)| *kept <= time);
+        if place < self.at_most {
+            state.insert(place, (time, value.clone()));
+            state.truncate(self.at_most);
+        }
+    }
+    fn merge(&self, state: &mut Self::State, later: Self::State) {
+        later
+            .iter()
+            .for_each(|(time, value)| self.add(state, value, *time));
+    }
+    fn finish(&self, state: &Self::State) -> Vec<V> {
+        state.iter().map(|(_, value)| value.clone()).collect()
+    }
+}
+
+macro_rules! tuple_aggregate {
+    ($($part:ident $index:tt),*) => {
+        impl<V, $($part: Aggregate<V>),*> Aggregate<V> for ($($part,)*) {
+            type State = ($($part::State,)*);
+            type Output = ($($part::Output,)*);
+
+            fn start(&self) -> Self::State {
+                ($(self.$index.start(),)*)
+            }
+            fn add(&self, state: &mut Self::State, value: &V, time: Time) {
+                $(self.$index.add(&mut state.$index, value, time);)*
+            }
+            fn merge(&self, state: &mut Self::State, later: Self::State) {
+                $(self.$index.merge(&mut state.$index, later.$index);)*
+            }
+            fn finish(&self, state: &Self::State) -> Self::Output {
+                ($(self.$index.finish(&state.$index),)*)
+            }
+        }
+
+        impl<V, $($part: Retract<V>),*> Retract<V> for ($($part,)*) {
+            fn insert(&self, state: &mut Self::State, value: &V, time: Time) {
+                $(self.$index.insert(&mut state.$index, value, time);)*
+            }
+            fn remove(&self, state: &mut Self::State, value: &V) {
+                $(self.$index.remove(&mut state.$index, value);)*
+            }
+        }
+    };
+}
+
+tuple_aggregate!(A 0, B 1);
+tuple_aggregate!(A 0, B 1, C 2);

@@ -1,0 +1,51 @@
+//! Small tables that each copy holds whole.
+
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use super::SharedGraph;
+use crate::error::catch_panic;
+use crate::state::HashMap;
+use crate::topology::ApplyRecord;
+use crate::{Key, Topic, Value};
+
+/// Reference data that each copy of an app holds whole in memory.
+///
+/// A copy reads the topic from its start to its end before it processes any event, and then follows
+/// it. Changes apply when they arrive, whatever their time. Since every copy reads every record,
+/// unreadable ones are logged instead of being sent to the dead topic.
+#[derive(Clone)]
+pub struct Everywhere<K, V> {
+    pub(super) graph: SharedGraph,
+    pub(super) rows: Rows<K, V>,
+}
+
+#[derive(Clone)]
+pub(super) struct Rows<K, V>(Arc<RwLock<HashMap<K, V>>>);
+
+impl<K, V> Rows<K, V> {
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, HashMap<K, V>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<K: Key, V: Value> Everywhere<K, V> {
+    pub(super) fn new(graph: &SharedGraph, topic: &Topic<K, V>) -> Self {
+        let rows = Rows(Arc::default());
+        let (settings, topic, shared) =
+            (topic.settings.clone(), topic.clone(), Arc::clone(&rows.0));
+        let apply: ApplyRecord = Arc::new(move |record| {
+            let (key, value) = catch_panic(|| topic.decode(record))??;
+            let mut rows = shared.write().unwrap_or_else(PoisonError::into_inner);
+            match value {
+                Some(value) => rows.insert(key, value),
+                None => rows.remove(&key),
+            };
+            Ok(())
+        });
+        graph.lock().everywhere.push((settings, apply));
+        Self {
+            graph: graph.clone(),
+            rows,
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Tables: the newest value of each key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Stream;
+use crate::steps::regroup::{self, Exchange};
+use crate::steps::{fold, sink, suppress, table_join, versioned};
+use crate::{Key, Retract, Stored, Topic, Value};
+
+/// The newest value of each key.
+///
+/// At each commit a table reports the newest value of each changed key, and not every value that
+/// the key had on the way.
+#[derive(Clone)]
+pub struct Table<K, V> {
+    pub(super) updates: Stream<K, Option<V>>,
+    /// All changes of a versioned table, and how long they are kept.
+    pub(super) versions: Option<(Stream<K, Option<V>>, Duration)>,
+    /// The node that keeps the rows of a `regroup`. It is named along with the aggregate.
+    rows: Option<usize>,
+}
+
+impl<K: Key, V: Value> Table<K, V> {
+    pub(super) fn new(updates: Stream<K, Option<V>>) -> Self {
+        Self {
+            updates,
+            versions: None,
+            rows: None,
+        }
+    }
+
+    /// Keeps the rows that pass a test. A change that fails it becomes a delete.
+    pub fn filter(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Self {
+        self.each("filter", move |key, value| {
+            keep(key, &value).then_some(value)
+        })
+    }
+
+    /// Replaces each value.
+    pub fn map<W: Value>(&self, map: impl Fn(&K, &V) -> W + Send + Sync + 'static) -> Table<K, W> {
+        self.each("map", move |key, value| Some(map(key, &value)))
+    }
+
+    fn each<W: Value>(
+        &self,
+        kind: &str,
+        call: impl Fn(&K, V) -> Option<W> + Send + Sync + 'static,
+    ) -> Table<K, W> {
+        let call = Arc::new(call);
+        let apply = |changes: &Stream<K, Option<V>>| {
+            let call = Arc::clone(&call);
+            changes.each(kind, move |event, row| {
+                Ok(Some(row.and_then(|row| call(&event.key, row))))
+            })
+        };
+        let versions = self
+            .versions
+            .as_ref()
+            .map(|(all, history)| (apply(all), *history));
+        Table {
+            versions,
+            ..Table::new(apply(&self.updates))
+        }
+    }
+
+    /// Puts each row into a group, with a value to aggregate there. When a row changes, its old
+    /// value leaves its old group, and its new value enters the new group.
+    pub fn regroup<J: Key, W: Value + Stored>(
+        &self,
+        group: impl Fn(&K, &V) -> (J, W) + Send + Sync + 'static,
+    ) -> Regrouped<J, W> {
+        let rows = self.each("regroup", move |key, row| {
+            Some(regroup::membership(group(key, &row)))
+        });
+        Regrouped(
+            self.updates
+                .add(regroup::node::<K, J, W>(rows.updates.movable(true))),
+        )
+    }
+
+    /// The changes as a stream. `None` is a delete.
+    pub fn changes(&self) -> Stream<K, Option<V>> {
+        self.updates
+            .add(suppress::until_commit::<K, V>(self.updates.edge()))
+    }
+
+    /// Writes the changes to a topic, as [`Stream::to`] does. A delete is a null value.
+    pub fn to(&self, topic: &Topic<K, V>) {
+        self.updates.add::<K, V>(sink::node(
+            self.changes().edge(),
+            topic,
+            Option::<V>::as_ref,
+        ));
+    }
+
+    /// Names the step that made this table. See [`Stream::named`].
+    pub fn named(&self, name: &str) -> Self {
+        self.updates.named(name);
+        if let Some(rows) = self.rows {
+            self.updates.graph.lock().nodes[rows].name = format!("{name}-rows");
+        }
+        self.clone()
+    }
+
+    /// Converts what the step that made this table has stored. See [`Stream::state_from`].
+    pub fn state_from<Old: Stored, New: Stored>(
+        &self,
+        convert: impl Fn(Old) -> New + Send + Sync + 'static,
+    ) -> Self {
+        self.updates.state_from(convert);
+        if let Some(rows) = self.rows {
+            let nodes = &mut self.updates.graph.lock().nodes;
+            nodes[rows].upgrades = nodes[self.updates.subject].upgrades.clone();
+        }
+        self.clone()
+    }
+}
+
+/// Steps that store the values.
+impl<K: Key, V: Value + Stored> Table<K, V> {
+    /// A table with the keys that both tables have. An unchanged result is not sent again.
+    pub fn join<R: Value + Stored, W: Value + PartialEq>(
+        &self,
+        right: &Table<K, R>,
+        combine: impl Fn(&V, &R) -> W + Send + Sync + 'static,
+    ) -> Table<K, W> {
+        self.outer_join(right, move |left, right| Some(combine(left?, right?)))
+    }
+
+    /// A table with the keys that either table has, except where `combine` returns `None`.
+    pub fn outer_join<R: Value + Stored, W: Value + PartialEq>(
+        &self,
+        right: &Table<K, R>,
+        combine: impl Fn(Option<&V>, Option<&R>) -> Option<W> + Send + Sync + 'static,
+    ) -> Table<K, W> {
+        self.updates.graph.require_same(&right.updates.graph);
+        let (left, right) = (self.updates.movable(true), right.updates.movable(true));
+        Table::new(self.updates.add(table_join::node::<K, V, R, W>(
+            left,
+            right,
+            Arc::new(combine),
+        )))
+    }
+
+    /// Lets the change with the newest time win, instead of the last in the log.
+    ///
+    /// [`Stream::with_table`] then uses the value as of each event's time, once the watermark has
+    /// passed it. Changes and events more than `history` behind the watermark go to the late topic.
+    pub fn versioned(&self, history: Duration) -> Self {
+        let newest = self.updates.add(versioned::table::<K, V>(
+            self.updates.movable(true),
+            history,
+        ));
+        Self {
+            versions: Some((newest.output(versioned::VERSIONS), history)),
+            ..Self::new(newest)
+        }
+    }
+
+    /// Holds a key's change for `interval` by the clock, and then reports its newest value.
+    pub fn at_most_every(&self, interval: Duration) -> Self {
+        Self::new(self.updates.add(suppress::for_interval::<K, V>(
+            self.updates.movable(true),
+            interval,
+        )))
+    }
+}
+
+/// The rows of a table in new groups. See [`Table::regroup`].
+#[must_use]
+pub struct Regrouped<J, W>(Stream<J, Exchange<W>>);
+
+impl<J: Key, W: Value + Stored> Regrouped<J, W> {
+    /// An aggregate of each group. A group is deleted when its last row leaves.
+    pub fn aggregate<A: Retract<W>>(self, aggregate: A) -> Table<J, A::Output> {
+        let exchange = |aggregate: &A, state: &mut A::State, (old, new): &Exchange<W>, time| {
+            if let Some(old) = old {
+                aggregate.remove(state, old);
+            }
+            if let Some(new) = new {
+                aggregate.insert(state, new, time);
+            }
+            i64::from(new.is_some()) - i64::from(old.is_some())
+        };
+        let node = fold::node::<J, _, W, A>("regroup", self.0.movable(true), aggregate, exchange);
+        Table {
+            rows: Some(self.0.subject),
+            ..Table::new(self.0.add(node))
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Why an app ends.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+
+/// The error of a codec or a key.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why an app did not start or has ended. Nothing that was committed is lost.
+///
+/// A running app retries temporary failures itself, so each of these needs a change before another
+/// start. `Debug` prints the message, because that is what `main` shows.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The program describes something that cannot run.
+    #[error("the app cannot run: {0}")]
+    Invalid(String),
+
+    /// The program or its topics do not fit what the app has stored.
+    #[error(
+        "the app does not fit its stored state: {0}. To discard the state and begin again, run \
+         `highwater app reset`"
+    )]
+    Incompatible(String),
+
+    /// The brokers refused a request, or could not be reached at the start.
+    #[error(transparent)]
+    Client(#[from] highwater_client::Error),
+
+    /// A record could not be processed, and the app is set to stop at such records.
+    #[error(
+        "the record at offset {offset} of {topic}/{partition} cannot be processed: {cause}. \
+         Correct the program, or set such records aside with `OnUnreadable::Dead`"
+    )]
+    Poison {
+        /// The record's topic.
+        topic: String,
+        /// Its partition.
+        partition: u32,
+        /// Its offset.
+        offset: u64,
+        /// What failed.
+        cause: String,
+    },
+
+    /// So many records fail that the program is probably wrong.
+    #[error(
+        "more than half of the 1,000 records up to offset {offset} of {topic}/{partition} cannot \
+         be processed; the last: {cause}. Check the topic's codec and its key and value types"
+    )]
+    MostlyPoison {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The offset of the last failed record.
+        offset: u64,
+        /// Why that one failed.
+        cause: String,
+    },
+
+    /// A step failed in a way that skipping a record does not repair.
+    #[error("step `{step}` failed: {cause}. Correct the program and start it again")]
+    Step {
+        /// The step's name.
+        step: String,
+        /// What failed.
+        cause: String,
+    },
+
+    /// Records were deleted before the app read them.
+    #[error(
+        "{missing} records of {topic}/{partition} were deleted before the app read them. To go on \
+         without them, run `highwater app reset --to earliest`"
+    )]
+    Gap {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The number of offsets that are gone.
+        missing: u64,
+    },
+
+    /// A batch of records is damaged.
+    #[error("{topic} holds a damaged batch: {source}. Check the topic with `highwater consume`")]
+    BadBatch {
+        /// The topic.
+        topic: String,
+        /// What is wrong, and where.
+        source: Box<highwater_proto::batch::BadBatch>,
+    },
+
+    /// The state folder cannot be used.
+    #[error("the state folder {} cannot be used: {problem}", folder.display())]
+    Store {
+        /// The folder.
+        folder: PathBuf,
+        /// What failed, and what to do.
+        problem: String,
+        /// Whether its content is damaged. The app then rebuilds it once from the state log.
+        is_damaged: bool,
+    },
+}
+
+impl Error {
+    pub(crate) fn step(step: &str, cause: impl ToString) -> Self {
+        Self::Step {
+            step: step.to_owned(),
+            cause: cause.to_string(),
+        }
+    }
+
+    pub(crate) fn bad_batch(topic: &str, source: highwater_proto::batch::BadBatch) -> Self {
+        Self::BadBatch {
+            topic: topic.to_owned(),
+            source: Box::new(source),
+        }
+    }
+}
+
+impl std::fmt::Debug for Error {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
+}
+
+/// Runs user code and turns a panic into its message. The caller discards what it may have changed.
+pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| describe(&*panic))
+}
+
+fn describe(panic: &(dyn Any + Send)) -> String {
+    let owned = panic.downcast_ref::<String>().map(String::as_str);
+    let message = owned.or_else(|| panic.downcast_ref::<&str>().copied());
+    format!("panicked: {}", message.unwrap_or("without a message"))
+}

@@ -1,0 +1,48 @@
+//! Stream processing on Highwater: count, join and watch for patterns, exactly once.
+//!
+//! A [`Topic`] says how records are read and written. An [`App`] is one program under one name; its
+//! running copies share the work. A [`Stream`] is events, and a [`Table`] is the newest value of
+//! each key.
+//!
+//! A [`TestDriver`] runs an app without a broker:
+//!
+//! ```
+//! use std::time::Duration;
+//! use highwater_streams::{App, Topic, Tumbling, Windowed, at};
+//!
+//! let views: Topic<String, String> = Topic::text("views");
+//! let counts: Topic<String, Windowed<u64>> = Topic::json("views-per-minute");
+//! let app = App::new("views");
+//! app.stream(&views).window(Tumbling::of(Duration::from_mins(1))).count().to(&counts);
+//!
+//! let test = app.test();
+//! test.input(&views).send("/home".into(), "ann".into(), at("10:00:10"));
+//! test.input(&views).send("/home".into(), "bob".into(), at("10:00:50"));
+//! test.advance_clock(Duration::from_mins(1));
+//! assert_eq!(test.output(&counts).take()[0].1.value, 2);
+//! ```
+
+pub mod aggregate;
+mod dsl;
+mod error;
+mod late;
+mod state;
+mod steps;
+mod task;
+mod testing;
+mod time;
+mod topic;
+mod topology;
+
+pub use aggregate::{Aggregate, Retract};
+pub use dsl::{App, Everywhere, Found, Join, OnUnreadable, Regrouped, Stream, Table, Windowing};
+pub use error::{BoxError, Error};
+pub use late::{Late, LateReason};
+pub use state::Stored;
+pub use steps::join::Within;
+pub use steps::pattern::{Match, Pattern};
+pub use steps::process::{Context, Process};
+pub use steps::window::{Session, Sliding, Tumbling, Windowed, Windows};
+pub use testing::{SetAside, TestDriver, TestInput, TestOutput, at};
+pub use time::Time;
+pub use topic::{Codec, Key, Start, Topic, Value};

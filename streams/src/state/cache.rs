@@ -1,0 +1,242 @@
+//! A typed write-back cache over a task's store.
+//!
+//! An entry is the step's own bookkeeping `M` and a user's value `V`. Its record in the state log:
+//!
+//! ```text
+//! key:   step name | '/' | store number, one digit | '/' and the key's bytes, unless it is null
+//! value: M in postcard | V as `Format` writes it
+//! ```
+
+use super::{Format, HashMap, Store, Stored};
+use crate::error::{Error, Result, catch_panic};
+use crate::task::{Setup, StateLog};
+use crate::{BoxError, Key};
+
+/// What a task does with the caches of its steps.
+pub(crate) trait Persist {
+    fn format(&self) -> u32;
+    /// Writes the changed entries to the state log.
+    fn flush(&mut self, log: &mut StateLog) -> Result<()>;
+    /// The store has applied everything that was flushed. With `evict`, unchanged entries that were
+    /// not used since the last eviction are dropped.
+    fn committed(&mut self, evict: bool);
+    /// An estimate of the memory in use.
+    fn bytes(&self) -> usize;
+    /// An estimate of what the next flush writes.
+    fn changed_bytes(&self) -> usize;
+}
+
+struct Slot<E> {
+    entry: Option<E>,
+    /// The size of its record in the state log, or 0 if it has none.
+    stored_bytes: usize,
+    is_changed: bool,
+    is_used: bool,
+}
+
+/// Invariant: a key whose entry differs from the store's has a slot, also if it was deleted.
+pub(crate) struct Cache<K, M, V> {
+    step: String,
+    prefix: Vec<u8>,
+    format: Format<V>,
+    slots: HashMap<K, Slot<(M, V)>>,
+    changed: Vec<K>,
+    /// Keys whose deletion is being committed.
+    deleted: Vec<K>,
+    /// Every entry has a slot, so a miss needs no read.
+    is_complete: bool,
+    stored_bytes: usize,
+}
+
+impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
+    /// `number` tells the caches of one step apart.
+    pub(crate) fn new(setup: &Setup<'_>, number: u8) -> Self {
+        let prefix = format!("{}/{number}", setup.name).into_bytes();
+        Self {
+            step: setup.name.to_owned(),
+            is_complete: !setup.store.may_have_prefix(&prefix),
+            prefix,
+            format: Format::new(setup.upgrades),
+            slots: HashMap::default(),
+            changed: Vec::new(),
+            deleted: Vec::new(),
+            stored_bytes: 0,
+        }
+    }
+
+    /// Visits the keys and bookkeeping of all committed entries, in any order.
+    pub(crate) fn scan(&self, store: &Store, mut visit: impl FnMut(K, M)) -> Result<()> {
+        store.scan(&self.prefix, &mut |key, value| {
+            let key = K::read(key.get(self.prefix.len() + 1..));
+            let key = key.map_err(|error| self.unreadable(error))?;
+            visit(
+                key,
+                postcard::from_bytes(value).map_err(|error| self.unreadable(error))?,
+            );
+            Ok(())
+        })
+    }
+
+    pub(crate) fn get(&mut self, store: &Store, key: &K) -> Result<Option<&(M, V)>> {
+        if !self.is_complete && !self.slots.contains_key(key) {
+            let slot = self.load(store, key)?;
+            self.slots.insert(key.clone(), slot);
+        }
+        Ok(self.slots.get_mut(key).and_then(|slot| {
+            slot.is_used = true;
+            slot.entry.as_ref()
+        }))
+    }
+
+    /// Changes, creates or deletes an entry.
+    pub(crate) fn update<T>(
+        &mut self,
+        store: &Store,
+        key: &K,
+        change: impl FnOnce(&mut Option<(M, V)>) -> T,
+    ) -> Result<T> {
+        let slot = match self.slots.get_mut(key) {
+            Some(slot) => slot,
+            None => {
+                let slot = self.load(store, key)?;
+                self.slots.entry(key.clone()).or_insert(slot)
+            }
+        };
+        if !slot.is_changed {
+            (slot.is_changed, slot.is_used) = (true, true);
+            self.changed.push(key.clone());
+        }
+        Ok(change(&mut slot.entry))
+    }
+
+    /// Sets or deletes an entry, and returns the old one.
+    pub(crate) fn replace(
+        &mut self,
+        store: &Store,
+        key: &K,
+        new: Option<(M, V)>,
+    ) -> Result<Option<(M, V)>> {
+        self.update(store, key, |entry| std::mem::replace(entry, new))
+    }
+
+    /// The keys that were updated since the last flush, in the order of their first update.
+    pub(crate) fn changed(&self) -> impl Iterator<Item = (&K, Option<&(M, V)>)> {
+        self.changed
+            .iter()
+            .map(|key| (key, self.slots[key].entry.as_ref()))
+    }
+
+    fn load(&mut self, store: &Store, key: &K) -> Result<Slot<(M, V)>> {
+        let mut slot = Slot {
+            entry: None,
+            stored_bytes: 0,
+            is_changed: false,
+            is_used: true,
+        };
+        if self.is_complete {
+            return Ok(slot);
+        }
+        let mut stored_key = Vec::with_capacity(64);
+        write_key(&self.prefix, key, &mut stored_key);
+        if let Some(bytes) = store.get(&stored_key)? {
+            // A panic of `state_from` is not the fault of the record that is being processed.
+            let entry =
+                catch_panic(|| self.decode(&bytes)).unwrap_or_else(|panic| Err(panic.into()));
+            slot.entry = Some(entry.map_err(|error| self.unreadable(error))?);
+            slot.stored_bytes = stored_key.len() + bytes.len();
+            self.stored_bytes += slot.stored_bytes;
+        }
+        Ok(slot)
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Result<(M, V), BoxError> {
+        let (meta, value) = postcard::take_from_bytes(bytes)?;
+        Ok((meta, self.format.read(value)?))
+    }
+
+    fn unreadable(&self, error: impl std::fmt::Display) -> Error {
+        Error::Incompatible(format!(
+            "an entry of step `{}` cannot be read: {error}",
+            self.step
+        ))
+    }
+
+    fn write_changes(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
+        let (mut stored_key, mut bytes) = (Vec::new(), Vec::new());
+        for key in self.changed.drain(..) {
+            let slot = self
+                .slots
+                .get_mut(&key)
+                .expect("changed slots are not evicted");
+            slot.is_changed = false;
+            let old_bytes = std::mem::take(&mut slot.stored_bytes);
+            self.stored_bytes -= old_bytes;
+            if slot.entry.is_none() && old_bytes == 0 {
+                self.slots.remove(&key);
+                continue;
+            }
+            write_key(&self.prefix, &key, &mut stored_key);
+            let Some((meta, value)) = &slot.entry else {
+                log.write(&stored_key, None)?;
+                self.deleted.push(key);
+                continue;
+            };
+            bytes.clear();
+            postcard::to_io(meta, &mut bytes)?;
+            self.format.write(value, &mut bytes)?;
+            log.write(&stored_key, Some(&bytes))?;
+            slot.stored_bytes = stored_key.len() + bytes.len();
+            self.stored_bytes += slot.stored_bytes;
+        }
+        Ok(())
+    }
+}
+
+fn write_key(prefix: &[u8], key: &impl Key, out: &mut Vec<u8>) {
+    out.clear();
+    out.extend_from_slice(prefix);
+    out.push(b'/');
+    if !key.write(out) {
+        out.pop();
+    }
+}
+
+impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
+    fn format(&self) -> u32 {
+        self.format.id
+    }
+
+    fn flush(&mut self, log: &mut StateLog) -> Result<()> {
+        let written = self.write_changes(log);
+        written.map_err(|error| {
+            Error::step(
+                &self.step,
+                format!("the state of a key cannot be stored: {error}"),
+            )
+        })
+    }
+
+    fn committed(&mut self, evict: bool) {
+        for key in self.deleted.drain(..) {
+            if self.slots.get(&key).is_some_and(|slot| !slot.is_changed) {
+                self.slots.remove(&key);
+            }
+        }
+        if evict {
+            let before = self.slots.len();
+            self.slots
+                .retain(|_, slot| std::mem::take(&mut slot.is_used) || slot.is_changed);
+            self.is_complete &= self.slots.len() == before;
+            self.stored_bytes = self.slots.values().map(|slot| slot.stored_bytes).sum();
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        // A hash table is about half full.
+        self.stored_bytes + 2 * self.slots.len() * size_of::<(K, Slot<(M, V)>)>()
+    }
+
+    fn changed_bytes(&self) -> usize {
+        self.bytes() / self.slots.len().max(1) * self.changed.len()
+    }
+}

@@ -1,0 +1,166 @@
+//! The bytes of a user's value in state logs and moved topics.
+//!
+//! ```text
+//! format id: u32, big-endian | the value in postcard, or in JSON if postcard cannot read it back
+//! ```
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::shape;
+use crate::BoxError;
+
+/// What an app can keep as state or move between partitions. Implemented for every type with these
+/// bounds, so deriving `Serialize` and `Deserialize` is enough.
+pub trait Stored: Serialize + DeserializeOwned + Send + 'static {}
+
+impl<T: Serialize + DeserializeOwned + Send + 'static> Stored for T {}
+
+pub(crate) struct Format<T> {
+    /// A hash of the type's shape and encoding.
+    pub(crate) id: u32,
+    is_postcard: bool,
+    upgrades: Vec<Upgrade>,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T: Stored> Format<T> {
+    pub(crate) fn new(upgrades: &[Upgrade]) -> Self {
+        let (shape, is_postcard) = shape::trace::<T>();
+        let id = crc32c::crc32c_append(u32::from(is_postcard), shape.as_bytes());
+        let upgrades = upgrades.iter().filter(|upgrade| upgrade.to == id);
+        Self {
+            id,
+            is_postcard,
+            upgrades: upgrades.cloned().collect(),
+            value: PhantomData,
+        }
+    }
+
+    pub(crate) fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        out.extend_from_slice(&self.id.to_be_bytes());
+        if self.is_postcard {
+            postcard::to_io(value, out)?;
+        } else {
+            serde_json::to_writer(out, value)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn read(&self, bytes: &[u8]) -> Result<T, BoxError> {
+        let (id, value) = bytes.split_first_chunk().ok_or("the value is cut off")?;
+        let id = u32::from_be_bytes(*id);
+        if id != self.id {
+            let upgrade = self.upgrades.iter().find(|upgrade| upgrade.from == id);
+            let upgrade =
+                upgrade.ok_or("it was written as another type, which `state_from` can convert")?;
+            self.read(&(upgrade.convert)(bytes)?)
+        } else if self.is_postcard {
+            Ok(postcard::from_bytes(value)?)
+        } else {
+            Ok(serde_json::from_slice(value)?)
+        }
+    }
+}
+
+type Convert = dyn Fn(&[u8]) -> Result<Vec<u8>, BoxError> + Send + Sync;
+
+/// Converts stored values from one format to another when they are read.
+#[derive(Clone)]
+pub(crate) struct Upgrade {
+    pub(crate) from: u32,
+    pub(crate) to: u32,
+    convert: Arc<Convert>,
+}
+
+impl Upgrade {
+    /// The upgrades for a value, and for the containers that steps keep such values in.
+    pub(crate) fn all<Old: Stored, New: Stored>(
+        convert: impl Fn(Old) -> New + Send + Sync + 'static,
+    ) -> [Self; 4] {
+        let convert = Arc::new(convert);
+        [
+            Self::new(&convert, |f, old: Old| f(old)),
+            Self::new(&convert, |f, old: Option<Old>| old.map(f)),
+            Self::new(&convert, |f, old: Vec<Old>| {
+                Vec::from_iter(old.into_iter().map(f))
+            }),
+            Self::new(&convert, |f, old: Vec<Option<Old>>| {
+                Vec::from_iter(old.into_iter().map(|old| old.map(f)))
+            }),
+        ]
+    }
+
+    fn new<F: Send + Sync + 'static, Old: Stored, New: Stored>(
+        function: &Arc<F>,
+        apply: fn(&F, Old) -> New,
+    ) -> Self {
+        let (old, new) = (Format::<Old>::new(&[]), Format::<New>::new(&[]));
+        let function = Arc::clone(function);
+        Self {
+            from: old.id,
+            to: new.id,
+            convert: Arc::new(move |bytes| {
+                let mut out = Vec::new();
+                new.write(&apply(&function, old.read(bytes)?), &mut out)?;
+                Ok(out)
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    fn format<T: Stored>() -> Format<T> {
+        Format::new(&[])
+    }
+
+    #[derive(Serialize, Deserialize)]
+    enum Tree<T> {
+        Empty,
+        Leaf(Result<u8, T>),
+        Branch(Vec<Tree<T>>),
+    }
+
+    #[test]
+    fn the_id_follows_the_shape_and_not_the_name() {
+        #[derive(Serialize, Deserialize)]
+        struct Cents(u64);
+        assert_eq!(format::<Cents>().id, format::<u64>().id);
+        assert_ne!(format::<Tree<i64>>().id, format::<Tree<u64>>().id);
+        assert!(format::<Tree<u64>>().is_postcard);
+    }
+
+    #[test]
+    fn types_that_postcard_cannot_read_back_are_stored_as_json() {
+        #[derive(Serialize, Deserialize)]
+        struct Sparse {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            note: Option<String>,
+        }
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "type")]
+        enum Tagged {
+            Bid { price: u64 },
+        }
+        assert!(!format::<Vec<Sparse>>().is_postcard);
+        assert!(!format::<Tagged>().is_postcard);
+        assert!(!format::<Tree<serde_json::Value>>().is_postcard);
+    }
+
+    #[test]
+    fn the_bytes_are_stable() {
+        let mut bytes = Vec::new();
+        format()
+            .write(&Tree::Leaf(Err(Some(300_u64))), &mut bytes)
+            .unwrap();
+        assert_eq!(bytes, [156, 88, 159, 6, 1, 1, 1, 172, 2]);
+    }
+}

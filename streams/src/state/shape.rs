@@ -1,0 +1,269 @@
+//! Finds the serialized shape of a type by deserializing sample values of it.
+//!
+//! The shape has the names of fields and variants and the primitive types, but no type names, so
+//! renaming a type keeps it. Its hash is stored with every value: a change to this file's output
+//! makes all stored state unreadable.
+
+use serde::de::value::{Error, U32Deserializer};
+use serde::de::{self, DeserializeSeed, Deserializer, Error as _, Visitor};
+
+use super::Stored;
+
+/// Options and collections are filled down to this depth, which ends recursive types.
+const MAX_FILLED: u32 = 5;
+/// Ends recursion through enums.
+const MAX_ENUM_DEPTH: u32 = 16;
+
+/// The shape of `T`, and whether postcard reads back all samples of it.
+pub(super) fn trace<T: Stored>() -> (String, bool) {
+    let mut tracer = Tracer {
+        rounds: 1,
+        ..Tracer::default()
+    };
+    let mut fits_postcard = true;
+    while tracer.round < tracer.rounds {
+        for filled in 0..=MAX_FILLED {
+            (tracer.filled, tracer.enum_depth, tracer.choice) = (filled, 0, tracer.round);
+            fits_postcard &= T::deserialize(&mut tracer).is_ok_and(|sample| round_trips(&sample));
+        }
+        tracer.round += 1;
+    }
+    (tracer.shape, fits_postcard)
+}
+
+fn round_trips<T: Stored>(sample: &T) -> bool {
+    postcard::to_stdvec(sample).is_ok_and(|bytes| {
+        postcard::take_from_bytes::<T>(&bytes).is_ok_and(|(_, rest)| rest.is_empty())
+    })
+}
+
+#[derive(Default)]
+struct Tracer {
+    shape: String,
+    /// How many more levels of options and collections get an element.
+    filled: u32,
+    enum_depth: u32,
+    round: u32,
+    /// Enough rounds to visit each variant of each enum seen so far.
+    rounds: u32,
+    /// The digits of `round` that the enclosing enums have not used to choose their variants.
+    choice: u32,
+    /// The product of the enclosing enums' numbers of variants, less one.
+    combinations: u32,
+}
+
+impl Tracer {
+    const MAX_ROUNDS: u32 = 256;
+
+    fn nested<T>(&mut self, label: &str, left: usize, visit: impl FnOnce(Items<'_>) -> T) -> T {
+        self.shape.extend([label, "("]);
+        let value = visit(Items { tracer: self, left });
+        self.shape.push(')');
+        value
+    }
+
+    fn collection<T>(&mut self, label: &str, visit: impl FnOnce(Items<'_>) -> T) -> T {
+        let filled = self.filled;
+        self.filled = filled.saturating_sub(1);
+        let value = self.nested(label, usize::from(filled > 0), visit);
+        self.filled = filled;
+        value
+    }
+}
+
+macro_rules! primitives {
+    ($($method:ident $label:literal $visit:ident($($sample:expr)?);)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            self.shape.push_str(concat!($label, ";"));
+            visitor.$visit($($sample)?)
+        }
+    )*};
+}
+
+type Names = &'static [&'static str];
+
+impl<'de> Deserializer<'de> for &mut Tracer {
+    type Error = Error;
+
+    primitives! {
+        deserialize_bool "bool" visit_bool(false);
+        deserialize_i8 "i8" visit_i8(0);
+        deserialize_i16 "i16" visit_i16(0);
+        deserialize_i32 "i32" visit_i32(0);
+        deserialize_i64 "i64" visit_i64(0);
+        deserialize_i128 "i128" visit_i128(0);
+        deserialize_u8 "u8" visit_u8(0);
+        deserialize_u16 "u16" visit_u16(0);
+        deserialize_u32 "u32" visit_u32(0);
+        deserialize_u64 "u64" visit_u64(0);
+        deserialize_u128 "u128" visit_u128(0);
+        deserialize_f32 "f32" visit_f32(0.0);
+        deserialize_f64 "f64" visit_f64(0.0);
+        deserialize_char "char" visit_char('a');
+        deserialize_str "str" visit_str("");
+        deserialize_string "str" visit_str("");
+        deserialize_bytes "bytes" visit_bytes(&[0; 16]);
+        deserialize_byte_buf "bytes" visit_bytes(&[0; 16]);
+        deserialize_unit "unit" visit_unit();
+        deserialize_any "any" visit_unit();
+        deserialize_identifier "any" visit_unit();
+        deserialize_ignored_any "any" visit_unit();
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.collection("option", |items| match items.left {
+            0 => visitor.visit_none(),
+            _ => visitor.visit_some(items.tracer),
+        })
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.collection("seq", |items| visitor.visit_seq(items))
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.collection("map", |items| visitor.visit_map(items))
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        self.nested("", len, |items| visitor.visit_seq(items))
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_unit(visitor)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_tuple(len, visitor)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        fields: Names,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.nested(&fields.join(","), fields.len(), |items| {
+            visitor.visit_seq(items)
+        })
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        variants: Names,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        let count = u32::try_from(variants.len()).map_err(Error::custom)?;
+        if count == 0 || self.enum_depth == MAX_ENUM_DEPTH {
+            return Err(Error::custom("the enum has no finite sample"));
+        }
+        self.shape.push_str(&variants.join("|"));
+        let outer = (self.choice, self.combinations, self.enum_depth);
+        let combinations = ((self.combinations + 1) * count).min(Tracer::MAX_ROUNDS);
+        let index = self.choice % count;
+        self.rounds = self.rounds.max(combinations);
+        self.choice /= count;
+        self.combinations = combinations - 1;
+        self.enum_depth += 1;
+        let value = visitor.visit_enum(Variant {
+            tracer: self,
+            index,
+        });
+        (self.choice, self.combinations, self.enum_depth) = outer;
+        value
+    }
+}
+
+struct Items<'a> {
+    tracer: &'a mut Tracer,
+    left: usize,
+}
+
+impl<'de> de::SeqAccess<'de> for Items<'_> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        self.left -= 1;
+        seed.deserialize(&mut *self.tracer).map(Some)
+    }
+}
+
+impl<'de> de::MapAccess<'de> for Items<'_> {
+    type Error = Error;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        de::SeqAccess::next_element_seed(self, seed)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        seed.deserialize(&mut *self.tracer)
+    }
+}
+
+struct Variant<'a> {
+    tracer: &'a mut Tracer,
+    index: u32,
+}
+
+impl<'de> de::EnumAccess<'de> for Variant<'_> {
+    type Error = Error;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
+        Ok((
+            seed.deserialize(U32Deserializer::<Error>::new(self.index))?,
+            self,
+        ))
+    }
+}
+
+impl<'de> de::VariantAccess<'de> for Variant<'_> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
+        seed.deserialize(self.tracer)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        self.tracer.deserialize_tuple(len, visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Error> {
+        self.tracer.deserialize_struct("", fields, visitor)
+    }
+}

@@ -1,0 +1,153 @@
+//! Both ends of a moved topic, which takes events to the partitions of their keys.
+//!
+//! A record has the event's key. Its value is an `Envelope` in postcard, followed for an event by
+//! the value as `Format` writes it.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use highwater_client::partition_of_key;
+use highwater_proto::batch::Record;
+use serde::{Deserialize, Serialize};
+
+use super::source::source;
+use crate::error::{Error, Result};
+use crate::state::Format;
+use crate::task::{Decoded, Occasion, Pass, Step, TopicWriter};
+use crate::time::Mark;
+use crate::topic::key_bytes;
+use crate::topology::Mover;
+use crate::{BoxError, Key, Stored, Time, Value};
+
+#[derive(Serialize, Deserialize)]
+enum Envelope {
+    Event(Time),
+    Mark { sender: u16, mark: Mark },
+}
+
+pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
+    Mover {
+        sink: Arc::new(|_| {
+            Ok(Box::new(Sender::<K, V> {
+                format: Format::new(&[]),
+                sent: Vec::new(),
+                watermark: Time::MIN,
+                key: PhantomData,
+            }))
+        }),
+        source: Arc::new(|setup| {
+            let format = Format::<V>::new(setup.upgrades);
+            source::<K, V>(move |record, head| {
+                decode(&format, record, head).map_err(|error| {
+                    Error::Incompatible(format!("an event in a moved topic is unreadable: {error}"))
+                })
+            })
+        }),
+        format: Format::<V>::new(&[]).id,
+        is_table,
+    }
+}
+
+fn decode<K: Key, V: Stored>(
+    format: &Format<V>,
+    record: &Record,
+    head: &mut Option<(K, V)>,
+) -> Result<Decoded, BoxError> {
+    let Ok((envelope, value)) = postcard::take_from_bytes(record.value.as_deref().unwrap_or(&[]))
+    else {
+        return Ok(Decoded::Unreadable(
+            "the app did not write this record".to_owned(),
+        ));
+    };
+    match envelope {
+        Envelope::Mark { sender, mark } => Ok(Decoded::Mark { sender, mark }),
+        Envelope::Event(time) => {
+            *head = Some((K::read(record.key.as_deref())?, format.read(value)?));
+            Ok(Decoded::Event(time))
+        }
+    }
+}
+
+struct Sender<K, V> {
+    format: Format<V>,
+    /// What each partition was told last by this instance of the task.
+    sent: Vec<Option<Mark>>,
+    /// The last watermark before the end of time, which is never passed on.
+    watermark: Time,
+    key: PhantomData<K>,
+}
+
+fn write_mark(
+    writer: &mut TopicWriter,
+    sender: u32,
+    partition: u32,
+    mark: Mark,
+    now: Time,
+) -> Result<(), BoxError> {
+    let value = postcard::to_stdvec(&Envelope::Mark {
+        sender: sender.try_into()?,
+        mark,
+    })?;
+    writer.write(partition, now, None, Some(&value))
+}
+
+impl<K: Key, V: Value + Stored> Sender<K, V> {
+    fn send_events(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let (now, sender, time_matters) =
+            (pass.now.wall, pass.partition(), pass.step().time_matters);
+        let mark = Mark {
+            watermark: self.watermark,
+            is_idle: false,
+        };
+        let (mut key, mut value) = (Vec::new(), Vec::new());
+        let events = pass.take::<K, V>(0);
+        pass.write_each(&events, |writer, partitions, event| {
+            let key = key_bytes(&event.key, &mut key);
+            let partition = key.map_or(0, |key| partition_of_key(key, partitions));
+            // The receiver must know that this task is active, and whether the event may be late.
+            let sent = &mut self.sent[partition as usize];
+            let is_news =
+                |sent: Mark| sent.is_idle || (event.time < mark.watermark && sent != mark);
+            if time_matters && sent.is_none_or(is_news) {
+                write_mark(writer, sender, partition, mark, now)?;
+                *sent = Some(mark);
+            }
+            value.clear();
+            postcard::to_io(&Envelope::Event(event.time), &mut value)?;
+            self.format.write(&event.value, &mut value)?;
+            writer.write(partition, now, key, Some(&value))
+        })
+    }
+
+    fn announce(&mut self, pass: &mut Pass<'_>) -> Result<(), BoxError> {
+        let mark = Mark {
+            watermark: self.watermark,
+            is_idle: pass.is_idle,
+        };
+        let (now, sender) = (pass.now.wall, pass.partition());
+        for (partition, sent) in (0..).zip(&mut self.sent) {
+            if sent.replace(mark) != Some(mark) {
+                write_mark(pass.target().0, sender, partition, mark, now)?;
+                pass.count_mark();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        if self.sent.is_empty() {
+            self.sent = vec![None; pass.target().1 as usize];
+        }
+        self.send_events(pass)?;
+        if pass.watermark != Time::MAX {
+            self.watermark = pass.watermark;
+        }
+        if pass.step().time_matters && pass.occasion == (Occasion::Commit { announce: true }) {
+            self.announce(pass)
+                .map_err(|error| Error::step("move", error))?;
+        }
+        Ok(())
+    }
+}

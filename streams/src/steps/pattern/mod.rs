@@ -1,0 +1,136 @@
+//! Finds sequences of events.
+
+mod definition;
+mod search;
+
+use std::sync::Arc;
+
+pub use self::definition::{Match, Pattern};
+use self::search::{Attempt, Search};
+use super::reorder::Reorder;
+use super::{LATE, RESULTS};
+use crate::error::{Result, catch_panic};
+use crate::state::{Cache, Persist};
+use crate::task::{Event, Pass, Step};
+use crate::time::Timers;
+use crate::topology::{Edge, Node};
+use crate::{Key, LateReason, Stored, Time, Value};
+
+pub(crate) const TIMED_OUT: usize = 2;
+
+pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, pattern: Pattern<V>) -> Node {
+    let (definition, pattern) = (pattern.describe(), Arc::new(pattern));
+    let node = Node::step("find", vec![input], move |setup| {
+        let mut step = Finder::<K, V> {
+            pattern: Arc::clone(&pattern),
+            waiting: Reorder::open(setup, 0)?,
+            searches: Cache::new(setup, 1),
+            deadlines: Timers::new(),
+        };
+        if let Some(span) = pattern.within {
+            step.searches.scan(setup.store, |key, attempts| {
+                for Attempt { start, .. } in attempts {
+                    step.deadlines.add(start + span, (key.clone(), start));
+                }
+            })?;
+        }
+        Ok(step)
+    });
+    Node {
+        definition,
+        ..node.timed()
+    }
+}
+
+struct Finder<K, V> {
+    pattern: Arc<Pattern<V>>,
+    waiting: Reorder<K, V>,
+    searches: Cache<K, Vec<Attempt>, Vec<V>>,
+    /// With the start of the attempt, which may have ended since.
+    deadlines: Timers<(K, Time)>,
+}
+
+impl<K: Key, V: Value + Stored> Finder<K, V> {
+    fn look_at(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<()> {
+        let (attempts, events) = match self.searches.get(pass.store, &event.key)? {
+            Some((attempts, events)) => (&attempts[..], &events[..]),
+            None => (&[][..], &[][..]),
+        };
+        let next = match catch_panic(|| {
+            self.pattern
+                .advance(attempts, events, &event.value, event.time)
+        }) {
+            Ok(next) if next.is_empty() && attempts.is_empty() => return Ok(()),
+            Ok(next) => next,
+            Err(cause) => {
+                let json = serde_json::to_vec(&event.value).ok();
+                return pass.dead(&event, json.as_deref(), &cause);
+            }
+        };
+        let Event {
+            key, value, time, ..
+        } = event;
+        let has_begun = self.search(pass, &key, |search| search.accept(next, value, time))?;
+        if has_begun && let Some(span) = self.pattern.within {
+            self.deadlines.add(time + span, (key, time));
+        }
+        Ok(())
+    }
+
+    /// Changes the attempts of a key, and emits what ends.
+    fn search<T>(
+        &mut self,
+        pass: &mut Pass<'_>,
+        key: &K,
+        change: impl FnOnce(&mut Search<'_, V>) -> T,
+    ) -> Result<T> {
+        self.searches.update(pass.store, key, |entry| {
+            let (attempts, events) = entry.get_or_insert_default();
+            let mut search = Search {
+                pattern: &self.pattern,
+                attempts,
+                events,
+                matches: Vec::new(),
+                timed_out: Vec::new(),
+            };
+            let result = change(&mut search);
+            search.drop_unused_events();
+            let event = |found: Match<V>| Event::computed(key.clone(), (), found.end).with(found);
+            pass.put(RESULTS, search.matches.into_iter().map(event).collect());
+            pass.put(TIMED_OUT, search.timed_out.into_iter().map(event).collect());
+            entry.take_if(|(attempts, _)| attempts.is_empty());
+            result
+        })
+    }
+}
+
+impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        for event in pass.take::<K, V>(0) {
+            if event.time < pass.before {
+                pass.late(LATE, event, LateReason::PatternPassed)?;
+            } else {
+                self.waiting.push(pass.store, event)?;
+            }
+        }
+        // Events and deadlines take turns in the order of their times.
+        let watermark = pass.watermark;
+        loop {
+            let until = self
+                .deadlines
+                .next_due()
+                .map_or(watermark, |due| due.min(watermark));
+            if let Some(event) = self.waiting.pop(pass, until)? {
+                self.look_at(pass, event)?;
+            } else if let Some((end, _, (key, start))) = pass.fire(&mut self.deadlines, watermark) {
+                self.search(pass, &key, |search| search.expire(start, end))?;
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.waiting.events, &mut self.searches]
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads a topic as events.
+
+use std::sync::Arc;
+
+use highwater_proto::batch::Record;
+
+use crate::error::Result;
+use crate::task::{Decoded, Event, Events, Origin, Source};
+use crate::topology::{BuildSource, Node, Reading, Work};
+use crate::{Key, Time, Topic, Value};
+
+/// A source whose `decode` leaves the key and value of an event in its second argument.
+pub(super) fn source<K: Key, V: Value>(
+    decode: impl Fn(&Record, &mut Option<(K, V)>) -> Result<Decoded> + Send + 'static,
+) -> Box<dyn Source> {
+    Box::new(Decoder {
+        decode,
+        head: None,
+        chunk: Vec::new(),
+    })
+}
+
+struct Decoder<K, V, F> {
+    decode: F,
+    head: Option<(K, V)>,
+    chunk: Vec<Event<K, V>>,
+}
+
+impl<K: Key, V: Value, F> Source for Decoder<K, V, F>
+where
+    F: Fn(&Record, &mut Option<(K, V)>) -> Result<Decoded> + Send,
+{
+    fn decode(&mut self, record: &Record) -> Result<Decoded> {
+        (self.decode)(record, &mut self.head)
+    }
+
+    fn accept(&mut self, time: Time, origin: Origin) {
+        let (key, value) = self.head.take().expect("an event was decoded");
+        self.chunk.push(Event {
+            key,
+            value,
+            time,
+            origin,
+        });
+    }
+
+    fn take(&mut self) -> Option<Events> {
+        if self.chunk.is_empty() {
+            return None;
+        }
+        let next = Vec::with_capacity(self.chunk.len());
+        Some(Box::new(std::mem::replace(&mut self.chunk, next)))
+    }
+}
+
+pub(crate) fn stream<K: Key, V: Value>(topic: &Topic<K, V>) -> Node {
+    node(topic, false, |value| value)
+}
+
+pub(crate) fn table<K: Key, V: Value>(topic: &Topic<K, V>) -> Node {
+    node(topic, true, Some)
+}
+
+fn node<K: Key, V: Value, W: Value>(
+    topic: &Topic<K, V>,
+    is_table: bool,
+    accept: impl Fn(Option<V>) -> Option<W> + Value,
+) -> Node {
+    let (settings, topic) = (topic.settings.clone(), topic.clone());
+    let decode = move |record: &Record, head: &mut Option<(K, W)>| {
+        let (key, value) = match topic.decode(record) {
+            Ok(decoded) => decoded,
+            Err(cause) => return Ok(Decoded::Unreadable(cause)),
+        };
+        let time = match (&topic.event_time, &value) {
+            (Some(time), Some(value)) => time(value),
+            _ => Time::from_millis(record.timestamp_ms),
+        };
+        *head = accept(value).map(|value| (key, value));
+        Ok(match head {
+            Some(_) => Decoded::Event(time),
+            None => Decoded::Unreadable("the value is null, which only a table accepts".into()),
+        })
+    };
+    let source: BuildSource = Arc::new(move |_| source(decode.clone()));
+    let reading = Reading {
+        topic: settings,
+        source,
+        is_table,
+        moved_format: None,
+    };
+    Node {
+        scatters_keys: !K::DECIDES_PARTITION,
+        ..Node::new("read", Work::Read(reading), Vec::new())
+    }
+}

@@ -1,0 +1,101 @@
+//! Steps that keep nothing between chunks.
+
+use std::sync::Arc;
+
+use super::RESULTS;
+use crate::error::Result;
+use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::topology::{Edge, Node};
+use crate::{Key, Value};
+
+type Run = dyn Fn(&mut Pass<'_>) -> Result<()> + Send + Sync;
+
+impl Step for Arc<Run> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        self(pass)
+    }
+}
+
+pub(crate) fn node(
+    kind: &str,
+    inputs: Vec<Edge>,
+    run: impl Fn(&mut Pass<'_>) -> Result<()> + Send + Sync + 'static,
+) -> Node {
+    let run: Arc<Run> = Arc::new(run);
+    Node::step(kind, inputs, move |_| Ok(Arc::clone(&run)))
+}
+
+/// Turns each event into at most one. `call` is the user's part, and `finish` builds the event.
+pub(crate) fn each<K: Key, V: Value, T, J: Key, W: Value>(
+    pass: &mut Pass<'_>,
+    call: impl Fn(&Event<K, ()>, V) -> Result<Option<T>, String>,
+    finish: impl Fn(Event<K, ()>, T) -> Event<J, W>,
+) -> Result<()> {
+    let events = pass.take::<K, V>(0).into_iter().filter_map(|event| {
+        let (event, value) = event.split();
+        let result = pass.attempt(&event, || call(&event, value));
+        result
+            .map(|result| Some(finish(event, result??)))
+            .transpose()
+    });
+    // Collecting reuses the input's allocation where the sizes allow it.
+    let events = events.collect::<Result<_>>()?;
+    pass.put(RESULTS, events);
+    Ok(())
+}
+
+pub(crate) fn flat_map<K: Key, V: Value, I: IntoIterator<Item: Value>>(
+    pass: &mut Pass<'_>,
+    expand: impl Fn(V) -> I,
+) -> Result<()> {
+    let mut out = Vec::new();
+    for event in pass.take::<K, V>(0) {
+        let ((event, value), before) = (event.split(), out.len());
+        let expanded = pass.attempt(&event, || {
+            out.extend(
+                expand(value)
+                    .into_iter()
+                    .map(|item| event.clone().with(item)),
+            );
+            Ok(())
+        })?;
+        if expanded.is_none() {
+            out.truncate(before);
+        }
+    }
+    pass.put(RESULTS, out);
+    Ok(())
+}
+
+pub(crate) fn split<K: Key, V: Value>(
+    pass: &mut Pass<'_>,
+    count: usize,
+    choose: impl Fn(&V) -> usize,
+) -> Result<()> {
+    let mut branches = vec![Vec::new(); count];
+    for event in pass.take::<K, V>(0) {
+        let branch = pass.attempt(&event, || match choose(&event.value) {
+            branch if branch < count => Ok(branch),
+            branch => Err(format!(
+                "the function chose branch {branch}, and there are {count}"
+            )),
+        })?;
+        if let Some(branch) = branch {
+            branches[branch].push(event);
+        }
+    }
+    for (output, events) in branches.into_iter().enumerate() {
+        pass.put(output, events);
+    }
+    Ok(())
+}
+
+pub(crate) fn merge<K: Key, V: Value>(pass: &mut Pass<'_>) -> Result<()> {
+    let both = interleave::<K, V, V>(pass.take(0), pass.take(1));
+    pass.put(
+        RESULTS,
+        both.map(|(Side::Left(event) | Side::Right(event))| event)
+            .collect(),
+    );
+    Ok(())
+}

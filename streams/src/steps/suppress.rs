@@ -1,0 +1,106 @@
+//! Passes on only the newest of a key's changes: once a commit, or once an interval.
+
+use std::time::Duration;
+
+use super::RESULTS;
+use crate::error::Result;
+use crate::state::{Cache, HashMap, Persist};
+use crate::task::{Event, Occasion, Origin, Pass, Step};
+use crate::time::Timers;
+use crate::topology::{Edge, Node};
+use crate::{Key, Stored, Time, Value};
+
+pub(crate) fn until_commit<K: Key, V: Value>(input: Edge) -> Node {
+    Node::step("changes", vec![input], |_| {
+        Ok(UntilCommit::<K, Option<V>> {
+            places: HashMap::default(),
+            held: Vec::new(),
+        })
+    })
+}
+
+struct UntilCommit<K, V> {
+    places: HashMap<K, usize>,
+    held: Vec<Event<K, V>>,
+}
+
+impl<K: Key, V: Value> Step for UntilCommit<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        for mut event in pass.take::<K, V>(0) {
+            event.origin = Origin::NONE;
+            if let Some(place) = self.places.get(&event.key) {
+                self.held[*place] = event;
+            } else {
+                self.places.insert(event.key.clone(), self.held.len());
+                self.held.push(event);
+            }
+        }
+        if pass.occasion != Occasion::Chunk {
+            self.places.clear();
+            pass.put(RESULTS, std::mem::take(&mut self.held));
+        } else if !self.held.is_empty() {
+            pass.hold();
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn for_interval<K: Key, V: Value + Stored>(input: Edge, interval: Duration) -> Node {
+    let node = Node::step("at_most_every", vec![input], move |setup| {
+        let mut step = ForInterval::<K, V> {
+            interval,
+            held: Cache::new(setup, 0),
+            timers: Timers::new(),
+        };
+        step.held.scan(setup.store, |key, (due, sequence, _)| {
+            step.timers.restore(due, sequence, key)
+        })?;
+        Ok(step)
+    });
+    node.keyed()
+}
+
+struct ForInterval<K, V> {
+    interval: Duration,
+    /// With the timer, which runs by the clock, and the time of the change.
+    held: Cache<K, (Time, u64, Time), Option<V>>,
+    timers: Timers<K>,
+}
+
+impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let due = pass.now.wall + self.interval;
+        for event in pass.take::<K, Option<V>>(0) {
+            self.held.update(pass.store, &event.key, |entry| {
+                let (due, sequence) = match entry {
+                    Some(((due, sequence, _), _)) => (*due, *sequence),
+                    None => (due, self.timers.add(due, event.key.clone())),
+                };
+                *entry = Some(((due, sequence, event.time), event.value));
+            })?;
+        }
+        let until = if pass.watermark == Time::MAX {
+            Time::MAX
+        } else {
+            pass.now.wall
+        };
+        // The watermark went on while the change was held, and must not make it late.
+        let earliest = if pass.before == Time::MAX {
+            Time::MIN
+        } else {
+            pass.before
+        };
+        let mut out = Vec::new();
+        while let Some((_, _, key)) = pass.fire(&mut self.timers, until) {
+            if let Some(((_, _, time), value)) = self.held.replace(pass.store, &key, None)? {
+                out.push(Event::computed(key, value, time.max(earliest)));
+            }
+        }
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.held]
+    }
+}

@@ -1,0 +1,79 @@
+//! Joins two tables by key.
+
+use std::sync::Arc;
+
+use super::RESULTS;
+use crate::error::{Result, catch_panic};
+use crate::state::{Cache, Persist};
+use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::topology::{Edge, Node};
+use crate::{Key, Stored, Value};
+
+type Combine<L, R, W> = Arc<dyn Fn(Option<&L>, Option<&R>) -> Option<W> + Send + Sync>;
+
+pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq>(
+    left: Edge,
+    right: Edge,
+    combine: Combine<L, R, W>,
+) -> Node {
+    let node = Node::step("table_join", vec![left, right], move |setup| {
+        Ok(TableJoin::<K, L, R, W> {
+            left: Cache::new(setup, 0),
+            right: Cache::new(setup, 1),
+            combine: Arc::clone(&combine),
+        })
+    });
+    node.keyed()
+}
+
+struct TableJoin<K, L, R, W> {
+    left: Cache<K, (), L>,
+    right: Cache<K, (), R>,
+    combine: Combine<L, R, W>,
+}
+
+impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
+    for TableJoin<K, L, R, W>
+{
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let Self {
+            left,
+            right,
+            combine,
+        } = self;
+        let mut out = Vec::new();
+        for side in interleave::<K, Option<L>, Option<R>>(pass.take(0), pass.take(1)) {
+            out.extend(match side {
+                Side::Left(change) => apply(pass, change, left, right, |l, r| combine(l, r))?,
+                Side::Right(change) => apply(pass, change, right, left, |r, l| combine(l, r))?,
+            });
+        }
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.left, &mut self.right]
+    }
+}
+
+/// Applies the change of one side, and returns the change of the result if there is one.
+fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
+    pass: &mut Pass<'_>,
+    change: Event<K, Option<A>>,
+    own: &mut Cache<K, (), A>,
+    other: &mut Cache<K, (), B>,
+    combine: impl Fn(Option<&A>, Option<&B>) -> Option<W>,
+) -> Result<Option<Event<K, Option<W>>>> {
+    let (event, row) = change.split();
+    let partner = other.get(pass.store, &event.key)?.map(|(_, row)| row);
+    let result =
+        |row: Option<&A>| (row.is_some() || partner.is_some()).then(|| combine(row, partner))?;
+    let Some(new) = pass.attempt(&event, || Ok(result(row.as_ref())))? else {
+        return Ok(None);
+    };
+    let old = own.replace(pass.store, &event.key, row.map(|row| ((), row)))?;
+    // A program that panics on the old row must still be able to replace it.
+    let is_same = catch_panic(|| result(old.as_ref().map(|(_, row)| row)) == new) == Ok(true);
+    Ok((!is_same).then(|| event.with(new)))
+}

@@ -1,0 +1,144 @@
+//! Tables that order their changes by event time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::lookup::Combine;
+use super::reorder::Reorder;
+use super::{LATE, RESULTS};
+use crate::error::Result;
+use crate::state::{Cache, Persist};
+use crate::task::{Event, Pass, Step};
+use crate::topology::{Edge, Node};
+use crate::{Key, LateReason, Stored, Time, Value};
+
+/// The output with all changes that are not late, including those older than the newest.
+pub(crate) const VERSIONS: usize = 2;
+
+pub(crate) fn table<K: Key, V: Value + Stored>(input: Edge, history: Duration) -> Node {
+    let node = Node::step("versioned", vec![input], move |setup| {
+        Ok(Newest::<K, V> {
+            history,
+            times: Cache::new(setup, 0),
+            value: std::marker::PhantomData,
+        })
+    });
+    Node {
+        needs_every_change: true,
+        ..node.timed()
+    }
+}
+
+struct Newest<K, V> {
+    history: Duration,
+    times: Cache<K, Time, ()>,
+    value: std::marker::PhantomData<V>,
+}
+
+impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let (mut newest, mut all) = (Vec::new(), Vec::new());
+        for change in pass.take::<K, Option<V>>(0) {
+            if change.time < pass.before.held_back(self.history) {
+                pass.late(LATE, change, LateReason::HistoryExpired)?;
+                continue;
+            }
+            if self
+                .times
+                .get(pass.store, &change.key)?
+                .is_none_or(|(time, ())| *time <= change.time)
+            {
+                self.times
+                    .replace(pass.store, &change.key, Some((change.time, ())))?;
+                newest.push(change.clone());
+            }
+            all.push(change);
+        }
+        pass.put(RESULTS, newest);
+        pass.put(VERSIONS, all);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.times]
+    }
+}
+
+/// Joins each event with the value that the table had at the event's time.
+pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
+    stream: Edge,
+    versions: Edge,
+    history: Duration,
+    combine: Combine<V, R, W>,
+) -> Node {
+    let node = Node::step("with_table", vec![stream, versions], move |setup| {
+        Ok(AsOf::<K, V, R, W> {
+            history,
+            versions: Cache::new(setup, 0),
+            waiting: Reorder::open(setup, 1)?,
+            combine: Arc::clone(&combine),
+        })
+    });
+    Node {
+        definition: "with_table, versioned".to_owned(),
+        ..node.timed()
+    }
+}
+
+struct AsOf<K, V, R, W> {
+    history: Duration,
+    /// The ascending times of a key's versions, and their values.
+    versions: Cache<K, Vec<Time>, Vec<Option<R>>>,
+    waiting: Reorder<K, V>,
+    combine: Combine<V, R, W>,
+}
+
+impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V, R, W> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let oldest = pass.before.held_back(self.history);
+        for Event {
+            key, value, time, ..
+        } in pass.take::<K, Option<R>>(1)
+        {
+            self.versions.update(pass.store, &key, |entry| {
+                let (times, values) = entry.get_or_insert_default();
+                let place = times.partition_point(|version| *version <= time);
+                times.insert(place, time);
+                values.insert(place, value);
+                // The version that was current when the history begins stays.
+                let expired = times
+                    .partition_point(|version| *version <= oldest)
+                    .saturating_sub(1);
+                times.drain(..expired);
+                values.drain(..expired);
+            })?;
+        }
+        for event in pass.take::<K, V>(0) {
+            if event.time < oldest {
+                pass.late(LATE, event, LateReason::HistoryExpired)?;
+            } else {
+                self.waiting.push(pass.store, event)?;
+            }
+        }
+        let mut out = Vec::new();
+        while let Some(event) = self.waiting.pop(pass, pass.watermark)? {
+            let (event, value) = event.split();
+            let row = self
+                .versions
+                .get(pass.store, &event.key)?
+                .and_then(|(times, values)| {
+                    values[..times.partition_point(|version| *version <= event.time)]
+                        .last()?
+                        .as_ref()
+                });
+            let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
+            out.extend(result.flatten().map(|result| event.with(result)));
+        }
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.versions, &mut self.waiting.events]
+    }
+}

@@ -1,0 +1,138 @@
+//! The kinds of windows, and their results.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Time;
+use crate::time::millis;
+
+/// Each event is added to each of its sliding windows.
+const MAX_WINDOWS_PER_EVENT: i64 = 10_000;
+
+/// The result of a window. Its event has the time `end` less one millisecond.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Windowed<A> {
+    /// The first moment in the window.
+    pub start: Time,
+    /// The first moment after the window.
+    pub end: Time,
+    /// The aggregate of its events.
+    pub value: A,
+    /// False for the results of [`Windows::early`].
+    pub is_final: bool,
+}
+
+/// Windows of one size that follow each other without gaps.
+pub enum Tumbling {}
+
+impl Tumbling {
+    /// Windows of `size`, aligned to 1970-01-01T00:00Z.
+    pub fn of(size: Duration) -> Windows {
+        Sliding::of(size, size)
+    }
+}
+
+/// Overlapping windows of one size, also called hopping windows.
+pub enum Sliding {}
+
+impl Sliding {
+    /// Windows of `size`, of which one begins `every` so often. An event counts in each window that
+    /// holds it.
+    pub fn of(size: Duration, every: Duration) -> Windows {
+        Windows::new(Shape::Fixed {
+            size_ms: millis(size),
+            every_ms: millis(every),
+        })
+    }
+}
+
+/// Windows that last as long as a key's events keep coming.
+pub enum Session {}
+
+impl Session {
+    /// Events less than `gap` apart form one session, which ends `gap` after the last of them.
+    pub fn with_gap(gap: Duration) -> Windows {
+        Windows::new(Shape::Session {
+            gap_ms: millis(gap),
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Shape {
+    Fixed { size_ms: i64, every_ms: i64 },
+    Session { gap_ms: i64 },
+}
+
+/// How events are grouped by time. Begin with [`Tumbling`], [`Sliding`] or [`Session`].
+///
+/// A window closes when the watermark reaches its end plus the grace period. It then gives its
+/// result once and is forgotten. A window without events gives nothing.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct Windows {
+    pub(super) shape: Shape,
+    pub(super) offset_ms: i64,
+    pub(super) grace: Duration,
+    pub(super) early: Option<Duration>,
+}
+
+impl Windows {
+    fn new(shape: Shape) -> Self {
+        Self {
+            shape,
+            offset_ms: 0,
+            grace: Duration::ZERO,
+            early: None,
+        }
+    }
+
+    /// Keeps windows open this much longer for events behind the watermark.
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
+    }
+
+    /// Also gives a provisional result of each changed window at this interval of the clock.
+    pub fn early(self, every: Duration) -> Self {
+        Self {
+            early: Some(every),
+            ..self
+        }
+    }
+
+    /// Shifts tumbling or sliding windows, for example to the days of another time zone.
+    pub fn offset(self, offset: Duration) -> Self {
+        Self {
+            offset_ms: millis(offset),
+            ..self
+        }
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        let problem = match self.shape {
+            Shape::Fixed { size_ms: 0, .. }
+            | Shape::Fixed { every_ms: 0, .. }
+            | Shape::Session { gap_ms: 0 } => "their durations must be at least 1 ms",
+            Shape::Fixed { size_ms, every_ms } if every_ms > size_ms => {
+                "events between them would be lost; the size is the first argument"
+            }
+            Shape::Fixed { size_ms, every_ms } if size_ms / every_ms > MAX_WINDOWS_PER_EVENT => {
+                "an event would count in more than 10,000 of them"
+            }
+            Shape::Session { .. } if self.offset_ms != 0 => "sessions cannot have an offset",
+            _ => return None,
+        };
+        Some(format!("it has {}, but {problem}", self.describe()))
+    }
+
+    /// This text is stored in the plan, and compared when the app starts.
+    pub(super) fn describe(&self) -> String {
+        match (self.shape, self.offset_ms) {
+            (Shape::Fixed { size_ms, every_ms }, offset_ms) => {
+                format!("windows of {size_ms} ms every {every_ms} ms from {offset_ms} ms")
+            }
+            (Shape::Session { gap_ms }, _) => format!("sessions with a gap of {gap_ms} ms"),
+        }
+    }
+}

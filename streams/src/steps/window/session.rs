@@ -1,0 +1,152 @@
+//! Session windows.
+//!
+//! A session's timer is not moved when the session grows. It fires too early and is set again.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{OpenWindows, Results, Windows};
+use crate::error::Result;
+use crate::state::{Cache, Persist, Store};
+use crate::task::{Event, Pass, Setup};
+use crate::time::Timers;
+use crate::{Aggregate, Key, LateReason, Stored, Time};
+
+#[derive(Serialize, Deserialize)]
+struct Span {
+    start: Time,
+    end: Time,
+    /// Of its timer, so in the order of first events.
+    sequence: u64,
+    needs_preview: bool,
+}
+
+pub(super) struct Sessions<K, S> {
+    gap_ms: i64,
+    has_previews: bool,
+    /// The sessions of a key, ascending and disjoint, and their states.
+    states: Cache<K, Vec<Span>, Vec<S>>,
+    timers: Timers<K>,
+    /// By sequence number.
+    to_preview: BTreeMap<u64, K>,
+}
+
+impl<K: Key, S: Stored> Sessions<K, S> {
+    pub(super) fn open(setup: &Setup<'_>, gap_ms: i64, windows: &Windows) -> Result<Self> {
+        let mut open = Self {
+            gap_ms,
+            has_previews: windows.early.is_some(),
+            states: Cache::new(setup, 0),
+            timers: Timers::new(),
+            to_preview: BTreeMap::new(),
+        };
+        open.states.scan(setup.store, |key, spans| {
+            for span in spans {
+                open.timers.restore(span.end, span.sequence, key.clone());
+                if span.needs_preview {
+                    open.to_preview.insert(span.sequence, key.clone());
+                }
+            }
+        })?;
+        Ok(open)
+    }
+}
+
+impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> {
+    fn add(
+        &mut self,
+        store: &Store,
+        aggregate: &A,
+        event: Event<K, V>,
+        closed: Time,
+    ) -> Result<Option<(Event<K, V>, LateReason)>> {
+        let (start, end) = (event.time, event.time.plus(self.gap_ms));
+        let overlaps = |span: &Span| span.start < end && start < span.end;
+        if end <= closed {
+            let entry = self.states.get(store, &event.key)?;
+            if !entry.is_some_and(|(spans, _)| spans.iter().any(overlaps)) {
+                return Ok(Some((event, LateReason::WindowClosed)));
+            }
+        }
+        self.states.update(store, &event.key, |entry| {
+            let (spans, states) = entry.get_or_insert_default();
+            let place = spans.partition_point(|span| span.end <= start);
+            if !spans.get(place).is_some_and(overlaps) {
+                let sequence = self.timers.add(end, event.key.clone());
+                spans.insert(
+                    place,
+                    Span {
+                        start,
+                        end,
+                        sequence,
+                        needs_preview: false,
+                    },
+                );
+                states.insert(place, aggregate.start());
+            }
+            aggregate.add(&mut states[place], &event.value, event.time);
+            // A session is at least one gap long, so an event touches at most two.
+            if spans.get(place + 1).is_some_and(overlaps) {
+                let (later, state) = (spans.remove(place + 1), states.remove(place + 1));
+                aggregate.merge(&mut states[place], state);
+                let span = &mut spans[place];
+                (span.end, span.sequence) = (later.end, span.sequence.min(later.sequence));
+                span.needs_preview = false;
+            }
+            let span = &mut spans[place];
+            (span.start, span.end) = (span.start.min(start), span.end.max(end));
+            if self.has_previews && !std::mem::replace(&mut span.needs_preview, true) {
+                self.to_preview.insert(span.sequence, event.key.clone());
+            }
+            None
+        })
+    }
+
+    fn close(
+        &mut self,
+        pass: &mut Pass<'_>,
+        until: Time,
+        results: &mut Results<K, V, A>,
+    ) -> Result<()> {
+        while let Some((due, sequence, key)) = pass.fire(&mut self.timers, until) {
+            let closed = self.states.update(pass.store, &key, |entry| {
+                let (spans, states) = entry.as_mut()?;
+                let place = spans.iter().position(|span| span.sequence == sequence)?;
+                if spans[place].end > due {
+                    self.timers.restore(spans[place].end, sequence, key.clone());
+                    return None;
+                }
+                let closed = (spans.remove(place), states.remove(place));
+                entry.take_if(|(spans, _)| spans.is_empty());
+                Some(closed)
+            })?;
+            if let Some((span, state)) = closed {
+                self.to_preview.remove(&sequence);
+                results.push(pass, key, span.start..span.end, &state, true)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()> {
+        for (sequence, key) in std::mem::take(&mut self.to_preview) {
+            self.states.update(pass.store, &key, |entry| {
+                let mut sessions = entry
+                    .iter_mut()
+                    .flat_map(|(spans, states)| spans.iter_mut().zip(states));
+                let Some((span, state)) = sessions.find(|(span, _)| span.sequence == sequence)
+                else {
+                    return Ok(());
+                };
+                span.needs_preview = false;
+                results.push(pass, key.clone(), span.start..span.end, state, false)
+            })??;
+        }
+        Ok(())
+    }
+
+    fn cache(&mut self) -> &mut dyn Persist {
+        &mut self.states
+    }
+}

@@ -1,0 +1,91 @@
+//! The events that go through a task's steps together.
+
+use std::any::Any;
+
+use highwater_proto::batch::Record;
+
+use crate::Time;
+
+/// A `Vec<Event<K, V>>`. The typed builder guarantees that writer and reader agree on the types.
+pub(crate) type Events = Box<dyn Any + Send>;
+
+/// The index of the record in the chunk that an event stems from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Origin(pub(super) usize);
+
+impl Origin {
+    /// For events that a timer or a commit produced. It sorts after all records.
+    pub(crate) const NONE: Self = Self(usize::MAX);
+}
+
+/// A record of the chunk. It is kept in case it turns out late or dead.
+pub(super) struct Arrival {
+    pub(super) input: usize,
+    pub(super) record: Record,
+    /// The task's watermark just before this record.
+    pub(super) watermark: Time,
+}
+
+#[derive(Clone)]
+pub(crate) struct Event<K, V> {
+    pub(crate) key: K,
+    pub(crate) value: V,
+    pub(crate) time: Time,
+    pub(crate) origin: Origin,
+}
+
+impl<K, V> Event<K, V> {
+    pub(crate) fn computed(key: K, value: V, time: Time) -> Self {
+        Self {
+            key,
+            value,
+            time,
+            origin: Origin::NONE,
+        }
+    }
+
+    pub(crate) fn with<W>(self, value: W) -> Event<K, W> {
+        self.map(|_, _| value)
+    }
+
+    pub(crate) fn map<W>(self, change: impl FnOnce(&K, V) -> W) -> Event<K, W> {
+        let value = change(&self.key, self.value);
+        Event {
+            key: self.key,
+            value,
+            time: self.time,
+            origin: self.origin,
+        }
+    }
+
+    /// Separates the value from the rest.
+    pub(crate) fn split(self) -> (Event<K, ()>, V) {
+        (
+            Event {
+                key: self.key,
+                value: (),
+                time: self.time,
+                origin: self.origin,
+            },
+            self.value,
+        )
+    }
+}
+
+pub(crate) enum Side<K, L, R> {
+    Left(Event<K, L>),
+    Right(Event<K, R>),
+}
+
+/// The events of two inputs in the order of their records. The right one goes first in a tie.
+pub(crate) fn interleave<K, L, R>(
+    left: Vec<Event<K, L>>,
+    right: Vec<Event<K, R>>,
+) -> impl Iterator<Item = Side<K, L, R>> {
+    let (mut left, mut right) = (left.into_iter(), right.into_iter());
+    std::iter::from_fn(move || match (left.as_slice(), right.as_slice()) {
+        ([first, ..], [other, ..]) if first.origin < other.origin => left.next().map(Side::Left),
+        (_, []) => left.next().map(Side::Left),
+        _ => right.next().map(Side::Right),
+    })
+}

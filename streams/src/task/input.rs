@@ -1,0 +1,292 @@
+//! One partition that a task reads: its buffered batches, its position and its watermark.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_proto::batch::{Record, Records};
+use highwater_streams_plan::HoldReason;
+
+use super::chunk::{Events, Origin};
+use super::{MAX_BATCH_BYTES, Progress, Setup, StateLog};
+use crate::error::{Error, Result, catch_panic};
+use crate::time::{Bounds, Mark, Now, PartitionTime, Senders};
+use crate::topic::Clock;
+use crate::topology::{Plan, Reading};
+use crate::{BoxError, Time};
+
+/// An input asks for more batches while it holds less than this.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Turns records into typed events.
+pub(crate) trait Source: Send {
+    /// Decodes a record. An event is held until `accept` or the next `decode`.
+    fn decode(&mut self, record: &Record) -> Result<Decoded>;
+    /// Adds the event decoded last to the chunk.
+    fn accept(&mut self, time: Time, origin: Origin);
+    fn take(&mut self) -> Option<Events>;
+}
+
+pub(crate) enum Decoded {
+    Event(Time),
+    Mark { sender: u16, mark: Mark },
+    Unreadable(String),
+}
+
+enum Timing {
+    Partition(PartitionTime),
+    /// The highest reading of the clock.
+    Processing(Time),
+    Moved {
+        senders: Senders,
+        is_changed: bool,
+    },
+}
+
+pub(crate) struct Input {
+    pub(crate) topic: Arc<str>,
+    /// The offset after the last processed record.
+    pub(crate) position: u64,
+    /// The index of its source in the stage's steps.
+    pub(super) step: usize,
+    pub(super) is_table: bool,
+    pub(super) source: Box<dyn Source>,
+    timing: Timing,
+    /// The next record.
+    head: Option<(Record, Decoded)>,
+    batches: VecDeque<Records>,
+    buffered_bytes: usize,
+    /// The offset after everything that was received.
+    received: u64,
+    /// The leader had nothing more after the last batch.
+    is_caught_up: bool,
+    /// The offset at which a bounded run stops.
+    end: u64,
+}
+
+impl Input {
+    pub(super) fn open(
+        plan: &Plan,
+        step: usize,
+        reading: &Reading,
+        setup: &Setup<'_>,
+        progress: Progress,
+        now: Now,
+    ) -> Result<Self> {
+        let topic = &reading.topic;
+        let timing = if let Some(sender) = plan.sender_of(reading) {
+            let stored = setup.store.get(&marks_key(&topic.name))?;
+            let marks = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+            let senders = Senders::new(marks.unwrap_or_default(), plan.stages[sender].tasks);
+            Timing::Moved {
+                senders,
+                is_changed: false,
+            }
+        } else if topic.clock == Clock::Processing {
+            Timing::Processing(progress.task_watermark)
+        } else {
+            Timing::Partition(PartitionTime::new(
+                progress.watermark,
+                progress.is_live,
+                topic.disorder,
+                now,
+            ))
+        };
+        Ok(Self {
+            topic: Arc::clone(&topic.name),
+            position: progress.offset,
+            step,
+            is_table: reading.is_table,
+            source: (reading.source)(setup),
+            timing,
+            head: None,
+            batches: VecDeque::new(),
+            buffered_bytes: 0,
+            received: progress.offset,
+            is_caught_up: false,
+            end: u64::MAX,
+        })
+    }
+
+    pub(crate) fn is_moved(&self) -> bool {
+        matches!(self.timing, Timing::Moved { .. })
+    }
+
+    pub(crate) fn received(&self) -> u64 {
+        self.received
+    }
+
+    pub(crate) fn wants_more(&self) -> bool {
+        self.buffered_bytes < BUFFER_BYTES && self.received < self.end
+    }
+
+    pub(crate) fn push(&mut self, batch: Bytes, now: Now) -> Result<()> {
+        let records = Records::open(batch, MAX_BATCH_BYTES);
+        let records = records.map_err(|source| Error::bad_batch(&self.topic, source))?;
+        self.received = self.received.max(records.header().next_offset().0);
+        self.buffered_bytes += records.body_bytes();
+        self.batches.push_back(records);
+        self.is_caught_up = false;
+        if let Timing::Partition(time) = &mut self.timing {
+            time.records_arrived(now);
+        }
+        Ok(())
+    }
+
+    /// Everything that can be read was received, and reading continues at `offset`.
+    pub(crate) fn caught_up(&mut self, offset: u64) {
+        self.received = self.received.max(offset);
+        self.is_caught_up = true;
+    }
+
+    /// The leader, asked at `asked`, reported this high watermark.
+    pub(crate) fn confirm_end(&mut self, high_watermark: u64, asked: Now) {
+        if let Timing::Partition(time) = &mut self.timing
+            && self.position >= high_watermark
+        {
+            time.confirm_end(asked);
+        }
+    }
+
+    pub(crate) fn raise_watermark(&mut self, watermark: Time) {
+        if let Timing::Partition(time) = &mut self.timing {
+            time.watermark = time.watermark.max(watermark);
+        }
+    }
+
+    pub(crate) fn end_at(&mut self, offset: u64) {
+        self.end = offset;
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.position >= self.end && self.head.is_none()
+    }
+
+    /// Whether records may be on their way, so that the other inputs have to wait.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.head.is_none() && !self.is_caught_up && !self.has_ended()
+    }
+
+    /// The time of the next record, which is `Time::MIN` if that is no event.
+    pub(super) fn peek(&mut self, now: Now) -> Result<Option<Time>> {
+        if self.head.is_none()
+            && let Some(record) = self.next_record()?
+        {
+            let decoded = catch_panic(|| self.source.decode(&record));
+            self.head = Some((
+                record,
+                decoded.unwrap_or_else(|panic| Ok(Decoded::Unreadable(panic)))?,
+            ));
+        }
+        if let Timing::Processing(clock) = &mut self.timing {
+            *clock = now.wall.max(*clock);
+            if let Some((_, Decoded::Event(time))) = &mut self.head {
+                *time = *clock;
+            }
+        }
+        Ok(self.head.as_ref().map(|(_, decoded)| match decoded {
+            Decoded::Event(time) => *time,
+            _ => Time::MIN,
+        }))
+    }
+
+    fn next_record(&mut self) -> Result<Option<Record>> {
+        while let Some(batch) = self.batches.front_mut() {
+            match batch.next() {
+                Some(Ok(record)) if (self.position..self.end).contains(&record.offset.0) => {
+                    return Ok(Some(record));
+                }
+                Some(Ok(_)) => {}
+                Some(Err(source)) => return Err(Error::bad_batch(&self.topic, source)),
+                None => {
+                    self.buffered_bytes -= batch.body_bytes();
+                    self.batches.pop_front();
+                }
+            }
+        }
+        self.position = self.position.max(self.received.min(self.end));
+        Ok(None)
+    }
+
+    /// Consumes the record that `peek` saw.
+    pub(super) fn pop(&mut self) -> (Record, Decoded) {
+        let (record, decoded) = self.head.take().expect("the record was peeked at");
+        self.position = record.offset.0 + 1;
+        (record, decoded)
+    }
+
+    /// Lets a consumed record move the watermark.
+    pub(super) fn observe(&mut self, decoded: &Decoded, now: Now) {
+        match (&mut self.timing, decoded) {
+            (Timing::Partition(partition), Decoded::Event(time)) => partition.observe(*time, now),
+            (
+                Timing::Moved {
+                    senders,
+                    is_changed,
+                },
+                Decoded::Mark { sender, mark },
+            ) => {
+                senders.observe(*sender, *mark);
+                *is_changed = true;
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn bounds(&self, now: Now) -> Bounds {
+        let bounds = match &self.timing {
+            Timing::Partition(time) => time.bounds(now),
+            Timing::Processing(clock) => Bounds {
+                hold: *clock,
+                reach: *clock,
+            },
+            Timing::Moved { senders, .. } => senders.bounds(),
+        };
+        if self.has_ended() {
+            Bounds {
+                hold: Time::MAX,
+                ..bounds
+            }
+        } else {
+            bounds
+        }
+    }
+
+    pub(super) fn hold_reason(&self, now: Now) -> HoldReason {
+        match &self.timing {
+            Timing::Partition(time) if self.head.is_none() => time.hold_reason(now),
+            Timing::Moved { senders, .. } if self.head.is_none() => senders.hold_reason(),
+            _ => HoldReason::Oldest,
+        }
+    }
+
+    pub(super) fn progress(&self, task_watermark: Time) -> Progress {
+        let mut progress = Progress {
+            task_watermark,
+            ..Progress::start(self.position)
+        };
+        if let Timing::Partition(time) = &self.timing {
+            (progress.watermark, progress.is_live) = (time.watermark, time.is_live);
+        }
+        progress
+    }
+
+    /// Stores the watermarks of a moved topic, which may be too many for an offset's metadata.
+    pub(super) fn flush(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
+        if let Timing::Moved {
+            senders,
+            is_changed,
+        } = &mut self.timing
+            && std::mem::take(is_changed)
+        {
+            let marks = postcard::to_stdvec(senders.marks())?;
+            log.write(&marks_key(&self.topic), Some(&marks))?;
+        }
+        Ok(())
+    }
+}
+
+/// No step has an empty name, so no cache uses this key.
+fn marks_key(topic: &str) -> Vec<u8> {
+    format!("/watermarks/{topic}").into_bytes()
+}

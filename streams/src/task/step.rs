@@ -1,0 +1,302 @@
+//! What a step is, and what it can do while a chunk passes through it.
+
+use std::time::Duration;
+
+use highwater_streams_plan::{headers, topics};
+
+use super::chunk::{Arrival, Event, Events, Origin};
+use super::effects::{Effects, Letter, header};
+use super::input::Input;
+use super::outbox::TopicWriter;
+use crate::error::{Result, catch_panic};
+use crate::state::{Persist, Store, Upgrade};
+use crate::time::{Now, Timers};
+use crate::topic::key_bytes;
+use crate::topology::PlannedStep;
+use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
+
+pub(crate) trait Step: Send + 'static {
+    /// Handles the events of a chunk, then the timers that the new watermark makes due.
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()>;
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        Vec::new()
+    }
+}
+
+/// What a step is opened with.
+pub(crate) struct Setup<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) upgrades: &'a [Upgrade],
+    pub(crate) store: &'a Store,
+}
+
+impl<'a> Setup<'a> {
+    pub(crate) fn new(step: &'a PlannedStep, store: &'a Store) -> Self {
+        Self {
+            name: &step.node.name,
+            upgrades: &step.node.upgrades,
+            store,
+        }
+    }
+}
+
+/// Why the steps run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Chunk,
+    /// A commit follows. With `announce`, watermarks are written to moved topics.
+    Commit {
+        announce: bool,
+    },
+}
+
+/// What a step hands to the steps after it.
+pub(super) struct Outlet {
+    /// By output.
+    pub(super) events: Vec<Option<Events>>,
+    pub(super) watermark: Time,
+    pub(super) is_idle: bool,
+}
+
+/// One run of one step.
+pub(crate) struct Pass<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) now: Now,
+    pub(crate) occasion: Occasion,
+    /// The step's watermark before this chunk. It decides which events are late.
+    pub(crate) before: Time,
+    /// The step's watermark after this chunk.
+    pub(crate) watermark: Time,
+    /// No input is active, and no step up to here waits for the watermark.
+    pub(crate) is_idle: bool,
+    /// The record that is blamed if the step panics.
+    pub(crate) origin: Origin,
+    /// The watermark for the next steps.
+    pub(super) forward: Time,
+    /// How many more timers may fire. The task runs the steps again if it reaches zero.
+    pub(super) timers_left: usize,
+    pub(super) index: usize,
+    pub(super) steps: &'a [PlannedStep],
+    pub(super) outlets: &'a mut [Outlet],
+    pub(super) inputs: &'a [Input],
+    pub(super) arrivals: &'a [Arrival],
+    pub(super) effects: &'a mut Effects,
+}
+
+impl<'a> Pass<'a> {
+    pub(crate) fn step(&self) -> &'a PlannedStep {
+        &self.steps[self.index]
+    }
+
+    pub(crate) fn partition(&self) -> u32 {
+        self.effects.partition
+    }
+
+    /// The events of an input. Only an output with several readers is cloned.
+    pub(crate) fn take<K: Key, V: Value>(&mut self, input: usize) -> Vec<Event<K, V>> {
+        let from = self.step().node.inputs[input].from;
+        let Some(events) = &mut self.outlets[from.node].events[from.output] else {
+            return Vec::new();
+        };
+        let events: &mut Vec<_> = events.downcast_mut().expect("ports are typed");
+        if self.steps[from.node].last_readers[from.output] == Some((self.index, input)) {
+            std::mem::take(events)
+        } else {
+            events.clone()
+        }
+    }
+
+    pub(crate) fn is_read(&self, output: usize) -> bool {
+        self.step()
+            .last_readers
+            .get(output)
+            .is_some_and(Option::is_some)
+    }
+
+    /// Adds events to an output.
+    pub(crate) fn put<K: Key, V: Value>(&mut self, output: usize, mut events: Vec<Event<K, V>>) {
+        if events.is_empty() || !self.is_read(output) {
+            return;
+        }
+        let held = &mut self.outlets[self.index].events[output];
+        let held = held.get_or_insert_with(|| Box::new(Vec::<Event<K, V>>::new()));
+        let held: &mut Vec<_> = held.downcast_mut().expect("ports are typed");
+        if held.is_empty() {
+            *held = events;
+        } else {
+            held.append(&mut events);
+        }
+    }
+
+    /// Subtracts a grace period from the watermark of the next steps, and returns the result.
+    pub(crate) fn hold_back(&mut self, grace: Duration) -> Time {
+        self.forward = self.watermark.held_back(grace);
+        self.forward
+    }
+
+    /// Keeps the watermark of the next steps where it is, because older events are held here.
+    pub(crate) fn hold(&mut self) {
+        self.forward = Time::MIN;
+        self.is_idle = false;
+    }
+
+    /// The next timer that is due at or before `until`, unless enough have fired for one pass.
+    pub(crate) fn fire<T>(
+        &mut self,
+        timers: &mut Timers<T>,
+        until: Time,
+    ) -> Option<(Time, u64, T)> {
+        self.origin = Origin::NONE;
+        let fired = if self.timers_left > 0 {
+            timers.pop(until)
+        } else {
+            None
+        };
+        match fired {
+            Some(_) => self.timers_left -= 1,
+            None => self.is_idle &= timers.next_due().is_none(),
+        }
+        fired
+    }
+
+    /// The step's watermark just before an event, as far as it is known within a chunk.
+    pub(crate) fn watermark_at(&self, origin: Origin) -> Time {
+        let arrival = self
+            .arrivals
+            .get(origin.0)
+            .filter(|_| self.step().is_direct);
+        arrival.map_or(self.before, |arrival| arrival.watermark)
+    }
+
+    /// The writer and the number of partitions of the step's target topic.
+    pub(crate) fn target(&mut self) -> (&mut TopicWriter, u32) {
+        let topic = &self
+            .step()
+            .node
+            .target
+            .as_ref()
+            .expect("a sink has a target")
+            .name;
+        let plan = &self.effects.plan;
+        (self.effects.outbox.topic(plan, topic), plan.outputs[topic])
+    }
+
+    /// Writes events to the target topic. Those that cannot be written go to the dead topic.
+    pub(crate) fn write_each<K: Key, V>(
+        &mut self,
+        events: &[Event<K, V>],
+        mut write: impl FnMut(&mut TopicWriter, u32, &Event<K, V>) -> Result<(), BoxError>,
+    ) -> Result<()> {
+        let mut events = events.iter();
+        while events.len() > 0 {
+            let (writer, partitions) = self.target();
+            let failed = events.find_map(|event| {
+                let written = catch_panic(|| write(writer, partitions, event));
+                Some((
+                    event,
+                    written.unwrap_or_else(|panic| Err(panic.into())).err()?,
+                ))
+            });
+            if let Some((event, error)) = failed {
+                self.dead(
+                    event,
+                    None,
+                    &format!("the result cannot be written: {error}"),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn count_mark(&mut self) {
+        self.effects.counts.marks += 1;
+    }
+
+    /// Calls a user function that changes no state. If it fails, the event goes to the dead topic.
+    /// A panic is caught here only if there is no record that the task could skip instead.
+    pub(crate) fn attempt<K: Key, V, T>(
+        &mut self,
+        event: &Event<K, V>,
+        call: impl FnOnce() -> Result<T, String>,
+    ) -> Result<Option<T>> {
+        self.origin = event.origin;
+        let result = if event.origin == Origin::NONE {
+            catch_panic(call).flatten()
+        } else {
+            call()
+        };
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(cause) => self.dead(event, None, &cause).map(|()| None),
+        }
+    }
+
+    /// Sends an event's record to the dead topic, or `json` if it has none.
+    pub(crate) fn dead<K: Key, V>(
+        &mut self,
+        event: &Event<K, V>,
+        json: Option<&[u8]>,
+        cause: &str,
+    ) -> Result<()> {
+        let mut buffer = Vec::new();
+        let letter = match self.arrivals.get(event.origin.0) {
+            Some(arrival) => self.letter(arrival),
+            None => Letter::Computed {
+                key: key_bytes(&event.key, &mut buffer),
+                json,
+                time: event.time,
+            },
+        };
+        self.effects
+            .dead(&self.step().node.name, &letter, cause, self.now.wall)
+    }
+
+    fn letter(&self, arrival: &'a Arrival) -> Letter<'a> {
+        Letter::Read {
+            topic: &self.inputs[arrival.input].topic,
+            record: &arrival.record,
+        }
+    }
+
+    /// Sends a late event to an output, or to the late topic if the program does not read that.
+    pub(crate) fn late<K: Key, V: Value + Stored>(
+        &mut self,
+        output: usize,
+        event: Event<K, V>,
+        reason: LateReason,
+    ) -> Result<()> {
+        *self.effects.counts.late.entry(reason).or_default() += 1;
+        let watermark = self.before;
+        if self.is_read(output) {
+            self.put(
+                output,
+                vec![event.map(|_, value| Late {
+                    value,
+                    reason,
+                    watermark,
+                })],
+            );
+            return Ok(());
+        }
+        let (mut buffer, json);
+        let letter = match self.arrivals.get(event.origin.0) {
+            Some(arrival) if !self.inputs[arrival.input].is_moved() => self.letter(arrival),
+            _ => {
+                (buffer, json) = (Vec::new(), serde_json::to_vec(&event.value).ok());
+                Letter::Computed {
+                    key: key_bytes(&event.key, &mut buffer),
+                    json: json.as_deref(),
+                    time: event.time,
+                }
+            }
+        };
+        let notes = vec![
+            header(headers::TIME, event.time.as_millis()),
+            header(headers::WATERMARK, watermark.as_millis()),
+        ];
+        let (topic, step) = (topics::late(&self.effects.plan.app), &self.step().node.name);
+        self.effects
+            .set_aside(&topic, step, &letter, reason.as_str(), notes, self.now.wall)
+    }
+}

@@ -1,0 +1,212 @@
+//! All tasks of an app, over topics in memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use highwater_proto::Offset;
+use highwater_proto::batch::{Compression, Record, Records, set_position};
+
+use crate::Time;
+use crate::error::{Error, Result};
+use crate::state::Store;
+use crate::task::{Batch, MAX_BATCH_BYTES, Progress, Task, TaskId, Worked};
+use crate::time::Now;
+use crate::topology::Plan;
+
+#[derive(Default)]
+struct Topics {
+    /// The batches of each partition, each with the offset after it.
+    logs: BTreeMap<(Arc<str>, u32), Vec<(u64, Bytes)>>,
+    /// The records that the test has not taken yet, in the order in which they were written.
+    untaken: BTreeMap<Arc<str>, Vec<Record>>,
+}
+
+impl Topics {
+    fn log(&self, topic: &Arc<str>, partition: u32) -> &[(u64, Bytes)] {
+        self.logs
+            .get(&(Arc::clone(topic), partition))
+            .map_or(&[], |log| log)
+    }
+
+    fn end(&self, topic: &Arc<str>, partition: u32) -> u64 {
+        self.log(topic, partition).last().map_or(0, |(end, _)| *end)
+    }
+
+    fn append(
+        &mut self,
+        Batch {
+            topic,
+            partition,
+            mut records,
+        }: Batch,
+    ) -> &Record {
+        let start = self.end(&topic, partition);
+        let end = start + u64::from(records.record_count());
+        let mut bytes = BytesMut::from(records.finish(Compression::None, None).expect("not empty"));
+        set_position(&mut bytes, Offset(start), 0).expect("a whole batch");
+        let bytes = bytes.freeze();
+        self.logs
+            .entry((Arc::clone(&topic), partition))
+            .or_default()
+            .push((end, bytes.clone()));
+        let untaken = self.untaken.entry(topic).or_default();
+        untaken.extend(
+            Records::open(bytes, MAX_BATCH_BYTES)
+                .expect("a whole batch")
+                .flatten(),
+        );
+        untaken.last().expect("not empty")
+    }
+}
+
+struct SimulatedTask {
+    id: TaskId,
+    task: Task,
+    store: Store,
+    committed: Vec<Progress>,
+    is_finished: bool,
+}
+
+impl SimulatedTask {
+    fn reopen(&mut self, plan: &Arc<Plan>, now: Now) -> Result<()> {
+        let quarantine = self.task.take_quarantine();
+        self.task = Task::open(plan, self.id, &self.store, &self.committed, quarantine, now)?;
+        Ok(())
+    }
+
+    fn fetch(&mut self, topics: &Topics, now: Now) -> Result<()> {
+        for input in &mut self.task.inputs {
+            let log = topics.log(&input.topic, self.id.partition);
+            for (_, batch) in &log[log.partition_point(|(end, _)| *end <= input.received())..] {
+                input.push(batch.clone(), now)?;
+            }
+            input.caught_up(input.received());
+            input.confirm_end(input.received(), now);
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Simulation {
+    pub(super) plan: Arc<Plan>,
+    pub(super) now: Now,
+    topics: Topics,
+    tasks: Vec<SimulatedTask>,
+}
+
+impl Simulation {
+    pub(super) fn new(plan: Plan, now: Now) -> Result<Self> {
+        let plan = Arc::new(plan);
+        let open = |id: TaskId| {
+            let topics = plan.stages[id.stage].topics_of(id.partition);
+            let committed: Vec<_> = topics.map(|_| Progress::start(0)).collect();
+            let store = Store::new(None, 0);
+            let task = Task::open(&plan, id, &store, &committed, Default::default(), now)?;
+            Ok::<_, Error>(SimulatedTask {
+                id,
+                task,
+                store,
+                committed,
+                is_finished: false,
+            })
+        };
+        let tasks = plan.tasks().map(open).collect::<Result<_>>()?;
+        Ok(Self {
+            plan,
+            now,
+            topics: Topics::default(),
+            tasks,
+        })
+    }
+
+    /// Returns the batch's last record.
+    pub(super) fn append(&mut self, batch: Batch) -> &Record {
+        self.topics.append(batch)
+    }
+
+    pub(super) fn take(&mut self, topic: &str) -> Vec<Record> {
+        self.topics.untaken.remove(topic).unwrap_or_default()
+    }
+
+    /// Lets each task process what it can read.
+    pub(super) fn work(&mut self) -> Result<()> {
+        for simulated in &mut self.tasks {
+            loop {
+                simulated.fetch(&self.topics, self.now)?;
+                match simulated.task.work(&simulated.store, self.now)? {
+                    Worked::Nothing => break,
+                    Worked::Something => {}
+                    Worked::Poisoned => simulated.reopen(&self.plan, self.now)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Works and commits until nothing more happens.
+    pub(super) fn settle(&mut self) -> Result<()> {
+        let mut has_committed = true;
+        while std::mem::take(&mut has_committed) {
+            self.work()?;
+            for simulated in &mut self.tasks {
+                let commit = simulated.task.seal(&simulated.store, self.now, true)?;
+                simulated.is_finished = simulated.task.is_finished();
+                let Some(commit) = commit else { continue };
+                for batch in commit.output {
+                    self.topics.append(batch);
+                }
+                commit
+                    .changes
+                    .into_iter()
+                    .for_each(|change| simulated.store.apply(change));
+                simulated.committed = commit.progress.iter().map(|(_, at)| *at).collect();
+                // Evicting makes a test read its state back, as a large app does.
+                simulated.task.committed(true);
+                has_committed = true;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn raise_watermark(&mut self, topic: &str, watermark: Time) -> Result<()> {
+        self.settle()?;
+        let inputs = self
+            .tasks
+            .iter_mut()
+            .flat_map(|simulated| &mut simulated.task.inputs);
+        inputs
+            .filter(|input| *input.topic == *topic)
+            .for_each(|input| input.raise_watermark(watermark));
+        self.settle()
+    }
+
+    pub(super) fn crash(&mut self) -> Result<()> {
+        self.tasks
+            .iter_mut()
+            .try_for_each(|task| task.reopen(&self.plan, self.now))
+    }
+
+    /// Ends the inputs stage by stage.
+    pub(super) fn finish(&mut self) -> Result<()> {
+        loop {
+            self.settle()?;
+            let unfinished = self.tasks.iter().filter(|task| !task.is_finished);
+            let unfinished: Vec<_> = unfinished.map(|task| task.id.stage).collect();
+            if unfinished.is_empty() {
+                return Ok(());
+            }
+            for simulated in &mut self.tasks {
+                for input in &mut simulated.task.inputs {
+                    if self
+                        .plan
+                        .writers_of(&input.topic)
+                        .all(|stage| !unfinished.contains(&stage))
+                    {
+                        input.end_at(self.topics.end(&input.topic, simulated.id.partition));
+                    }
+                }
+            }
+        }
+    }
+}

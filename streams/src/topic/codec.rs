@@ -1,0 +1,53 @@
+//! Values and their bytes.
+
+use bytes::Bytes;
+
+use crate::{BoxError, Stored};
+
+/// Reads and writes the values of a topic. See [`Topic::with_codec`](crate::Topic::with_codec).
+pub trait Codec<V>: Send + Sync + 'static {
+    /// Reads a value. `bytes` shares the memory of its batch, so slicing it copies nothing.
+    fn decode(&self, bytes: &Bytes) -> Result<V, BoxError>;
+
+    /// Appends a value to `out`.
+    fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError>;
+}
+
+pub(super) struct Text;
+
+impl Codec<String> for Text {
+    fn decode(&self, bytes: &Bytes) -> Result<String, BoxError> {
+        Ok(str::from_utf8(bytes)?.to_owned())
+    }
+
+    fn encode(&self, value: &String, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        out.extend_from_slice(value.as_bytes());
+        Ok(())
+    }
+}
+
+pub(super) struct Raw;
+
+impl Codec<Bytes> for Raw {
+    fn decode(&self, bytes: &Bytes) -> Result<Bytes, BoxError> {
+        Ok(bytes.clone())
+    }
+
+    fn encode(&self, value: &Bytes, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        out.extend_from_slice(value);
+        Ok(())
+    }
+}
+
+pub(super) struct Json;
+
+impl<V: Stored> Codec<V> for Json {
+    fn decode(&self, bytes: &Bytes) -> Result<V, BoxError> {
+        // One check of the whole text spares the parser a check of each string.
+        Ok(serde_json::from_str(str::from_utf8(bytes)?)?)
+    }
+
+    fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        Ok(serde_json::to_writer(out, value)?)
+    }
+}

@@ -1,0 +1,194 @@
+//! The graph of steps that a program builds, and its division into stages.
+
+mod plan;
+mod planner;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_proto::batch::Record;
+
+pub(crate) use self::plan::{Plan, PlannedStep, duplicate};
+use crate::OnUnreadable;
+use crate::error::{Error, Result};
+use crate::state::Upgrade;
+use crate::task::{Setup, Source, Step};
+use crate::topic::TopicSettings;
+
+pub(crate) type BuildStep = Arc<dyn Fn(&Setup<'_>) -> Result<Box<dyn Step>> + Send + Sync>;
+pub(crate) type BuildSource = Arc<dyn Fn(&Setup<'_>) -> Box<dyn Source> + Send + Sync>;
+pub(crate) type ApplyRecord = Arc<dyn Fn(&Record) -> Result<(), String> + Send + Sync>;
+
+/// Invariant: a node's inputs come before it.
+#[derive(Default)]
+pub(crate) struct Graph {
+    pub(crate) nodes: Vec<Node>,
+    /// The source node and the `Topic` of each topic that is read.
+    pub(crate) sources: BTreeMap<String, (usize, Box<dyn Any + Send + Sync>)>,
+    /// The topics that each copy reads whole.
+    pub(crate) everywhere: Vec<(TopicSettings, ApplyRecord)>,
+    /// Mistakes in the program, which are reported when the app starts.
+    pub(crate) problems: Vec<String>,
+}
+
+impl Graph {
+    pub(crate) fn add(&mut self, node: Node) -> usize {
+        self.nodes.push(node);
+        self.nodes.len() - 1
+    }
+
+    /// Applies a record to the tables that hold its topic whole.
+    pub(crate) fn update_everywhere(
+        &self,
+        topic: &str,
+        partition: u32,
+        record: &Record,
+        on_unreadable: OnUnreadable,
+    ) -> Result<()> {
+        let tables = self
+            .everywhere
+            .iter()
+            .filter(|(settings, _)| *settings.name == *topic);
+        for cause in tables.filter_map(|(_, apply)| apply(record).err()) {
+            let (topic, offset) = (topic.to_owned(), record.offset.0);
+            if on_unreadable == OnUnreadable::Stop {
+                return Err(Error::Poison {
+                    topic,
+                    partition,
+                    offset,
+                    cause,
+                });
+            }
+            tracing::warn!(
+                topic,
+                partition,
+                offset,
+                cause,
+                "a table leaves out a record"
+            );
+        }
+        Ok(())
+    }
+
+    /// The topics that the program names.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicSettings> {
+        self.inputs()
+            .chain(self.nodes.iter().filter_map(|node| node.target.as_ref()))
+    }
+
+    /// The topics that the program reads.
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = &TopicSettings> {
+        let sources = self
+            .nodes
+            .iter()
+            .filter_map(|node| Some(&node.reading()?.topic));
+        sources.chain(self.everywhere.iter().map(|(topic, _)| topic))
+    }
+}
+
+/// One output of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Port {
+    pub(crate) node: usize,
+    pub(crate) output: usize,
+}
+
+/// One input of a node.
+#[derive(Clone)]
+pub(crate) struct Edge {
+    pub(crate) from: Port,
+    /// Present if the planner may put a moved topic here.
+    pub(crate) mover: Option<Mover>,
+}
+
+/// Both ends of a moved topic.
+#[derive(Clone)]
+pub(crate) struct Mover {
+    pub(crate) sink: BuildStep,
+    pub(crate) source: BuildSource,
+    pub(crate) format: u32,
+    pub(crate) is_table: bool,
+}
+
+/// How a source node reads its topic.
+#[derive(Clone)]
+pub(crate) struct Reading {
+    pub(crate) topic: TopicSettings,
+    pub(crate) source: BuildSource,
+    pub(crate) is_table: bool,
+    pub(crate) moved_format: Option<u32>,
+}
+
+#[derive(Clone)]
+pub(crate) enum Work {
+    Read(Reading),
+    Step(BuildStep),
+}
+
+#[derive(Clone)]
+pub(crate) struct Node {
+    pub(crate) name: String,
+    /// The kind, and the settings that must not change while the step has state.
+    pub(crate) definition: String,
+    pub(crate) work: Work,
+    pub(crate) inputs: Vec<Edge>,
+    /// The topic that it writes to.
+    pub(crate) target: Option<TopicSettings>,
+    pub(crate) upgrades: Vec<Upgrade>,
+    /// All events of a key must reach the same task. Only these steps keep state.
+    pub(crate) is_keyed: bool,
+    /// Its events are not in the partitions of their keys.
+    pub(crate) scatters_keys: bool,
+    /// It depends on the watermark.
+    pub(crate) uses_time: bool,
+    /// It needs each change of the tables before it at once, and not only at a commit.
+    pub(crate) needs_every_change: bool,
+}
+
+impl Node {
+    pub(crate) fn new(kind: &str, work: Work, inputs: Vec<Edge>) -> Self {
+        Self {
+            name: kind.to_owned(),
+            definition: kind.to_owned(),
+            work,
+            inputs,
+            target: None,
+            upgrades: Vec::new(),
+            is_keyed: false,
+            scatters_keys: false,
+            uses_time: false,
+            needs_every_change: false,
+        }
+    }
+
+    pub(crate) fn step<S: Step>(
+        kind: &str,
+        inputs: Vec<Edge>,
+        build: impl Fn(&Setup<'_>) -> Result<S> + Send + Sync + 'static,
+    ) -> Self {
+        let build: BuildStep = Arc::new(move |setup| Ok(Box::new(build(setup)?)));
+        Self::new(kind, Work::Step(build), inputs)
+    }
+
+    pub(crate) fn keyed(self) -> Self {
+        Self {
+            is_keyed: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn timed(self) -> Self {
+        Self {
+            uses_time: true,
+            ..self.keyed()
+        }
+    }
+
+    pub(crate) fn reading(&self) -> Option<&Reading> {
+        match &self.work {
+            Work::Read(reading) => Some(reading),
+            Work::Step(_) => None,
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Tables and aggregates.
+
+use std::collections::BTreeMap;
+
+use highwater_streams::aggregate::{count, distinct, max, mean, min, sum, top};
+use highwater_streams::{Session, TestDriver, at};
+
+use crate::fixture::{Fixture, minutes, seconds, text};
+
+#[test]
+fn words_are_counted_once_across_partitions_and_crashes() {
+    let test = Fixture::new(|lines| {
+        let words = lines.flat_map(|line| Vec::from_iter(line.split(' ').map(String::from)));
+        words.key_by(String::clone).count().changes()
+    });
+    let test = test.with(|driver| driver.partitions(3));
+    test.send_to("in", "1", "to be or", "10:00");
+    test.restart();
+    test.send_to("in", "2", "not to be", "10:00");
+    test.driver.crash();
+    let expected = [("to", 2), ("be", 2), ("or", 1), ("not", 1)];
+    assert_eq!(
+        BTreeMap::from_iter(test.rows()),
+        expected
+            .map(|(word, count)| (word.into(), Some(count)))
+            .into()
+    );
+}
+
+#[test]
+fn the_last_record_wins_and_is_reported_once_a_commit() {
+    let test = Fixture::of(|app| app.table(&text("in")).filter(|_, row| row != "x").changes());
+    test.send("newer", "10:05");
+    test.send("last", "10:00");
+    assert_eq!(test.take(), [Some("last".to_owned())]);
+    test.send("x", "10:00");
+    assert_eq!(test.take(), [None]);
+}
+
+#[test]
+fn a_join_of_tables_sends_only_changes_of_its_result() {
+    let test = Fixture::of(|app| {
+        let right = app.stream(&text("right")).latest();
+        app.table(&text("in"))
+            .join(&right, |left, right| left.len() + right.len())
+            .changes()
+    });
+    test.send("a", "10:00");
+    assert_eq!(test.take(), []);
+    test.send_to("right", "k", "bb", "10:00");
+    assert_eq!(test.take(), [Some(3)]);
+    test.restart();
+    test.send("c", "10:00");
+    assert_eq!(test.take(), []);
+    test.driver
+        .input(&text("in"))
+        .delete("k".into(), at("10:00"));
+    assert_eq!(test.take(), [None]);
+}
+
+#[test]
+fn a_regrouped_row_leaves_its_old_group() {
+    let test = Fixture::of(|app| {
+        let by_city = app
+            .table(&text("in"))
+            .regroup(|name, city| (city.clone(), name.len()));
+        by_city
+            .aggregate((count(), sum(usize::clone), top(1, usize::clone)))
+            .changes()
+    });
+    test.send_to("in", "ann", "oslo", "10:00");
+    test.send_to("in", "robert", "oslo", "10:00");
+    assert_eq!(test.take(), [Some((2, 9, vec![6]))]);
+    test.restart();
+    test.send_to("in", "robert", "rome", "10:00");
+    assert_eq!(test.take(), [Some((1, 3, vec![3])), Some((1, 6, vec![6]))]);
+    test.driver
+        .input(&text("in"))
+        .delete("ann".into(), at("10:00"));
+    assert_eq!(test.rows(), [("oslo".to_owned(), None)]);
+}
+
+#[test]
+fn a_held_change_survives_a_crash() {
+    let test = Fixture::new(|events| events.count().at_most_every(seconds(10)).changes());
+    for _ in 0..3 {
+        test.send("x", "10:00");
+        test.restart();
+        assert_eq!(test.take(), []);
+        test.driver.advance_clock(seconds(4));
+    }
+    assert_eq!(test.take(), [Some(3)]);
+    test.send("x", "10:00");
+    assert_eq!(test.finish(), [Some(4)]);
+}
+
+#[test]
+fn aggregates_merge_with_their_sessions() {
+    let test = Fixture::new(|events| {
+        let numbers = (min(f64::clone), max(f64::clone), mean(f64::clone));
+        let all = (numbers, distinct(|n: &f64| n.to_bits()), top(2, f64::clone));
+        let sessions = events
+            .try_map(|text| text.parse())
+            .window(Session::with_gap(minutes(5)));
+        sessions.aggregate(all).map(|session| session.value)
+    });
+    let test = test.with(TestDriver::manual_watermarks);
+    for (value, time) in [
+        ("2", "10:00"),
+        ("1", "10:08"),
+        ("7", "10:08"),
+        ("2", "10:04"),
+    ] {
+        test.send(value, time);
+    }
+    assert_eq!(test.finish(), [((1.0, 7.0, 3.0), 3, vec![7.0, 2.0])]);
+}

@@ -1,0 +1,188 @@
+//! Watermarks, lateness and timers.
+
+use highwater_streams::aggregate::sum;
+use highwater_streams::{
+    Context, LateReason, Process, Session, Sliding, Time, Tumbling, Windowed, at,
+};
+
+use crate::fixture::{Fixture, Texts, clock, minutes, seconds, show};
+
+fn per_minute(events: Texts) -> Texts {
+    events.window(Tumbling::of(minutes(1))).count().map(show)
+}
+
+fn moved_per_minute(events: Texts) -> Texts {
+    per_minute(events.key_by(String::clone))
+}
+
+#[test]
+fn the_last_window_of_a_live_stream_answers_without_further_events() {
+    let test = Fixture::new(moved_per_minute).with(|driver| driver.partitions(4));
+    test.send("x", "10:00:30");
+    test.restart();
+    test.driver.advance_clock(seconds(30));
+    assert!(test.take().is_empty());
+    test.driver.advance_clock(seconds(1));
+    assert_eq!(test.take(), ["10:00:00-10:01:00 1"]);
+}
+
+#[test]
+fn in_a_replay_empty_partitions_do_not_count_and_time_ignores_the_clock() {
+    let test = Fixture::new(moved_per_minute).with(|driver| driver.partitions(4));
+    test.driver.set_clock(at("2026-01-01T00:00Z"));
+    test.send("x", "10:00");
+    test.send("x", "10:01");
+    assert!(test.take().is_empty());
+    test.driver.advance_clock(minutes(60));
+    assert_eq!(test.take(), ["10:00:00-10:01:00 1"]);
+    assert_eq!(test.finish(), ["10:01:00-10:02:00 1"]);
+}
+
+#[test]
+fn an_event_far_ahead_of_the_clock_makes_nobody_late() {
+    let test = Fixture::new(per_minute);
+    test.driver.set_clock(at("10:00"));
+    test.send("x", "12:00");
+    test.send("x", "10:00");
+    assert_eq!(
+        test.finish(),
+        ["10:00:00-10:01:00 1", "12:00:00-12:01:00 1"]
+    );
+}
+
+#[test]
+fn lateness_does_not_depend_on_batches_or_commits() {
+    for build in [per_minute, moved_per_minute] {
+        let test = Fixture::new(build);
+        for time in ["10:00", "10:01:30", "10:00:59", "10:01:10"] {
+            test.send("x", time);
+        }
+        // All four are read again together.
+        test.driver.crash();
+        assert_eq!(
+            test.finish(),
+            ["10:00:00-10:01:00 1", "10:01:00-10:02:00 2"]
+        );
+        assert_eq!(test.driver.late().len(), 1);
+    }
+}
+
+#[test]
+fn an_event_that_misses_some_sliding_windows_is_reported_once() {
+    let test = Fixture::new(|events| {
+        let windows = events.window(Sliding::of(minutes(3), minutes(1)));
+        let late = windows.late();
+        windows.count();
+        windows.count().named("second");
+        late.map(|late| (late.reason, late.watermark))
+    });
+    test.send("x", "10:02");
+    test.send("x", "10:00");
+    assert_eq!(
+        test.finish(),
+        [(LateReason::SomeWindowsClosed, at("10:02"))]
+    );
+    assert_eq!(test.driver.late(), []);
+}
+
+#[test]
+fn an_old_event_is_late_only_if_no_open_session_takes_it() {
+    let test = Fixture::new(|events| {
+        events
+            .window(Session::with_gap(minutes(5)))
+            .count()
+            .map(show)
+    });
+    for time in ["10:10", "10:14", "10:18", "10:06", "10:01"] {
+        test.send("x", time);
+    }
+    assert_eq!(test.finish(), ["10:06:00-10:23:00 4"]);
+    assert_eq!(test.driver.late().len(), 1);
+}
+
+#[test]
+fn changed_windows_answer_early() {
+    for windows in [Tumbling::of(minutes(1)), Session::with_gap(minutes(1))] {
+        let test =
+            Fixture::new(|events| events.window(windows.early(seconds(1))).count().map(show));
+        test.send("x", "10:00");
+        test.restart();
+        test.driver.advance_clock(seconds(1));
+        test.driver.advance_clock(seconds(1));
+        assert_eq!(
+            test.finish(),
+            ["10:00:00-10:01:00 1 so far", "10:00:00-10:01:00 1"]
+        );
+    }
+}
+
+#[test]
+fn results_of_many_windows_with_grace_are_not_late_for_the_next_window() {
+    let test = Fixture::new(|events| {
+        events
+            .flat_map(|count| 0..count.parse::<u32>().unwrap())
+            .key_by(|n| *n)
+            .window(Tumbling::of(minutes(1)).grace(minutes(1)))
+            .count()
+            .key_by(|_| "all".to_owned())
+            .window(Tumbling::of(minutes(1)))
+            .aggregate(sum(|window: &Windowed<u64>| window.value))
+            .named("total")
+            .map(show)
+    });
+    for (count, time) in [
+        ("5000", "10:00"),
+        ("0", "10:01:30"),
+        ("1", "10:00"),
+        ("0", "10:02"),
+    ] {
+        test.send(count, time);
+        test.driver.commit();
+    }
+    assert_eq!(test.take(), ["10:00:00-10:01:00 5001"]);
+}
+
+#[test]
+fn a_stream_can_be_merged_with_its_own_repartitioned_results() {
+    let test = Fixture::new(|events| events.merge(&moved_per_minute(events.clone())));
+    test.send("x", "10:00");
+    test.send("y", "10:01");
+    assert_eq!(test.take(), ["x", "y", "10:00:00-10:01:00 1"]);
+}
+
+/// Reports each minute that passes without an event.
+struct Silence;
+
+impl Process<String, String> for Silence {
+    type State = Time;
+    type Out = String;
+
+    fn on_event(
+        &self,
+        _: &String,
+        _: String,
+        due: &mut Option<Time>,
+        context: &mut Context<'_, String>,
+    ) {
+        context.wake_at(*due.insert(context.time() + minutes(1)));
+    }
+
+    fn on_timer(&self, key: &String, due: &mut Option<Time>, context: &mut Context<'_, String>) {
+        if *due == Some(context.time()) {
+            context.emit(format!("{key} {}", clock(context.time())));
+            self.on_event(key, String::new(), due, context);
+        }
+    }
+}
+
+#[test]
+fn timers_survive_a_crash_fire_between_events_and_end_with_the_input() {
+    let test = Fixture::new(|events| events.process(Silence));
+    test.send_to("in", "a", "", "10:00");
+    test.restart();
+    test.send_to("in", "b", "", "10:02:10");
+    test.send_to("in", "a", "", "10:02:20");
+    test.driver.crash();
+    assert_eq!(test.take(), ["a 10:01:00", "a 10:02:00"]);
+    assert_eq!(test.finish(), ["b 10:03:10", "a 10:03:20"]);
+}
