@@ -4,7 +4,8 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use highwater_client::{Client, ClientBuilder, Error};
+use futures::StreamExt;
+use highwater_client::{Client, ClientBuilder, Error, Event, ProblemKind, Reason};
 use highwater_diagnosis::question::without_error_number;
 use highwater_terminal::Progress;
 
@@ -31,6 +32,7 @@ pub(crate) struct Activity {
 /// Watches the work that `activity` looks at; never ends by itself.
 pub(crate) async fn keep(
     context: &CommandContext,
+    client: &Client,
     topic: &str,
     progress: &Progress,
     activity: impl Fn() -> Activity,
@@ -49,7 +51,7 @@ pub(crate) async fn keep(
         progress.draw(seen.message.clone());
         let mut news = judge.observe(&seen, Instant::now());
         if judge.wants_to_know(Instant::now()) {
-            let answer = broker.ask().await;
+            let answer = broker.ask().await.map(|()| refusal(client));
             // What was done while the broker was asked is the better answer.
             news = judge.hear(&activity(), answer, &broker.addresses, Instant::now());
         }
@@ -57,6 +59,41 @@ pub(crate) async fn keep(
             progress.aside(|| context.note(&news));
         }
     }
+}
+
+/// Why brokers that answer refuse the work of `client` for now: a full disk, for example.
+fn refusal(client: &Client) -> Option<String> {
+    use Reason::{BrokerNotAvailable, NetworkException, RequestTimedOut};
+    let is_silence = |reason| {
+        matches!(
+            reason,
+            BrokerNotAvailable | NetworkException | RequestTimedOut
+        )
+    };
+    let mut problems = client.health().problems.into_iter();
+    Some(
+        problems
+            .find(|problem| !is_silence(problem.reason))?
+            .to_string(),
+    )
+}
+
+/// Tells the user what holds up a group's member, and when that is over; never ends by itself.
+pub(crate) async fn relay_problems(context: &CommandContext, client: &Client) -> Infallible {
+    use ProblemKind::{BrokerUnreachable, MemberRemoved, NothingAssigned};
+    // A broker matters only if something waits for it, and the member reports its own partitions.
+    let is_news = |kind| !matches!(kind, BrokerUnreachable | MemberRemoved | NothingAssigned);
+    let mut events = client.events();
+    while let Some(event) = events.next().await {
+        match event {
+            Event::Problem(problem) if is_news(problem.kind) => context.note(&problem.to_string()),
+            Event::Resolved(problem) if is_news(problem.kind) => {
+                context.note(&format!("{}: going on", problem.subject));
+            }
+            _ => {}
+        }
+    }
+    std::future::pending().await
 }
 
 /// The broker that is asked, over connections of its own: those of the work may be what is stuck.
@@ -113,6 +150,8 @@ struct Judge {
     asked_at: Option<Instant>,
     /// Since when it is not, where the user was told.
     told_since: Option<Instant>,
+    /// Whether the user was told of a refusal since then.
+    knows_refusal: bool,
 }
 
 impl Judge {
@@ -123,6 +162,7 @@ impl Judge {
             well_at: now,
             asked_at: None,
             told_since: None,
+            knows_refusal: false,
         }
     }
 
@@ -146,11 +186,11 @@ impl Judge {
         now.saturating_duration_since(last) >= PATIENCE
     }
 
-    /// Hears what came of asking.
+    /// Hears what came of asking: why no broker answers, or else why the work is refused.
     fn hear(
         &mut self,
         seen: &Activity,
-        answer: Result<(), String>,
+        answer: Result<Option<String>, String>,
         addresses: &str,
         now: Instant,
     ) -> Option<String> {
@@ -164,9 +204,13 @@ impl Judge {
             None => "waiting".into(),
         };
         let news = match answer {
-            Ok(()) if !self.is_owed => return self.all_is_well(now),
+            Ok(None) if !self.is_owed => return self.all_is_well(now),
+            Ok(Some(refusal)) if !self.knows_refusal => {
+                self.knows_refusal = true;
+                format!("{refusal}; {with} (Ctrl-C stops)")
+            }
             _ if self.told_since.is_some() => return None,
-            Ok(()) => {
+            Ok(_) => {
                 let seconds = now.saturating_duration_since(self.well_at).as_secs();
                 format!(
                     "{addresses} answers, but did not acknowledge anything for {seconds} s; {with}"
@@ -180,6 +224,7 @@ impl Judge {
 
     fn all_is_well(&mut self, now: Instant) -> Option<String> {
         self.well_at = now;
+        self.knows_refusal = false;
         let since = self.told_since.take()?;
         let seconds = now.saturating_duration_since(since).as_secs_f64();
         Some(format!("going on after {seconds:.1} s"))
@@ -198,7 +243,7 @@ mod tests {
         }
     }
 
-    fn refused() -> Result<(), String> {
+    fn refused() -> Result<Option<String>, String> {
         Err("Connection refused".into())
     }
 
@@ -223,7 +268,7 @@ mod tests {
         assert!(judge.wants_to_know(after(start, 4)));
         assert_eq!(judge.hear(&owed, refused(), "h:1", after(start, 4)), None);
         // It is back, but what is owed has yet to come.
-        assert_eq!(judge.hear(&owed, Ok(()), "h:1", after(start, 6)), None);
+        assert_eq!(judge.hear(&owed, Ok(None), "h:1", after(start, 6)), None);
         assert_eq!(
             judge.observe(&activity(6, Some("2 records")), after(start, 7)),
             Some("going on after 7.0 s".into())
@@ -236,13 +281,13 @@ mod tests {
         let start = Instant::now();
         let mut judge = Judge::new(start);
         let quiet = activity(0, None);
-        assert_eq!(judge.hear(&quiet, Ok(()), "h:1", after(start, 2)), None);
+        assert_eq!(judge.hear(&quiet, Ok(None), "h:1", after(start, 2)), None);
         assert_eq!(
             judge.hear(&quiet, refused(), "h:1", after(start, 4)),
             Some("no broker answers at h:1 (Connection refused); waiting".into())
         );
         assert_eq!(
-            judge.hear(&quiet, Ok(()), "h:1", after(start, 6)),
+            judge.hear(&quiet, Ok(None), "h:1", after(start, 6)),
             Some("going on after 4.0 s".into())
         );
     }
@@ -267,13 +312,13 @@ mod tests {
         let owed = activity(0, Some("1 record"));
         assert_eq!(judge.observe(&owed, start), None);
         assert_eq!(
-            judge.hear(&owed, Ok(()), "h:1", after(start, 2)),
+            judge.hear(&owed, Ok(None), "h:1", after(start, 2)),
             Some(
                 "h:1 answers, but did not acknowledge anything for 2 s; waiting with 1 record"
                     .into()
             )
         );
-        assert_eq!(judge.hear(&owed, Ok(()), "h:1", after(start, 4)), None);
+        assert_eq!(judge.hear(&owed, Ok(None), "h:1", after(start, 4)), None);
     }
 
     #[test]

@@ -10,9 +10,11 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 
-/// Requests in flight: half of what a broker allows a connection by default. Changes that arrive
+/// Changes in flight: half of what a broker allows a connection by default. Changes that arrive
 /// together share the controller's syncs, and one new image of the cluster.
-const AT_ONCE: usize = 128;
+const CHANGES_AT_ONCE: usize = 128;
+/// Reads share nothing: more of them would only wait longer for a busy broker.
+const READS_AT_ONCE: usize = 32;
 /// Up to so many requests are made in order, so that placement is the same each time.
 const FEW: usize = 16;
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
@@ -24,7 +26,14 @@ pub(crate) async fn ask<T, F: Future>(
     request: impl Fn(T) -> F,
 ) -> Vec<F::Output> {
     let (items, mut answers) = (items.into_iter(), Vec::new());
-    collect(items.len(), items.map(request), done, &mut answers).await;
+    collect(
+        items.len(),
+        READS_AT_ONCE,
+        items.map(request),
+        done,
+        &mut answers,
+    )
+    .await;
     answers
 }
 
@@ -50,7 +59,7 @@ pub(crate) async fn change<T, A, E, F: Future<Output = Result<A, E>>>(
         interrupts.next().await;
     };
     tokio::select! {
-        () = collect(total, requests, done, &mut answers) => {}
+        () = collect(total, CHANGES_AT_ONCE, requests, done, &mut answers) => {}
         () = second_interrupt => {}
     }
     if is_interrupted.get() {
@@ -68,12 +77,13 @@ pub(crate) async fn change<T, A, E, F: Future<Output = Result<A, E>>>(
 
 async fn collect<F: Future>(
     total: usize,
+    at_once: usize,
     requests: impl Iterator<Item = F>,
     done: &'static str,
     answers: &mut Vec<F::Output>,
 ) {
     let progress = Progress::of_items(total as u64);
-    let mut pending = stream::iter(requests).buffered(if total <= FEW { 1 } else { AT_ONCE });
+    let mut pending = stream::iter(requests).buffered(if total <= FEW { 1 } else { at_once });
     let mut draws = tokio::time::interval(DRAW_INTERVAL);
     loop {
         tokio::select! {

@@ -53,12 +53,10 @@ fn parse(command: &Command, mut words: Vec<OsString>) -> Result<ArgMatches, Erro
         let value = attached.or_else(|| words.get(at + 1)?.to_str());
         let meaning = foreign_words::find(&path.names.join(" "), &unknown, value);
         match meaning {
-            Some(Meaning::Same(ours)) => {
-                words.splice(
-                    at..=at,
-                    ours.split_whitespace().chain(attached).map(OsString::from),
-                );
-            }
+            Some(Meaning::Same(ours)) => match replacement(ours, attached) {
+                Some(ours) => drop(words.splice(at..=at, ours)),
+                None => return Err(with_tip(error, &path, None)),
+            },
             Some(Meaning::TopLevel) => drop(words.remove(path.last_at)),
             Some(Meaning::Tip(tip)) => return Err(with_tip(error, &path, Some(tip.to_owned()))),
             None => {
@@ -66,6 +64,19 @@ fn parse(command: &Command, mut words: Vec<OsString>) -> Result<ArgMatches, Erro
                 return Err(with_tip(error, &path, tip));
             }
         }
+    }
+}
+
+/// Our words with the value that was attached to theirs, unless it would turn into something else.
+fn replacement(ours: &str, attached: Option<&str>) -> Option<Vec<OsString>> {
+    let ours: Vec<&str> = ours.split_whitespace().collect();
+    match (&ours[..], attached) {
+        (_, None) => Some(ours.iter().map(OsString::from).collect()),
+        ([], Some(name)) if !name.starts_with('-') => Some(vec![name.into()]),
+        ([option], Some(value)) if option.starts_with("--") => {
+            Some(vec![format!("{option}={value}").into()])
+        }
+        _ => None,
     }
 }
 
@@ -81,6 +92,8 @@ fn locate(command: &Command, words: &[OsString], error: &Error) -> Option<(usize
         let parsed = command.clone().try_get_matches_from(&words[..=*at]);
         parsed.is_err_and(|error| unknown_in(&error).is_some())
     };
+    // What follows `--` is a name, whatever it looks like.
+    let words = words.split(|word| word == "--").next()?;
     let places: Vec<usize> = (0..words.len()).collect();
     let at = places.partition_point(|at| !fails_at(at));
     words

@@ -245,8 +245,9 @@ fn an_absent_broker_is_told_of_and_so_is_its_return() {
 
     let _broker = DevBroker::start(&["--data-dir", data, "--listen", &address]);
     assert_eq!(printed.next().unwrap().unwrap(), "two");
-    for told in [&mut produced.next(), &mut consumed.next()] {
-        let line = told.take().unwrap();
+    for told in [&mut produced, &mut consumed] {
+        // A broker that starts slowly refuses for a while.
+        let line = told.find(|line| !line.ends_with("(Ctrl-C stops)")).unwrap();
         assert!(line.starts_with("going on after "), "{line}");
     }
     drop(input);

@@ -11,6 +11,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use highwater_broker::config::{Layers, LogLevel};
+
 /// One case of the file.
 #[derive(Default)]
 struct Case {
@@ -45,6 +47,32 @@ fn messages_are_those_of_the_transcript() {
     } else {
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
+}
+
+#[test]
+fn no_word_for_a_level_silences_the_log() {
+    for (text, directives, is_noted) in [
+        ("WARNING", "warn", false),
+        ("verbose, h2=warning", "debug,h2=warn", false),
+        ("", "info", false),
+        ("debugg", "info,debugg", true),
+        ("info.", "info,info.", true),
+        ("highwater_broker", "highwater_broker", false),
+    ] {
+        let level = LogLevel::read(text, "info");
+        assert_eq!(
+            (&*level.directives, level.note.is_some()),
+            (directives, is_noted)
+        );
+    }
+}
+
+#[test]
+fn a_file_in_another_encoding_is_refused_with_its_line() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"broker_id = 1\nrack = 'Z\xfcrich'\n").unwrap();
+    let error = Layers::new().file(file.path()).load().unwrap_err();
+    assert!(error.to_string().contains("line 2 is not UTF-8"), "{error}");
 }
 
 #[test]

@@ -121,7 +121,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             skips_unreadable: options.skip_unreadable,
             form,
         };
-        return consume_group::run(job, &what, &client, context).await;
+        return tokio::select! {
+            biased;
+            never = broker_watch::relay_problems(context, &client) => match never {},
+            ended = consume_group::run(job, &what, &client, context) => ended,
+        };
     }
     if let Some(remark) = options.offset.remark(Timestamp::now()) {
         context.note(&remark);
@@ -160,7 +164,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             context.end_with(status);
             Ok(())
         }
-        never = broker_watch::keep(context, &options.topic, &progress, activity) => match never {},
+        never = broker_watch::keep(context, &client, &options.topic, &progress, activity) => {
+            match never {}
+        }
     };
     progress.finish();
     // What was read is worth printing, whatever ended the reading.

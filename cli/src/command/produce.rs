@@ -164,9 +164,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         early: EarlyTimestamps::default(),
         is_sent_whole: false,
     };
+    let activity = || counts.activity();
     let ending = tokio::select! {
         ending = sending.run(chunks, interrupts, context) => ending,
-        never = broker_watch::keep(context, &options.topic, &progress, || counts.activity()) => {
+        never = broker_watch::keep(context, &client, &options.topic, &progress, activity) => {
             match never {}
         }
     };

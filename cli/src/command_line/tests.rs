@@ -134,6 +134,9 @@ fn unknown_words_get_no_tip_that_leads_elsewhere() {
     for line in [
         "topic create t --unheard-of",
         "topic delete t -rx",
+        "topic delete t --force=false",
+        "topic delete t --topic=--yes",
+        "consume -- t --num",
         "topic list --forget",
         "group deselect",
     ] {

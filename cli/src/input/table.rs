@@ -26,6 +26,7 @@ pub(super) struct TableDecoder<'a> {
     /// The line in which the present row began; 0 before the first.
     row_line: u64,
     columns: Option<Columns>,
+    has_noted_odd_row: bool,
 }
 
 impl<'a> TableDecoder<'a> {
@@ -37,6 +38,7 @@ impl<'a> TableDecoder<'a> {
             parser,
             row_line: 0,
             columns: None,
+            has_noted_odd_row: false,
         }
     }
 
@@ -68,6 +70,11 @@ impl<'a> TableDecoder<'a> {
             self.columns = Some(Columns::new(&self.options.columns, self.options)?);
         }
         if let Some(columns) = &self.columns {
+            if !self.has_noted_odd_row && !columns.are_printed_records && is_odd(&row) {
+                self.has_noted_odd_row = true;
+                let doubt = "may hold units or totals, and is taken as a record like any row";
+                chunk.notes.push(format!("line {} {doubt}", self.row_line));
+            }
             chunk.records.push((self.row_line, columns.record(row)?));
             return Ok(());
         }
@@ -192,6 +199,18 @@ impl Columns {
             ..InputRecord::default()
         })
     }
+}
+
+/// Whether a row begins like those that spreadsheets have above and below their data.
+fn is_odd(row: &Row) -> bool {
+    let first = row
+        .first()
+        .and_then(Option::as_deref)
+        .unwrap_or_default()
+        .trim();
+    ["", "total", "totals", "sum"]
+        .iter()
+        .any(|word| first.eq_ignore_ascii_case(word))
 }
 
 fn is_blank(cell: &Option<String>) -> bool {

@@ -106,6 +106,23 @@ fn tables_are_read_however_they_are_saved() {
 }
 
 #[test]
+fn rows_that_may_not_be_what_they_are_taken_for_are_noted() {
+    for (input, note) in [
+        ("a,1\nb,2\n", "line 1 is taken as the header"),
+        ("key,value\n,kg\na,1\n", "line 2 may hold units"),
+        (
+            "key,value\na,1\nTotal,1\n",
+            "line 3 may hold units or totals",
+        ),
+    ] {
+        assert!(
+            read("csv", input.as_bytes()).notes[0].starts_with(note),
+            "{input}"
+        );
+    }
+}
+
+#[test]
 fn json_is_read_however_it_is_saved() {
     let (a, b) = (
         r#"{"key":"a","value":"Z\u00fcrich"}"#,

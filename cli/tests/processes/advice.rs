@@ -55,6 +55,34 @@ fn the_port_for_brokers_is_recognised() {
 }
 
 #[test]
+fn a_full_disk_is_named_while_it_is_waited_for() {
+    let (runtime, directory) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let builder = Broker::builder().data_dir(directory.path());
+    let builder = builder.configure(|config| config.storage.min_free_bytes = 1 << 50);
+    let broker = runtime.block_on(builder.start()).unwrap();
+    let told = stderr(broker.address(), &["topic", "create", "t"]);
+    assert!(told.contains("warning: "), "{told}");
+    let mut command = client(broker.address(), &["produce", "t"]);
+    let (mut producer, mut told) = spawn_told(command.stdin(Stdio::piped()));
+    producer.stdin.take().unwrap().write_all(b"x\n").unwrap();
+    let line = told.find(|line| line.contains("disk is full")).unwrap();
+    assert!(line.contains("Ctrl-C stops"), "{line}");
+    producer.kill().unwrap();
+    producer.wait().unwrap();
+    runtime.block_on(broker.shutdown());
+}
+
+#[test]
+fn a_member_says_that_its_topic_is_missing() {
+    let broker = DevBroker::ephemeral();
+    let mut command = client(broker.address(), &["consume", "ordres", "-g", "g"]);
+    let (mut member, mut told) = spawn_told(&mut command);
+    assert!(told.any(|line| line.contains("ordres")));
+    member.kill().unwrap();
+    member.wait().unwrap();
+}
+
+#[test]
 fn a_group_without_commits_lags_by_all_records() {
     let broker = broker_with("a:1\nb:2\nc:3\n");
     let runtime = Runtime::new().unwrap();

@@ -73,7 +73,15 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Declared>, Failure> {
     }
     let file = Arc::from(file);
     let document: Document =
-        serde_saphyr::from_str(text).map_err(|error| not_understood(&file, &error))?;
+        serde_saphyr::from_str(text).map_err(|error| {
+            let failure = not_understood(&file, &error);
+            match (1..).zip(text.lines()).find(|(_, line)| line.contains('\u{a0}')) {
+            Some((number, _)) => failure.remedy(format!(
+                "line {number} has a no-break space, as copied from a web page: use a plain space"
+            )),
+            None => failure,
+        }
+        })?;
     let topics = document.topics.into_iter();
     topics.map(|topic| declared(&file, topic)).collect()
 }
@@ -250,6 +258,11 @@ topics:
             refused("topic: []\n"),
             "error: cannot read c.yaml, line 1: there is no key `topic`\n  did you mean topics?"
         );
+    }
+
+    #[test]
+    fn a_space_that_only_looks_like_one_is_named() {
+        assert!(refused("topics:\n  - name:\u{a0}a\n").contains("line 2 has a no-break space"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::sample::{Broker, Group, Log, Partition, Sample, Topic};
 use crate::command::group::state_text;
 
 /// Topics and groups that are asked for at a time.
-const ASKED_AT_ONCE: usize = 64;
+const ASKED_AT_ONCE: usize = 32;
 
 /// What a topic or the list of groups is waited for. Beyond it the rest of the page is worth more.
 const PATIENCE: Duration = Duration::from_secs(4);
