@@ -3,7 +3,7 @@
 //!
 //! Raft's `Entry.context` is one byte, the frame's kind. The offset count and the max timestamp of
 //! a batch are in its header, which only [`content`] parses. A lost frame carries them as the
-//! entry's data.
+//! entry's data. A filler is an entry only inside of a log copy: Raft never sees one.
 
 use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
@@ -80,11 +80,21 @@ pub(super) fn from_frame(frame: Frame) -> Entry {
             entry.context = context(frame.kind);
             entry.data = Bytes::copy_from_slice(&data);
         }
+        FrameKind::Filler => {
+            entry.context = context(frame.kind);
+            entry.data = [
+                &frame.index.0.to_le_bytes()[..],
+                &frame.offset_count.to_le_bytes(),
+            ]
+            .concat()
+            .into();
+        }
     }
     entry
 }
 
-/// The entry of this kind and with this data that a peer sent.
+/// The entry of this kind and with this data that a peer sent. A filler that begins at `index`
+/// gets the index at which it ends.
 pub fn from_peer(kind: FrameKind, index: u64, term: u64, data: Bytes) -> Entry {
     let mut entry = Entry {
         index,
@@ -96,8 +106,28 @@ pub fn from_peer(kind: FrameKind, index: u64, term: u64, data: Bytes) -> Entry {
         FrameKind::NoOp => {}
         FrameKind::ConfChange => entry.set_entry_type(EntryType::EntryConfChangeV2),
         FrameKind::Batch | FrameKind::Events | FrameKind::Lost => entry.context = context(kind),
+        FrameKind::Filler => {
+            entry.context = context(kind);
+            entry.index = to_filler(&entry).map_or(index, |filler| filler.index.0);
+        }
     }
     entry
+}
+
+/// The frame of a filler; `None` for any other entry.
+pub(super) fn to_filler(entry: &Entry) -> Option<NewFrame> {
+    if kind_of(entry) != Some(FrameKind::Filler) {
+        return None;
+    }
+    let (last_index, offset_count) = entry.data.split_first_chunk()?;
+    Some(NewFrame {
+        index: RaftIndex(u64::from_le_bytes(*last_index)),
+        term: Term(entry.term),
+        kind: FrameKind::Filler,
+        offset_count: u32::from_le_bytes(offset_count.try_into().ok()?),
+        max_timestamp_ms: NO_TIMESTAMP,
+        payload: Bytes::new(),
+    })
 }
 
 /// Which kind an entry of ours is; `None` for what no replica of ours writes.
@@ -126,7 +156,7 @@ pub(super) fn to_frame(entry: &Entry, content: Content) -> NewFrame {
         offset_count,
         max_timestamp_ms,
         payload: match kind {
-            FrameKind::NoOp | FrameKind::Lost => Bytes::new(),
+            FrameKind::NoOp | FrameKind::Lost | FrameKind::Filler => Bytes::new(),
             FrameKind::Batch | FrameKind::ConfChange | FrameKind::Events => entry.data.clone(),
         },
     }
@@ -223,8 +253,10 @@ pub(super) fn kind(entry: &Entry) -> Result<FrameKind, BadEntry> {
                 return Err(bad("its context is not one byte"));
             };
             match FrameKind::from_code(code) {
-                Some(kind @ (FrameKind::Batch | FrameKind::Events | FrameKind::Lost)) => Ok(kind),
-                _ => Err(bad("its context names no kind of entry")),
+                Some(FrameKind::NoOp | FrameKind::ConfChange) | None => {
+                    Err(bad("its context names no kind of entry"))
+                }
+                Some(kind) => Ok(kind),
             }
         }
     }
@@ -238,6 +270,7 @@ pub(super) fn content(entry: &Entry) -> Result<Content, BadEntry> {
     };
     match kind(entry)? {
         FrameKind::NoOp => Ok(Content::NoOp),
+        FrameKind::Filler => Err(bad("it stands for entries that compaction removed")),
         FrameKind::ConfChange => Ok(Content::ConfChange),
         FrameKind::Events => Ok(Content::ForMachine(EntryKind::Events)),
         FrameKind::Batch => {
@@ -259,7 +292,7 @@ pub(super) fn content(entry: &Entry) -> Result<Content, BadEntry> {
 }
 
 fn context(kind: FrameKind) -> Bytes {
-    const CODES: &[u8] = &[0, 1, 2, 3, 4, 5];
+    const CODES: &[u8] = &[0, 1, 2, 3, 4, 5, 6];
     let code = usize::from(kind.code());
     Bytes::from_static(&CODES[code..=code])
 }

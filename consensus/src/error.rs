@@ -84,6 +84,9 @@ pub enum Error {
     /// The replica was stopped.
     #[error("the replica was stopped")]
     Stopped,
+    /// Entries cannot be rewritten yet.
+    #[error("the entries are still needed for replication: try again later")]
+    EntriesNeeded,
     /// The replica's log failed outside its own writes.
     #[error("the log of replica {} failed: {reason}", replica.0)]
     LogFailed {

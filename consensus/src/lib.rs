@@ -71,6 +71,7 @@ pub use instruments::Instruments;
 pub use mailbox::{Inbox, MailboxLevel};
 pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
+pub use replica::{Rewritable, RewriteStep};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
     Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, ReplicaStatus,

@@ -17,6 +17,7 @@ mod leadership;
 mod log_copy;
 mod quarantine;
 mod read;
+mod rewrite;
 mod snapshot;
 mod start;
 mod status;
@@ -42,6 +43,7 @@ use super::request::Request;
 use super::waiters::Waiters;
 use super::{Error, GroupId, ReplicaId};
 
+pub use self::rewrite::{Rewritable, RewriteStep};
 pub(super) use self::start::Start;
 
 /// One replica. See the module's documentation.
@@ -77,7 +79,7 @@ pub(super) struct GroupReplica<M: Machine> {
     unsynced: VecDeque<(Ticket, WriteNumber)>,
     /// The log start that the log was last told.
     log_start: Offset,
-    /// The applied state as of the last checkpoint.
+    /// The applied state as of the last checkpoint or compaction.
     captured: AppliedState,
     /// Whether readers have not seen the newest applied state or role.
     is_unpublished: bool,
@@ -358,7 +360,7 @@ impl<M: Machine> GroupReplica<M> {
         (log, released)
     }
 
-    /// The applied state as of the last checkpoint.
+    /// The applied state as of the last checkpoint or compaction.
     pub(super) fn captured(&self) -> &AppliedState {
         &self.captured
     }

@@ -17,7 +17,7 @@ use super::log_copy::{LogCopyProgress, Pulled, Source, SourceRefusal};
 use super::machine::{Machine, Role};
 use super::membership::{MemberChange, Members};
 use super::reply::Reply;
-use super::{Error, GroupId, ReplicaId};
+use super::{Error, GroupId, ReplicaId, RewriteStep};
 
 /// When the caller of a command that writes is told that it is done. What stands in the log and how
 /// it is replicated is the same for all.
@@ -306,6 +306,13 @@ pub enum ShardOperation<M: Machine> {
         /// Answered with where to write them.
         answer: Answer<Result<Staging, Error>>,
     },
+    /// A step of compaction. It is dropped unanswered if the replica is not here.
+    Rewrite {
+        /// The replica.
+        replica: ReplicaId,
+        /// What to do.
+        step: RewriteStep,
+    },
     /// All frames of a pull are there.
     LogCopied(Pulled),
     /// Asks a replica for what another one pulls.
@@ -444,6 +451,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::LeadersLost { .. } => return f.write_str("LeadersLost"),
             Self::Capture { .. } => return f.write_str("Capture"),
             Self::Fetched(read) => return write!(f, "Fetched({})", read.group.0),
+            Self::Rewrite { replica, .. } => return write!(f, "Rewrite({})", replica.0),
             Self::Fail { replica, .. } => return write!(f, "Fail({})", replica.0),
         };
         write!(f, "{name}({})", group.0)

@@ -186,10 +186,12 @@ impl LogStorage {
             .map_or(self.log.next_offset(), |frame| frame.base_offset))
     }
 
-    /// The first index that is there.
+    /// The first index that is there as it was proposed. A follower that lacks an earlier one
+    /// copies the whole log, so that it keeps no value whose tombstone it would never get.
     fn first(&self) -> u64 {
         let after_base = self.base.map_or(0, |(index, _)| index + 1);
-        self.log.first_index().0.max(after_base)
+        let intact_from = self.log.cleaned().rewritten_below;
+        self.log.first_index().max(intact_from).0.max(after_base)
     }
 
     fn tail_first(&self) -> u64 {

@@ -16,6 +16,15 @@ pub enum Error {
         /// The topic's limit.
         limit_bytes: u64,
     },
+    /// A record for a compacted topic has no key.
+    #[error(
+        "record {record} of the batch has no key, and the topic is compacted: give every record a \
+         key"
+    )]
+    MissingKey {
+        /// Which record, from 0.
+        record: u64,
+    },
     /// A timestamp is too far from the broker's clock.
     #[error(
         "a record is dated {timestamp_ms} ms, which is more than {limit_name} ({limit_ms} ms) from \
@@ -166,7 +175,7 @@ impl Error {
             Self::Unverified { .. } => Reason::ConcurrentTransactions,
             Self::TooManyAborted { .. } => Reason::LimitExceeded,
             Self::OffsetOutOfRange { .. } => Reason::OffsetOutOfRange,
-            Self::Malformed { .. } => Reason::InvalidRecord,
+            Self::Malformed { .. } | Self::MissingKey { .. } => Reason::InvalidRecord,
             Self::Refused(refusal) => {
                 refusal.reason(Reason::NotLeaderOrFollower, Reason::UnknownTopicOrPartition)
             }

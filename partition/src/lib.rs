@@ -10,15 +10,17 @@
 //!
 //! [`TransactionTable`] holds the open and aborted transactions.
 //!
-//! Left out: compaction.
+//! [`compaction`] removes the records that later ones with the same key have replaced.
 
 mod aborted;
+pub mod compaction;
 mod error;
 mod leaderships;
 mod machine;
 mod marks;
 mod pending;
 mod producers;
+pub mod readable_end;
 pub mod record_time;
 mod replica;
 pub mod retention;

@@ -89,6 +89,13 @@ pub enum Command {
         /// When the clock was found to be right.
         trusted: Timestamp,
     },
+    /// Advance the delete horizon, and let the tombstones expire that are due.
+    NoteCleaned {
+        /// Every member has durably cleaned its log below this offset.
+        clean_offset: Offset,
+        /// When the clock was found to be right.
+        trusted: Timestamp,
+    },
     /// List the producers that are remembered.
     ListProducers,
 }
@@ -225,6 +232,10 @@ impl PartitionMachine {
             Command::Trim { to } => self.decide_trim(to),
             Command::ExpireProducers { trusted } => Ok(self.decide_expiry(trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),
+            Command::NoteCleaned {
+                clean_offset,
+                trusted,
+            } => Ok(self.decide_cleaned(config, clean_offset, trusted, now)),
             Command::ListProducers => Ok(answer_now(Response::Producers(
                 self.state
                     .producers
@@ -416,6 +427,30 @@ impl PartitionMachine {
             ..Events::default()
         };
         propose_events(&events, Response::TimeNoted)
+    }
+
+    fn decide_cleaned(
+        &self,
+        config: &TopicConfig,
+        clean_offset: Offset,
+        trusted: Timestamp,
+        now: Timestamp,
+    ) -> Decision<Response> {
+        let retention_ms = config.compaction.delete_retention_ms;
+        let cleaning = self
+            .state
+            .delete_horizon
+            .decide(clean_offset, now, retention_ms);
+        if cleaning.is_none() || !now.is_soon_after(trusted) {
+            return answer_now(Response::TimeNoted);
+        }
+        propose_events(
+            &Events {
+                cleaning,
+                ..Events::default()
+            },
+            Response::TimeNoted,
+        )
     }
 
     fn decide_expiry(&self, trusted: Timestamp, now: Timestamp) -> Decision<Response> {

@@ -62,6 +62,12 @@ impl TimeMarks {
         self.marks.get(place).map(|mark| mark.at)
     }
 
+    /// The offset of the last mark at or before `time`; 0 if there is none.
+    pub(super) fn reached_by(&self, time: Timestamp) -> Offset {
+        let mark = self.marks.iter().rfind(|mark| mark.at <= time);
+        mark.map_or(Offset(0), |mark| mark.next_offset)
+    }
+
     /// The time of the last mark.
     pub(super) fn last(&self) -> Option<Timestamp> {
         self.marks.back().map(|mark| mark.at)

@@ -105,8 +105,7 @@ impl Machine for PartitionReplica {
     fn publish(&mut self) {
         let state = self.machine.state();
         self.shared.set_log_end(self.machine.log_end());
-        self.shared.set_marks(&state.marks);
-        self.shared.set_transactions(state.transactions.view());
+        self.shared.share(state);
         self.shared.publish(
             state.log_start,
             state.last_stable_offset(),

@@ -34,6 +34,7 @@ pub struct SegmentAges {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seen {
+    next_offset: Offset,
     with_records: Timestamp,
     sealed: Option<Timestamp>,
 }
@@ -43,17 +44,26 @@ impl SegmentAges {
     pub fn observe(&mut self, segments: &[SegmentInfo], now: Timestamp) {
         let mut seen = BTreeMap::new();
         for segment in segments.iter().filter(|segment| has_records(segment)) {
-            let known = self.seen.get(&segment.base_offset);
-            let sealed = known.and_then(|seen| seen.sealed);
+            // Compaction and log copies move the bounds of segments: times follow the records.
+            let known = self.holder_of(segment.base_offset);
+            let sealed = self
+                .holder_of(Offset(segment.next_offset.0 - 1))
+                .and_then(|seen| seen.sealed);
             seen.insert(
                 segment.base_offset,
                 Seen {
+                    next_offset: segment.next_offset,
                     with_records: known.map_or(now, |seen| seen.with_records),
                     sealed: sealed.or(segment.sealed.then_some(now)),
                 },
             );
         }
         self.seen = seen;
+    }
+
+    fn holder_of(&self, offset: Offset) -> Option<&Seen> {
+        let (_, seen) = self.seen.range(..=offset).next_back()?;
+        (offset < seen.next_offset).then_some(seen)
     }
 }
 
@@ -68,7 +78,7 @@ pub struct Appended<'a> {
 
 impl Appended<'_> {
     /// A time at which the segment's newest record was in the log; `None` before one is known.
-    fn newest_by(self, segment: &SegmentInfo) -> Option<Timestamp> {
+    pub(super) fn newest_by(self, segment: &SegmentInfo) -> Option<Timestamp> {
         let seen = self.ages.seen.get(&segment.base_offset);
         let sealed = seen.and_then(|seen| seen.sealed);
         if self.marks.is_undated(segment.next_offset) {
@@ -80,7 +90,7 @@ impl Appended<'_> {
     }
 
     /// The same of its first record.
-    fn first_by(self, segment: &SegmentInfo) -> Option<Timestamp> {
+    pub(super) fn first_by(self, segment: &SegmentInfo) -> Option<Timestamp> {
         let seen = self.ages.seen.get(&segment.base_offset);
         let marked = self.marks.appended_by(segment.base_offset.plus(1));
         earlier(seen.map(|seen| seen.with_records), marked)
@@ -174,7 +184,7 @@ fn has_records(segment: &SegmentInfo) -> bool {
     segment.next_offset > segment.base_offset
 }
 
-fn older(than: Timestamp, now: Timestamp, limit_ms: u64) -> bool {
+pub(super) fn older(than: Timestamp, now: Timestamp, limit_ms: u64) -> bool {
     u64::try_from(now.0.saturating_sub(than.0)).is_ok_and(|age| age > limit_ms)
 }
 
@@ -195,6 +205,8 @@ mod tests {
     fn segments(max_timestamps_ms: &[i64]) -> Vec<SegmentInfo> {
         let last = max_timestamps_ms.len() - 1;
         let segment = |(number, max_timestamp_ms): (usize, &i64)| SegmentInfo {
+            first_index: (number as u64 + 1).into(),
+            next_index: (number as u64 + 2).into(),
             base_offset: Offset(number as u64 * 10),
             next_offset: Offset(number as u64 * 10 + 10),
             bytes: 100,
@@ -460,7 +472,7 @@ mod tests {
         assert!(wants(&noted, &kept_for(0), NOW.0 + 1, 2));
         let for_ever = TopicConfig {
             retention_ms: None,
-            ..config
+            ..config.clone()
         };
         assert!(!wants(&noted, &for_ever, NOW.0 + 3_600_000, 2));
         assert!(wants(&noted, &for_ever, NOW.0 + 4 * 3_600_000, 2));

@@ -4,15 +4,17 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Role;
 use highwater_storage::{Offset, Term};
 use highwater_topic::TopicConfig;
 use tokio::sync::Notify;
 
+use super::compaction::{self, DeleteHorizon};
 use super::leaderships::Leaderships;
 use super::marks::TimeMarks;
+use super::state::State;
 use super::transactions::TransactionView;
 
 /// Where the replica stands, for readers.
@@ -85,6 +87,9 @@ pub struct PartitionShared {
     log_start: AtomicU64,
     log_end: AtomicU64,
     marks: ArcSwap<TimeMarks>,
+    delete_horizon: ArcSwap<DeleteHorizon>,
+    /// Written by the cleaner.
+    compaction: ArcSwapOption<compaction::Status>,
     config: ArcSwap<TopicConfig>,
     leaderships: Arc<Leaderships>,
     watchers: Arc<Watchers>,
@@ -104,6 +109,8 @@ impl PartitionShared {
             log_start: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
             marks: ArcSwap::default(),
+            delete_horizon: ArcSwap::default(),
+            compaction: ArcSwapOption::default(),
             config: ArcSwap::new(config),
             leaderships,
             watchers: Arc::default(),
@@ -165,6 +172,21 @@ impl PartitionShared {
     /// When the records were in the log.
     pub fn marks(&self) -> Arc<TimeMarks> {
         self.marks.load_full()
+    }
+
+    /// Which tombstones may be removed.
+    pub fn delete_horizon(&self) -> Arc<DeleteHorizon> {
+        self.delete_horizon.load_full()
+    }
+
+    /// What the cleaner last said of this replica.
+    pub fn compaction(&self) -> Option<Arc<compaction::Status>> {
+        self.compaction.load_full()
+    }
+
+    /// Says how compaction stands; `None` if the replica is not compacted.
+    pub fn set_compaction(&self, status: Option<compaction::Status>) {
+        self.compaction.store(status.map(Arc::new));
     }
 
     /// The topic's configuration in force.
@@ -238,16 +260,16 @@ impl PartitionShared {
         *since = is_leaderless.then(|| since.unwrap_or_else(Instant::now));
     }
 
-    pub(super) fn set_marks(&self, marks: &Arc<TimeMarks>) {
-        if !Arc::ptr_eq(&self.marks.load(), marks) {
-            self.marks.store(Arc::clone(marks));
+    /// Shows readers the parts of the state that they hold by reference.
+    pub(super) fn share(&self, state: &State) {
+        fn update<T>(shown: &ArcSwap<T>, current: &Arc<T>) {
+            if !Arc::ptr_eq(&shown.load(), current) {
+                shown.store(Arc::clone(current));
+            }
         }
-    }
-
-    pub(super) fn set_transactions(&self, view: &Arc<TransactionView>) {
-        if !Arc::ptr_eq(&self.transactions.load(), view) {
-            self.transactions.store(Arc::clone(view));
-        }
+        update(&self.marks, &state.marks);
+        update(&self.transactions, state.transactions.view());
+        update(&self.delete_horizon, &state.delete_horizon);
     }
 
     pub(super) fn set_log_end(&self, log_end: Offset) {

@@ -12,6 +12,7 @@ use highwater_proto::transaction::Marker;
 use highwater_storage::Offset;
 use prost::Message;
 
+use super::compaction::{CleaningNote, DeleteHorizon};
 use super::marks::TimeMarks;
 use super::producers::{ProducerTable, StoredBatch};
 use super::transactions::TransactionTable;
@@ -36,6 +37,8 @@ pub struct State {
     pub transactions: TransactionTable,
     /// When the records were in the log. Readers hold it, too.
     pub marks: Arc<TimeMarks>,
+    /// Which tombstones may be removed.
+    pub delete_horizon: Arc<DeleteHorizon>,
 }
 
 /// A snapshot that no known version wrote.
@@ -116,6 +119,10 @@ impl State {
         }
         self.transactions.forget(&events.expired);
         self.producers.forget(events.expired);
+        if let Some(note) = events.cleaning {
+            Arc::make_mut(&mut self.delete_horizon).apply(note);
+            self.transactions.forget_aborted_below(note.clean_offset);
+        }
         if let Some(now) = events.noted {
             self.producers.note_time(now);
             self.transactions.note_time(now);
@@ -127,8 +134,9 @@ impl State {
     /// The state as bytes; equal states give equal bytes.
     pub(super) fn encode(&self) -> Bytes {
         let transactions = self.transactions.encode();
+        let delete_horizon = self.delete_horizon.encode();
         let snapshot = wire::PartitionSnapshot {
-            version: if transactions.is_some() {
+            version: if transactions.is_some() || delete_horizon.is_some() {
                 LEVEL_3_VERSION
             } else {
                 VERSION
@@ -138,6 +146,7 @@ impl State {
             log_start: self.log_start.0,
             producers: self.producers.encode(),
             time_marks: Some(self.marks.encode()),
+            delete_horizon,
         };
         snapshot.encode_to_vec().into()
     }
@@ -169,6 +178,7 @@ impl State {
             transactions: TransactionTable::decode(transactions, log_start).map_err(bad)?,
             producers: ProducerTable::decode(snapshot.producers).map_err(bad)?,
             marks: Arc::new(marks),
+            delete_horizon: Arc::new(DeleteHorizon::decode(snapshot.delete_horizon).map_err(bad)?),
         })
     }
 }
@@ -200,6 +210,8 @@ pub(super) struct Events {
     pub(super) expired: Vec<ProducerId>,
     /// The leader's clock.
     pub(super) noted: Option<Timestamp>,
+    /// How far all replicas have compacted.
+    pub(super) cleaning: Option<CleaningNote>,
 }
 
 impl Events {
@@ -223,6 +235,7 @@ impl Events {
                 timestamp_ms: now.0,
             }));
         }
+        events.extend(self.cleaning.map(|note| Event::CleaningNoted(note.into())));
         let wrap = |event| wire::PartitionEvent { event: Some(event) };
         let message = wire::PartitionEvents {
             version: VERSION,
@@ -254,6 +267,7 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
                     .expired
                     .extend(expired.producer_ids.into_iter().map(ProducerId));
             }
+            Some(Event::CleaningNoted(noted)) => events.cleaning = Some(noted.into()),
             Some(Event::TimeNoted(noted)) => events.noted = Some(Timestamp(noted.timestamp_ms)),
             None => return Err("it holds an event of an unknown kind".to_owned()),
         }

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-use crate::LogId;
 use crate::config::{BLOCK_BYTES, Config};
 use crate::error::{Error, Result, Scope};
 use crate::fs::{self, Fs, Shortage};
+use crate::identity::{Format, Identity};
 use crate::journal::{Journal, Random};
 use crate::log::{Frontiers, LogShared, Sealed};
 use crate::poison::Poison;
@@ -19,6 +19,7 @@ use crate::run_mark::RunMark;
 use crate::segment::{ActiveSegment, SealedSegment, SegmentFiles, SegmentSpec};
 use crate::slow_log::SlowLog;
 use crate::space::{Gauge, Space};
+use crate::{LogId, Offset};
 
 /// Journal files to set aside, whatever their size.
 const LEAST_RESERVED_FILES: u64 = 2;
@@ -27,6 +28,7 @@ const LEAST_RESERVED_FILES: u64 = 2;
 pub(crate) struct Directory {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) config: Config,
+    pub(crate) identity: Mutex<Identity>,
     pub(crate) files: Arc<SegmentFiles>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) journal: Journal,
@@ -67,6 +69,8 @@ pub(crate) struct Registered {
     pub(crate) snapshot_file: Option<PathBuf>,
     /// The changes of the log that are in `entry` and need no journal.
     pub(crate) checkpointed_changes: u64,
+    /// The clean offset that is in `entry`.
+    pub(crate) clean_offset: Offset,
 }
 
 /// A log that is gone.
@@ -92,6 +96,20 @@ impl Directory {
     /// [`Error::Poisoned`] when the journal or a checkpoint failed.
     pub(crate) fn check(&self) -> Result<()> {
         self.poison.check(Scope::Directory)
+    }
+
+    /// See [`Store::require_format`](crate::Store::require_format).
+    pub(crate) fn require_format(&self, format: Format) -> Result<()> {
+        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        if identity.format_version < format.version() {
+            let raised = Identity {
+                format_version: format.version(),
+                ..*identity
+            };
+            self.with_reserve(|| raised.write(&*self.fs))?;
+            *identity = raised;
+        }
+        Ok(())
     }
 
     pub(crate) fn random(&self) -> u64 {
@@ -178,7 +196,7 @@ impl Directory {
     }
 
     /// Without a free handle, those of files that need no sync are given up first.
-    fn create_file(
+    pub(crate) fn create_file(
         &self,
         log: LogId,
         directory: &Path,
@@ -210,6 +228,7 @@ impl Directory {
     /// # Errors
     /// When a file cannot be removed.
     pub(crate) fn tend_space(&self) -> fs::Result<()> {
+        self.files.collect()?;
         while self.gauge.is_short() && self.give_back()? {}
         self.gauge.try_again()
     }

@@ -58,7 +58,7 @@ const BATCH_LENGTH_FROM: u32 = 12;
 /// What an entry is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FrameKind {
-    /// A record batch v2. The only kind, with [`FrameKind::Lost`] in its place, that takes offsets.
+    /// A record batch v2. Only batches, and the frames that stand in for them, take offsets.
     Batch,
     /// The empty entry of a new leader.
     NoOp,
@@ -68,6 +68,9 @@ pub enum FrameKind {
     Events,
     /// What stands where frames were lost and a repair gave up on them.
     Lost,
+    /// Stands for a run of entries of one term that compaction removed, and takes their offsets.
+    /// Its index is that of the last of them.
+    Filler,
 }
 
 impl FrameKind {
@@ -79,6 +82,7 @@ impl FrameKind {
             Self::ConfChange => 3,
             Self::Events => 4,
             Self::Lost => 5,
+            Self::Filler => 6,
         }
     }
 
@@ -90,12 +94,18 @@ impl FrameKind {
             3 => Self::ConfChange,
             4 => Self::Events,
             5 => Self::Lost,
+            6 => Self::Filler,
             _ => return None,
         })
     }
 
+    /// Whether a frame of this kind with `index` may stand where the entry `next` is expected.
+    pub fn continues_at(self, index: RaftIndex, next: RaftIndex) -> bool {
+        index == next || (self == Self::Filler && index > next)
+    }
+
     fn takes_offsets(self) -> bool {
-        matches!(self, Self::Batch | Self::Lost)
+        matches!(self, Self::Batch | Self::Lost | Self::Filler)
     }
 }
 
@@ -108,13 +118,26 @@ pub struct NewFrame {
     pub term: Term,
     /// What it is.
     pub kind: FrameKind,
-    /// How many offsets it takes: 0 unless it is a batch, or a lost frame that stands for batches.
+    /// How many offsets it takes: 0 unless it is a batch, or a frame that stands for batches.
     pub offset_count: u32,
     /// The largest timestamp of its records in milliseconds since 1970.
     pub max_timestamp_ms: i64,
     /// The contents. A batch is whole; its first 17 bytes count for nothing, its CRC (bytes 17 to
     /// 21) was checked by the caller.
     pub payload: Bytes,
+}
+
+impl From<Frame> for NewFrame {
+    fn from(frame: Frame) -> Self {
+        Self {
+            index: frame.index,
+            term: frame.term,
+            kind: frame.kind,
+            offset_count: frame.offset_count,
+            max_timestamp_ms: frame.max_timestamp_ms,
+            payload: frame.payload,
+        }
+    }
 }
 
 /// An entry as read.

@@ -32,7 +32,7 @@ const MAGIC: [u8; 8] = *b"HWIDENT\0";
 pub enum Format {
     /// Every release reads it.
     V1 = 1,
-    /// May hold frames that the first release would take for damage.
+    /// May hold compacted logs, which the first release would take for damaged.
     V2 = 2,
 }
 

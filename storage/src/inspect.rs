@@ -143,6 +143,10 @@ impl Report<'_> {
                 start.index, entry.log_start
             ),
         )?;
+        if entry.cleaned.is_rewritten() {
+            let offset = entry.cleaned.clean_offset;
+            self.line(2, format_args!("compacted up to offset {offset}"))?;
+        }
         if let Some(damage) = &entry.damage {
             self.line(2, format_args!("damaged: {}", damage.reason))?;
         }
@@ -266,7 +270,7 @@ impl Report<'_> {
                 spec.base_offset
             ),
         )?;
-        let mut end = spec.start();
+        let (mut end, mut frames) = (spec.start(), 0_u64);
         while let Some(header) =
             header_at(file, end.position, spec.salt).filter(|header| end.continues_with(header))
         {
@@ -274,9 +278,9 @@ impl Report<'_> {
                 self.line(1, format_args!("{} at {}", Frame(&header), end.position))?;
             }
             end = end.after(&header);
+            frames += 1;
         }
         let used = end.position - spec.start().position;
-        let frames = end.next_index.0 - spec.first_index.0;
         self.line(
             1,
             format_args!(

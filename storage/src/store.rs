@@ -15,7 +15,7 @@ use crate::fs::{Fs, LockGuard};
 use crate::identity::{Format, Identity};
 use crate::journal::{self, Random, Record, Start, Ticket, Turn};
 use crate::last_time;
-use crate::log::{AppliedState, Damage, HardState, Log, LogParts, LogShared, LogSpec};
+use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
 use crate::new_cluster_id::NewClusterId;
 use crate::recovery;
 use crate::segment::Generation;
@@ -30,7 +30,6 @@ const LOCK: &str = "lock";
 pub struct Store {
     directory: Arc<Directory>,
     progress: Arc<Progress>,
-    identity: Mutex<Identity>,
     _lock: LockGuard,
 }
 
@@ -110,11 +109,10 @@ impl Store {
             Some(identity) => identity,
             None => recovery::found(&*fs, &random)?,
         };
-        let recovered = recovery::recover(fs, random, config)?;
+        let recovered = recovery::recover(fs, random, config, identity)?;
         let store = Self {
             directory: recovered.directory,
             progress: recovered.progress,
-            identity: Mutex::new(identity),
             _lock: lock,
         };
         Ok(Opened {
@@ -128,7 +126,7 @@ impl Store {
 
     /// Whose directory it is.
     pub fn identity(&self) -> Identity {
-        *lock(&self.identity)
+        *lock(&self.directory.identity)
     }
 
     /// Writes down the cluster and the broker's number, once. Blocks.
@@ -136,7 +134,7 @@ impl Store {
     /// # Errors
     /// [`Error::Invalid`] when the directory belongs to another cluster or broker.
     pub fn adopt(&self, cluster: Uuid, broker_id: u64) -> Result<Identity> {
-        let mut identity = lock(&self.identity);
+        let mut identity = lock(&self.directory.identity);
         let differs = identity.cluster.is_some_and(|known| known != cluster)
             || identity.broker_id.is_some_and(|known| known != broker_id);
         if differs {
@@ -165,16 +163,7 @@ impl Store {
     /// # Errors
     /// When the identity cannot be written. Nothing of that format may be written then; try again.
     pub fn require_format(&self, format: Format) -> Result<()> {
-        let mut identity = lock(&self.identity);
-        if identity.format_version < format.version() {
-            let raised = Identity {
-                format_version: format.version(),
-                ..*identity
-            };
-            (self.directory).with_reserve(|| raised.write(&*self.directory.fs))?;
-            *identity = raised;
-        }
-        Ok(())
+        self.directory.require_format(format)
     }
 
     /// Begins a start of the broker: takes the next number, durably. Blocks.
@@ -237,7 +226,7 @@ impl Store {
     /// # Errors
     /// When that cannot be written: it is done again at the next start.
     pub fn change_cluster_id(&self, new_cluster_id: NewClusterId) -> Result<()> {
-        let mut identity = lock(&self.identity);
+        let mut identity = lock(&self.directory.identity);
         let succeeded = Identity {
             cluster: Some(new_cluster_id.cluster),
             ..*identity
@@ -287,6 +276,7 @@ impl Store {
                 entry: None,
                 snapshot_file: None,
                 checkpointed_changes: 0,
+                clean_offset: Offset(0),
             };
             registry.logs.insert(id, registered);
         }
@@ -305,6 +295,7 @@ impl Store {
             hard_state: HardState::default(),
             log_start: Offset(0),
             start,
+            cleaned: Cleaned::default(),
             next_index: start.index,
             next_offset: Offset(0),
             next_generation: Generation(1),

@@ -261,6 +261,7 @@ const PURE: &[&str] = &[
     "consensus/src/group.rs",
     "consensus/src/group/log_copy.rs",
     "consensus/src/machine.rs",
+    "partition/src/compaction/",
     "partition/src/machine.rs",
     "partition/src/marks.rs",
     "partition/src/state.rs",

@@ -12,6 +12,8 @@ pub use highwater_proto::batch::TimestampType;
 pub struct TopicConfig {
     /// How old records leave.
     pub cleanup: CleanupPolicy,
+    /// When records are compacted, if `cleanup` says that they are.
+    pub compaction: Compaction,
     /// Sealed segments older than this leave, in milliseconds; `None`: never for their age.
     pub retention_ms: Option<u64>,
     /// The oldest sealed segments leave while the rest holds this many bytes; `None`: never for
@@ -56,6 +58,7 @@ impl Default for TopicConfig {
         const WEEK_MS: u64 = 7 * 24 * HOUR_MS;
         Self {
             cleanup: CleanupPolicy::default(),
+            compaction: Compaction::default(),
             retention_ms: Some(WEEK_MS),
             retention_bytes: None,
             segment_bytes: 1 << 30,
@@ -75,7 +78,7 @@ impl Default for TopicConfig {
 /// The words of `cleanup.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
-    /// Only the last record of each key is needed. This version keeps the others too.
+    /// Only the last record of each key is kept.
     pub compact: bool,
     /// Segments leave by age and size.
     pub delete: bool,
@@ -98,5 +101,32 @@ impl fmt::Display for CleanupPolicy {
             (false, true) => "delete",
             (false, false) => "",
         })
+    }
+}
+
+/// When a compacted topic is cleaned.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Compaction {
+    /// The part of a log, from 0 to 1, that must be dirty before it is cleaned.
+    pub min_dirty_ratio: f64,
+    /// Younger records are left alone, in milliseconds.
+    pub min_lag_ms: u64,
+    /// An older dirty record has its log cleaned whatever the ratio, in milliseconds.
+    pub max_lag_ms: u64,
+    /// How long a tombstone stays after all replicas have cleaned past it, in milliseconds.
+    pub delete_retention_ms: u64,
+}
+
+// The ratio is never NaN: the table of configs refuses that.
+impl Eq for Compaction {}
+
+impl Default for Compaction {
+    fn default() -> Self {
+        Self {
+            min_dirty_ratio: 0.5,
+            min_lag_ms: 0,
+            max_lag_ms: i64::MAX.unsigned_abs(),
+            delete_retention_ms: 24 * 60 * 60 * 1_000,
+        }
     }
 }

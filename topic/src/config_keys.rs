@@ -5,7 +5,7 @@ mod value;
 
 use std::collections::BTreeMap;
 
-use self::table::{FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
+use self::table::{COMPACTION, FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
 pub use self::table::{KEYS, OWNER};
 use self::value::{Kind, Value};
 pub use self::value::{ValueType, list_items};
@@ -81,7 +81,10 @@ fn suggest(suggestion: Option<&'static str>) -> String {
 
 /// Every config that a topic may set.
 pub fn all() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter().chain(KAFKA_ONLY).chain([&OWNER])
+    KEYS.iter()
+        .chain(COMPACTION)
+        .chain(KAFKA_ONLY)
+        .chain([&OWNER])
 }
 
 /// The config of this name.
@@ -157,23 +160,28 @@ pub struct Setting {
     pub documentation: &'static str,
 }
 
-/// The [`KEYS`] of a topic and any other config that it sets, by name.
+/// The [`KEYS`] of a topic, those of compaction if it is compacted, and any other config that it
+/// sets, by name.
 pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     let config = resolve(overrides);
     let is_set = |key: &&Key| overrides.contains_key(key.name);
     let setting = |key: &Key| Setting {
         name: key.name,
-        // A list keeps the order in which it was set: tools compare it as text.
+        // Lists and fractions stay as they were written: tools compare them as text.
         value: match (overrides.get(key.name), key.value_type()) {
-            (Some(text), ValueType::List) => text.clone(),
+            (Some(text), ValueType::List | ValueType::Double) => text.clone(),
             (Some(text), _) if !key.is_honoured() => text.clone(),
             _ => key.value_in(&config),
         },
         is_override: is_set(&key),
         documentation: key.documentation,
     };
+    let compaction = COMPACTION
+        .iter()
+        .filter(|key| config.cleanup.compact || is_set(key));
     let keys = KEYS
         .iter()
+        .chain(compaction)
         .chain(KAFKA_ONLY.iter().chain([&OWNER]).filter(is_set));
     let mut settings: Vec<_> = keys.map(setting).collect();
     settings.sort_by_key(|setting| setting.name);
@@ -293,6 +301,10 @@ mod tests {
                 ("message.timestamp.after.max.ms", "8"),
                 ("min.insync.replicas", "2"),
                 ("write.caching", "true"),
+                ("min.cleanable.dirty.ratio", "0.25"),
+                ("min.compaction.lag.ms", "2"),
+                ("max.compaction.lag.ms", "3"),
+                ("delete.retention.ms", "4"),
                 ("cleanup.policy", "delete"),
                 ("compression.type", "producer"),
             ]
@@ -300,6 +312,12 @@ mod tests {
         );
         let expected = TopicConfig {
             cleanup: CleanupPolicy::default(),
+            compaction: crate::Compaction {
+                min_dirty_ratio: 0.25,
+                min_lag_ms: 2,
+                max_lag_ms: 3,
+                delete_retention_ms: 4,
+            },
             retention_ms: Some(5),
             retention_bytes: Some(0),
             segment_bytes: 69_632,

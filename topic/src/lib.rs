@@ -5,4 +5,4 @@
 mod config;
 pub mod config_keys;
 
-pub use config::{CleanupPolicy, TimestampType, TopicConfig};
+pub use config::{CleanupPolicy, Compaction, TimestampType, TopicConfig};

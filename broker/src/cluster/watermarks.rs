@@ -1,11 +1,11 @@
-//! What coordinators on other brokers ask about partitions that are led here.
+//! What other brokers ask about the offsets of partitions that are here.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId};
-use highwater_storage::Offset;
+use highwater_storage::{Offset, Term};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tracing::debug;
@@ -13,6 +13,8 @@ use wire::watermark_service_server::WatermarkService;
 
 use crate::controller::ClusterView;
 use crate::net::ConnectionInfo;
+use crate::partition::compaction::vouched_offset;
+use crate::partition::readable_end::{may_end_in_gap, readable_end};
 use crate::partition::record_time::record_time;
 use crate::peer::check_member;
 use crate::replica::{Hosted, HostedPartition, HostedPartitions};
@@ -106,6 +108,35 @@ impl WatermarkService for Watermarks {
         let partitions = measure_lags(self.hosted.load(), request.partitions).await;
         Ok(Response::new(wire::MeasureLagResponse { partitions }))
     }
+
+    async fn get_clean_offsets(
+        &self,
+        request: Request<wire::GetCleanOffsetsRequest>,
+    ) -> Result<Response<wire::GetCleanOffsetsResponse>, Status> {
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
+        let request = request.into_inner();
+        let sender = (&request.cluster_id[..], request.asking_broker_id);
+        self.check(origin.as_ref(), sender, request.replicas.len())?;
+        let hosted = self.hosted.load();
+        let mut clean_offsets = Vec::with_capacity(request.replicas.len());
+        for question in &request.replicas {
+            clean_offsets.push(clean_offset(&hosted, question).await.map_or(0, u64::from));
+        }
+        Ok(Response::new(wire::GetCleanOffsetsResponse {
+            clean_offsets,
+        }))
+    }
+}
+
+async fn clean_offset(
+    hosted: &HostedPartitions,
+    question: &wire::CleanOffsetQuestion,
+) -> Option<Offset> {
+    let topic = TopicId::from_slice(&question.topic_id)?;
+    let partition = hosted.get(topic, PartitionIndex(question.partition))?;
+    let status = partition.shards.status(partition.group).await.ok()??;
+    (status.replica.0 == question.replica_id)
+        .then(|| vouched_offset(&status, &partition.reader, Term(question.term)))
 }
 
 /// Answers how much there is to read, as far as the partitions are led here. Reads records beside
@@ -136,7 +167,12 @@ fn measure_lag(
         return None;
     }
     let from = Offset(question.offset).max(partition.shared.log_start());
-    let upto = partition.shared.high_watermark();
+    let mut upto = partition.shared.high_watermark();
+    // Offsets behind the last record are no lag.
+    let (log, aborted) = (&partition.reader, &partition.shared.transactions().aborted);
+    if may_end_in_gap(log, aborted, upto) {
+        upto = readable_end(log, aborted, from..upto, MAX_DECOMPRESSED_BYTES).unwrap_or(upto);
+    }
     let found = record_time(&partition.reader, from, upto, MAX_DECOMPRESSED_BYTES);
     let next_timestamp_ms = match found {
         Ok(found) => found.map(|(_, timestamp_ms)| timestamp_ms),

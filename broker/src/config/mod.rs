@@ -10,6 +10,7 @@
 mod auth;
 mod check;
 mod cluster;
+mod compaction;
 mod effective;
 mod error;
 mod groups;
@@ -31,6 +32,7 @@ use std::path::PathBuf;
 pub(crate) use auth::AuthMethod;
 pub use auth::{AuditConfig, AuthConfig, TokenConfig};
 pub use cluster::{ClusterConfig, Seed};
+pub use compaction::CompactionConfig;
 pub use effective::Effective;
 pub use error::{Error, Problem, Source};
 pub use groups::GroupsConfig;
@@ -98,6 +100,8 @@ settings! {
         pub shards: ShardsConfig = ShardsConfig::default();
         /// The data directory.
         pub storage: StorageConfig = StorageConfig::default();
+        /// The cleaner of compacted topics.
+        pub compaction: CompactionConfig = CompactionConfig::default();
         /// What happens by the clock.
         pub upkeep: UpkeepConfig = UpkeepConfig::default();
     }

@@ -200,6 +200,13 @@ impl From<LocalReplica> for v1::ReplicaDescription {
         };
         Self {
             standing: standing.into(),
+            compaction: replica.compaction.map(|status| v1::CompactionStatus {
+                code: status.activity.code().to_owned(),
+                message: status.to_string(),
+                clean_offset: status.clean_offset.0,
+                dirty_bytes: status.dirty_bytes,
+                awaited_broker_ids: status.awaited_brokers.iter().map(|id| id.0).collect(),
+            }),
             finding: replica.finding.map(Into::into),
             high_watermark: replica.high_watermark.0,
             newest_timestamp_ms: replica.newest_timestamp_ms,

@@ -40,7 +40,7 @@ impl FetchService for Fetch {
             max_bytes: u64::from(request.max_bytes),
             deadline: Instant::now() + Duration::from_millis(u64::from(request.max_wait_ms)),
         };
-        let form = form(request.format)?;
+        let form = form(request.format, request.accepts_gaps)?;
         let wanted = &request.partitions;
         let isolation = isolation(request.isolation)?;
         let readers = open(&self.0, &caller, request.allow_follower, isolation, wanted)?;
@@ -118,9 +118,13 @@ pub(super) fn open(
 ///
 /// # Errors
 /// `INVALID_REQUEST` for an unknown one.
-pub(super) fn form(format: i32) -> Result<Form, ApiError> {
+pub(super) fn form(format: i32, accepts_gaps: bool) -> Result<Form, ApiError> {
     match v1::RecordFormat::try_from(format) {
-        Ok(v1::RecordFormat::Unspecified | v1::RecordFormat::Batches) => Ok(Form::Batches),
+        Ok(v1::RecordFormat::Unspecified | v1::RecordFormat::Batches) => Ok(if accepts_gaps {
+            Form::Batches
+        } else {
+            Form::DenseBatches
+        }),
         Ok(v1::RecordFormat::Records) => Ok(Form::Records),
         Err(_) => Err(invalid(format!(
             "`format` is {format}, which is no known value"

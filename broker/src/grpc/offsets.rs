@@ -23,6 +23,7 @@ impl Offsets {
         caller: &Caller,
         item: &v1::ListOffsetsItem,
         isolation: Isolation,
+        accepts_gaps: bool,
     ) -> Result<FoundOffset, ApiError> {
         let spec = item.spec.as_ref().and_then(|spec| spec.spec);
         let spec = spec.ok_or_else(|| {
@@ -32,7 +33,8 @@ impl Offsets {
         })?;
         let at = match spec {
             Spec::Earliest(_) => OffsetAt::Earliest,
-            Spec::Latest(_) => OffsetAt::Latest,
+            Spec::Latest(_) if accepts_gaps => OffsetAt::Latest,
+            Spec::Latest(_) => OffsetAt::AfterLastRecord,
             Spec::TimestampMs(timestamp_ms) => OffsetAt::Timestamp(timestamp_ms),
             Spec::AtOffset(offset) => OffsetAt::Record(Offset(offset)),
         };
@@ -49,12 +51,13 @@ impl OffsetsService for Offsets {
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         let caller = caller(&request)?;
         let isolation = isolation(request.get_ref().isolation)?;
+        let accepts_gaps = request.get_ref().accepts_gaps;
         let items = request.into_inner().items;
         let most = self.0.config.offsets.max_items;
         within(items.len(), "offsets", "offsets.max_items", most)?;
         let mut offsets = Vec::with_capacity(items.len());
         for item in items {
-            let (found, error) = match self.find(&caller, &item, isolation).await {
+            let (found, error) = match self.find(&caller, &item, isolation, accepts_gaps).await {
                 Ok(found) => (Some(found), None),
                 Err(error) => {
                     let error = item_error(&self.0.metrics, "ListOffsets", error);

@@ -182,12 +182,12 @@ impl Subscription {
     }
 
     fn assign(&mut self, assign: v1::SubscribeAssign) -> Result<(), ApiError> {
-        let form = form(assign.format)?;
+        let form = form(assign.format, assign.accepts_gaps)?;
         if self.assignment.is_none() {
             self.form = form;
         } else if form != self.form {
             return Err(invalid(
-                "`format` is fixed by the first assignment of a subscription",
+                "`format` and `accepts_gaps` are fixed by the first assignment of a subscription",
             ));
         }
         let wanted = &assign.partitions;

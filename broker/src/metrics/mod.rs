@@ -7,6 +7,7 @@
 mod access;
 mod buckets;
 mod catalog;
+mod compaction;
 mod logins;
 mod peers;
 mod records;
@@ -18,6 +19,7 @@ use crate::raft::Instruments;
 pub(crate) use catalog::Catalog;
 #[cfg(test)]
 pub(crate) use catalog::Entry;
+pub(crate) use compaction::Compaction;
 pub(crate) use logins::Logins;
 pub(crate) use peers::Peers;
 pub(crate) use records::Records;
@@ -35,6 +37,8 @@ pub(crate) struct Metrics {
     pub(crate) records: Records,
     /// Transactions.
     pub(crate) transactions: Transactions,
+    /// The cleaner.
+    pub(crate) compaction: Compaction,
     /// The shards, the journal and checkpoints.
     pub(crate) raft: Instruments,
     /// The other brokers.
@@ -56,6 +60,7 @@ impl Metrics {
             records,
             access: access::Access::new(catalog),
             transactions,
+            compaction: Compaction::new(catalog),
             raft,
             peers,
             logins: Logins::new(catalog),

@@ -7,6 +7,7 @@
 //! [`upkeep`] what happens by the clock.
 
 mod balance;
+mod cleaner;
 mod controller_membership;
 mod controller_service;
 mod controller_start;

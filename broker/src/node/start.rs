@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::balance::Balance;
+use super::cleaner::Cleaner;
 use super::controller_membership::ControllerMembership;
 use super::controller_start::ControllerStart;
 use super::data_directory::Recovered;
@@ -38,7 +39,7 @@ use crate::health::{Health, Readiness};
 use crate::metrics::{self, Metrics};
 use crate::net::Listener;
 use crate::partition::Leaderships;
-use crate::peer::{self, LocalBroker, Peers, PeersSpec};
+use crate::peer::{self, LocalBroker, Peers, PeersSpec, Throttle};
 use crate::raft::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
 use crate::replica::{GroupMachine, Hosted};
 use crate::trusted_clock::TrustedClock;
@@ -58,6 +59,7 @@ pub(super) struct Running {
     shards: Shards<GroupMachine>,
     store: Arc<Store>,
     transaction_metrics: metrics::Transactions,
+    compaction_metrics: metrics::Compaction,
     tasks: Tasks,
     engine: Engine,
 }
@@ -106,6 +108,7 @@ impl Running {
             peers,
             clock: trusted_clock,
             transaction_metrics: metrics.transactions.clone(),
+            compaction_metrics: metrics.compaction.clone(),
             shards,
             store,
         };
@@ -212,6 +215,7 @@ impl Running {
         let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
         self.look_after_replicas(&health, &coordination);
         self.look_after_transactions();
+        self.start_cleaner();
         let removed = CancellationToken::new();
         self.look_after_broker(&health, &removed);
         Node {
@@ -299,6 +303,20 @@ impl Running {
         self.tasks.spawn(Arc::clone(&upkeep).run());
         self.tasks
             .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
+    }
+
+    fn start_cleaner(&self) {
+        let cleaner = Cleaner {
+            config: Arc::clone(&self.config),
+            hosted: Arc::clone(&self.hosted),
+            shards: self.shards.clone(),
+            store: Arc::clone(&self.store),
+            controller: self.controller.clone(),
+            peers: self.peers.clone(),
+            metrics: self.compaction_metrics.clone(),
+            throttle: Throttle::new(self.config.compaction.bytes_per_second),
+        };
+        self.tasks.spawn_until(|stop| cleaner.run(stop));
     }
 
     fn look_after_broker(&self, health: &Arc<Health>, removed: &CancellationToken) {

@@ -2,14 +2,13 @@
 //! producers, and letting go of what idle partitions hold. While the clock is in doubt nothing goes
 //! for its age.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::TopicId;
 use highwater_storage::Store;
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::tasks::every;
 use crate::config::Config;
@@ -52,13 +51,9 @@ pub(super) async fn run(
     let mut producers = timer(config.upkeep.producer_check_ms);
     let mut idle = timer(IDLE_MS);
     let mut ages = HashMap::new();
-    let mut warned = HashSet::new();
     loop {
         tokio::select! {
-            _ = retention.tick() => {
-                warn_of_missing_compaction(&hosted, &mut warned);
-                retain(&hosted, &mut ages, &clock).await;
-            }
+            _ = retention.tick() => retain(&hosted, &mut ages, &clock).await,
             _ = size.tick() => {
                 let written_before = std::mem::replace(&mut written_bytes, store.written_bytes());
                 if written_before != written_bytes {
@@ -67,22 +62,6 @@ pub(super) async fn run(
             }
             _ = producers.tick() => expire_producers(&hosted, &clock).await,
             _ = idle.tick() => rest(store, &shards),
-        }
-    }
-}
-
-/// Warns once for each topic with a replica here that asks for compaction.
-fn warn_of_missing_compaction(hosted: &Hosted, warned: &mut HashSet<TopicId>) {
-    let warned_before = std::mem::take(warned);
-    for partition in hosted.load().iter() {
-        let (topic, policy) = (&partition.topic, partition.shared.config().cleanup);
-        if policy.compact && warned.insert(topic.id) && !warned_before.contains(&topic.id) {
-            warn!(
-                topic = &*topic.name,
-                %policy,
-                "this version does not compact: old values of a key are kept, and without \
-                 `delete` in cleanup.policy the topic only grows"
-            );
         }
     }
 }

@@ -10,6 +10,7 @@ pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> 
         not_enough_in_sync(&found),
         without_coordinator(partitions),
         under_replicated(&found),
+        compaction_stuck(partitions),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -76,4 +77,25 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
             behind.join(", "),
         ),
     ))
+}
+
+/// That logs here are due for compaction and do not get it.
+fn compaction_stuck(partitions: &Partitions) -> Option<HealthFinding> {
+    let hosted = partitions.hosted.load();
+    let statuses = hosted
+        .iter()
+        .filter_map(|one| Some((one, one.shared.compaction()?)));
+    let stuck: Vec<_> = statuses
+        .filter(|(_, status)| status.activity.is_stuck())
+        .collect();
+    let (worst, status) = stuck.iter().max_by_key(|(_, status)| status.dirty_bytes)?;
+    let message = format!(
+        "{} of the logs here are due for compaction and keep growing, such as {}-{} with {} dirty \
+         bytes: {status}",
+        stuck.len(),
+        worst.topic.name,
+        worst.index,
+        status.dirty_bytes
+    );
+    Some(finding(HealthState::Warning, "COMPACTION_STUCK", message))
 }

@@ -10,6 +10,7 @@ mod batch_intake;
 mod cluster;
 mod coordinators;
 mod findings;
+mod gaps;
 mod groups;
 mod isolation;
 mod limits;

@@ -1,6 +1,7 @@
 //! Finding offsets: the first, the next, or that of a time.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_proto::{ApiError, Reason, batch};
@@ -12,6 +13,7 @@ use super::reader::{Marks, Reader};
 use super::{named, position};
 use crate::access::{Caller, Permission};
 use crate::api_error;
+use crate::partition::readable_end::{may_end_in_gap, readable_end};
 use crate::partition::record_time::{self, RecordTime, record_time};
 use crate::replica::{HostedPartition, PartitionName};
 
@@ -25,6 +27,8 @@ pub(crate) enum OffsetAt {
     Earliest,
     /// The one up to which the reader may read.
     Latest,
+    /// The one after the last record that the reader gets.
+    AfterLastRecord,
     /// That of the first record at or after a time, in milliseconds since the Unix epoch.
     Timestamp(i64),
     /// That of the first record at or after an offset, for its time.
@@ -68,6 +72,10 @@ impl Reader {
         let found = match at {
             OffsetAt::Earliest => Some((shared.log_start(), None)),
             OffsetAt::Latest => Some((end, None)),
+            OffsetAt::AfterLastRecord => Some((
+                self.after_last_record(&partition, end, isolation).await?,
+                None,
+            )),
             OffsetAt::Timestamp(time) => self.at_time(&partition, time).await?.and_then(timed),
             OffsetAt::Record(offset) => self.time_at(&partition, offset).await?.and_then(timed),
             OffsetAt::MaxTimestamp => match self.search(&partition, max_timestamp).await? {
@@ -113,6 +121,27 @@ impl Reader {
         let held = partition.shared.log_start()..partition.shared.high_watermark();
         let found = self.reads.run(move || search(&log, held)).await?;
         found.map_err(|error| api_error::of_read(&error, partition.is_sole_replica))
+    }
+
+    async fn after_last_record(
+        &self,
+        partition: &HostedPartition,
+        end: Offset,
+        isolation: Isolation,
+    ) -> Result<Offset, ApiError> {
+        let aborted = Arc::clone(&partition.shared.transactions().aborted);
+        if !may_end_in_gap(&partition.reader, &aborted, end) {
+            return Ok(end);
+        }
+        let hidden = match isolation {
+            Isolation::Committed => aborted,
+            Isolation::Uncommitted => Arc::default(),
+        };
+        let most = self.config.fetch.max_decompressed_bytes as usize;
+        self.search(partition, move |log, held| {
+            readable_end(log, &hidden, held.start..end, most)
+        })
+        .await
     }
 
     /// The first record at or after an offset, and its time.

@@ -70,6 +70,8 @@ pub(crate) struct PartitionReader {
 pub(crate) enum Form {
     /// Batches as they are stored.
     Batches,
+    /// Batches with a record at each of their offsets.
+    DenseBatches,
     /// Decompressed and decoded.
     Records,
 }
@@ -269,13 +271,16 @@ impl Reader {
         from.caller
             .may(Permission::Read, Resource::Topic(from.topic()))?;
         let max_bytes = from.max_bytes.min(room.bytes);
-        let (stored, aborted) = self.read_isolated(from, end, max_bytes).await?;
+        let (mut stored, aborted) = self.read_isolated(from, end, max_bytes).await?;
+        if form == Form::DenseBatches {
+            stored = self.without_gaps(stored, place.offset, max_bytes).await?;
+        }
         let fits = |bytes| room.is_empty || bytes <= room.bytes;
         if !fits(stored.bytes) {
             return Ok(nothing(Found::Nothing));
         }
         let read = match form {
-            Form::Batches => Read {
+            Form::Batches | Form::DenseBatches => Read {
                 marks: Marks::of(&view),
                 aborted,
                 next_offset: stored.next_offset,

@@ -15,6 +15,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use highwater_proto::batch::Records;
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
@@ -82,6 +83,11 @@ impl Screening {
     /// Hands a batch to its partition, after those that were sent to it before by the same `lanes`.
     /// It is refused where no consumer could read it.
     pub(crate) fn send(self: &Arc<Self>, lanes: &Lanes, sending: Sending) {
+        if sending.checked.is_readable
+            && let Err(error) = sending.check_keys(self.max_decompressed_bytes)
+        {
+            return sending.reply.answer(Err(error));
+        }
         let group = sending.partition.group;
         let mut held = lanes.held();
         if let Some(waiting) = held.waiting.get_mut(&group) {
@@ -117,14 +123,13 @@ impl Screening {
             let most = self.max_decompressed_bytes;
             let checking = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                let checked = sending.checked.read(most);
+                let read = sending.checked.read(most).map_err(replica::Error::Batch);
+                let checked = read.and_then(|()| sending.check_keys(most));
                 (sending, checked)
             });
             match checking.await {
                 Ok((sending, Ok(()))) => self.deliver(sending),
-                Ok((sending, Err(error))) => {
-                    sending.reply.answer(Err(replica::Error::Batch(error)));
-                }
+                Ok((sending, Err(error))) => sending.reply.answer(Err(error)),
                 // Only a panic, which has been logged: the reply was dropped, and so answered.
                 Err(_) => {}
             }
@@ -199,6 +204,27 @@ impl Held {
         let open = partition.shared.transactions().open_of(producer.id);
         open.is_none_or(|open| open.producer != producer)
             || self.enlisted.get(&(partition.group, producer.id)) != Some(&producer.epoch)
+    }
+}
+
+impl Sending {
+    /// Refuses records without a key if the topic is compacted. The batch must be readable.
+    fn check_keys(&self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {
+        if !self.partition.shared.config().cleanup.compact {
+            return Ok(());
+        }
+        let batch = &self.checked.batch;
+        let opened = Records::open(batch.clone(), max_decompressed_bytes.max(batch.len()));
+        let mut records = opened.map_err(|bad| replica::Error::Batch(bad.source))?;
+        while let Some(record) = records.next_keyed().map_err(replica::Error::Batch)? {
+            if record.key.is_none() {
+                let record = record.offset.0;
+                return Err(replica::Error::Partition(partition::Error::MissingKey {
+                    record,
+                }));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -188,10 +188,14 @@ pub(super) fn decode_entries(
     if count > MAX_ENTRIES || first.checked_add(count as u64).is_none() {
         return Err(Refused::Entries);
     }
-    let entries = (first..).zip(entries);
-    entries
-        .map(|(index, entry)| decode_entry(index, entry, limits))
-        .collect()
+    let mut next = first;
+    let decode = |entry| {
+        let entry = decode_entry(next, entry, limits)?;
+        // A filler takes many indexes.
+        next = entry.index.checked_add(1).ok_or(Refused::Entries)?;
+        Ok(entry)
+    };
+    entries.into_iter().map(decode).collect()
 }
 
 fn encode_entry(entry: Entry) -> Option<v1::LogEntry> {
@@ -204,6 +208,7 @@ fn encode_entry(entry: Entry) -> Option<v1::LogEntry> {
             FrameKind::ConfChange => v1::LogEntryKind::MemberChange,
             FrameKind::Events => v1::LogEntryKind::Events,
             FrameKind::Lost => v1::LogEntryKind::Lost,
+            FrameKind::Filler => v1::LogEntryKind::Filler,
         }
         .into(),
         checksum: match kind {
@@ -222,6 +227,7 @@ fn decode_entry(index: u64, entry: v1::LogEntry, limits: &Limits) -> Result<Entr
         v1::LogEntryKind::MemberChange => FrameKind::ConfChange,
         v1::LogEntryKind::Events => FrameKind::Events,
         v1::LogEntryKind::Lost => FrameKind::Lost,
+        v1::LogEntryKind::Filler => FrameKind::Filler,
     };
     if entry.data.len() > limits.entry_bytes {
         return Err(Refused::EntryBytes);

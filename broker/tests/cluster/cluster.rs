@@ -67,6 +67,7 @@ impl Cluster {
             .http_address("127.0.0.1:0")
             .configure(|config| {
                 config.shards.threads = 1;
+                config.compaction.check_ms = 50;
                 config.storage.journal_file_bytes = 1 << 20;
                 config.storage.checkpoint_interval_bytes = 4 << 20;
                 config.storage.reserve_bytes = 0;
@@ -211,7 +212,7 @@ pub(crate) async fn look_again() {
 
 /// A client of one broker.
 pub(crate) struct Client {
-    channel: Channel,
+    pub(crate) channel: Channel,
 }
 
 impl Client {

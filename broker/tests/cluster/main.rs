@@ -5,6 +5,7 @@
 )]
 
 mod cluster;
+mod compaction;
 mod founding;
 mod groups;
 mod members;

@@ -144,6 +144,24 @@ impl Group {
         others.all(|(id, progress)| progress.matched >= index.0 || self.is_gone(ReplicaId(*id)))
     }
 
+    /// The first index that a follower which answers still needs as it is; 0 while one copies the
+    /// log. `None` if this replica has no such followers.
+    pub(crate) fn needed_by_followers(&self) -> Option<RaftIndex> {
+        let answers = |follower: &FollowerStatus| {
+            !self.is_gone(follower.replica)
+                && self.followers.quiet_ticks(follower.replica.0) < self.config.election_ticks
+        };
+        let needed = |follower: FollowerStatus| match follower.log_copy {
+            Some(_) => RaftIndex(0),
+            None => follower.matched.next(),
+        };
+        self.followers()
+            .into_iter()
+            .filter(answers)
+            .map(needed)
+            .min()
+    }
+
     /// How many voters are known to hold the entry at `index` durably; in a joint configuration, of
     /// the half that has fewer.
     pub(crate) fn holders(&self, index: u64) -> usize {

@@ -24,6 +24,9 @@
 //! on from there (frames below are of no use to anybody); where it begins above S, the pull is
 //! over, and the leader offers a later S.
 //!
+//! Compaction makes the logs of replicas differ. A copy is always of one version of one log: if
+//! the source is rewritten meanwhile, or another source is compacted differently, it starts over.
+//!
 //! Left out: pulling from several replicas at once; keeping frames that the replica has already.
 
 mod receive;

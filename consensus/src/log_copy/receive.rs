@@ -1,7 +1,8 @@
 //! What comes in by a pull, and what of it is taken.
 
 use highwater_storage::{
-    Error as StorageError, NewFrame, Offset, RaftIndex, Staged, StagedFrom, Staging, Term, Unsynced,
+    Cleaned, Error as StorageError, NewFrame, Offset, RaftIndex, Staged, StagedFrom, Staging, Term,
+    Unsynced,
 };
 use raft::eraftpb::Entry;
 
@@ -83,6 +84,13 @@ impl Receiving {
         self.staging.as_ref().map(Staging::next_index)
     }
 
+    /// The compaction state of the log that is being copied.
+    pub fn cleaned(&self) -> Cleaned {
+        self.staging
+            .as_ref()
+            .map_or(Cleaned::NEVER, Staging::cleaned)
+    }
+
     /// Bytes that are there.
     pub fn bytes(&self) -> u64 {
         self.staging.as_ref().map_or(0, Staging::bytes)
@@ -97,7 +105,9 @@ impl Receiving {
     pub fn begin(&mut self, begins: StagedFrom, total_bytes: u64) -> Result<bool, BadPiece> {
         check_beginning(&self.pull, &begins)?;
         self.total_bytes = total_bytes;
-        if self.next_index().is_some_and(|next| begins.index <= next) {
+        if self.next_index().is_some_and(|next| begins.index <= next)
+            && self.cleaned() == begins.cleaned
+        {
             return Ok(false);
         }
         self.staging = None;
@@ -204,7 +214,7 @@ fn check_beginning(pull: &Pull, begins: &StagedFrom) -> Result<(), BadPiece> {
             && begins.offset == pull.next_offset
             && begins.term_before == pull.term
     };
-    if is_valid {
+    if is_valid && begins.cleaned.rewritten_below <= pull.upto.next() {
         return Ok(());
     }
     Err(BadPiece::Beginning {
@@ -221,28 +231,32 @@ fn check_entries(
     entries: &[Entry],
     entry_bytes: usize,
 ) -> Result<Vec<NewFrame>, BadPiece> {
-    let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+    let Some(first) = entries.first() else {
         return Ok(Vec::new());
     };
     let order = BadPiece::Order {
         first: RaftIndex(first.index),
     };
     // A piece that was written in part comes again as it was.
-    if next.is_none_or(|next| first.index > next.0) || last.index > pull.upto.0 {
+    let Some(mut next) = next.map(|next| next.min(RaftIndex(first.index))) else {
         return Err(order);
-    }
+    };
     let mut frames = Vec::with_capacity(entries.len());
-    for (entry, index) in entries.iter().zip(first.index..) {
-        if entry.index != index {
+    for entry in entries {
+        let index = RaftIndex(entry.index);
+        let filler = entry::to_filler(entry);
+        if index < next || (index > next && filler.is_none()) || index > pull.upto {
             return Err(order);
         }
         if Term(entry.term) > pull.term {
-            let index = RaftIndex(index);
             return Err(BadPiece::Term { index });
         }
         let bad = |bad: BadEntry| BadPiece::Entry(bad.to_string());
-        let content = entry::check(entry, entry_bytes).map_err(bad)?;
-        frames.push(entry::to_frame(entry, content));
+        frames.push(match filler {
+            Some(filler) => filler,
+            None => entry::to_frame(entry, entry::check(entry, entry_bytes).map_err(bad)?),
+        });
+        next = index.next();
     }
     Ok(frames)
 }
@@ -264,6 +278,7 @@ mod tests {
         index: RaftIndex(11),
         offset: Offset(5),
         term_before: Term(2),
+        cleaned: Cleaned::NEVER,
     };
     const ENTRY_BYTES: usize = 1 << 10;
 
@@ -359,6 +374,7 @@ mod tests {
             index: RaftIndex(15),
             offset: Offset(9),
             term_before: Term(3),
+            cleaned: Cleaned::NEVER,
         };
         assert!(receiving.begin(later, 500).unwrap());
         assert_eq!(receiving.next_index(), None);
@@ -427,6 +443,7 @@ mod tests {
                 index: RaftIndex(index),
                 offset: Offset(offset),
                 term_before: Term(term_before),
+                cleaned: Cleaned::NEVER,
             };
             receiving.begin(begins, 0).unwrap_err();
         }
@@ -435,6 +452,7 @@ mod tests {
             index: RaftIndex(21),
             offset: Offset(15),
             term_before: Term(3),
+            cleaned: Cleaned::NEVER,
         };
         assert!(receiving.begin(state_only, 0).unwrap());
         let (_store, mut log) = log();

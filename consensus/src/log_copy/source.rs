@@ -28,7 +28,7 @@ pub enum SourceRefusal {
     /// Not everything that is wanted is applied here yet.
     #[error("not everything up to that index is applied here yet")]
     NotYet,
-    /// The log begins above what is wanted.
+    /// The log begins above what is wanted, or was compacted by a later state.
     #[error("the log begins above that index")]
     Past,
 }
@@ -48,13 +48,20 @@ impl Source {
     /// there is one. None where the end is reached. Blocks.
     ///
     /// # Errors
-    /// [`StorageError::Compacted`] where the log begins later by now: ask for another source. What
-    /// cannot be read ends the replica that has it.
+    /// [`StorageError::Compacted`] where the log begins later by now, or was rewritten: ask for
+    /// another source. What cannot be read ends the replica that has it.
     pub fn read(&self, from: RaftIndex, max_bytes: u64) -> Result<Vec<Entry>, StorageError> {
         if from > self.upto {
             return Ok(Vec::new());
         }
         let frames = self.read_frames(from, max_bytes)?;
+        let cleaned = self.reader.cleaned();
+        if cleaned != self.begins.cleaned {
+            return Err(StorageError::Compacted {
+                index: from,
+                first: cleaned.rewritten_below,
+            });
+        }
         Ok(frames.into_iter().map(entry::from_frame).collect())
     }
 

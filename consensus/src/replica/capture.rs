@@ -14,6 +14,7 @@ impl<M: Machine> GroupReplica<M> {
     /// # Errors
     /// When the members cannot be encoded, which ends the replica.
     pub(crate) fn capture(&mut self, turn: &mut Turn) -> Result<Option<CapturedLog>, Error> {
+        self.capture_state(turn)?;
         let group = match &mut self.consensus {
             Consensus::Running(group) => group,
             Consensus::Quarantined { log, .. } => {
@@ -22,26 +23,12 @@ impl<M: Machine> GroupReplica<M> {
             }
         };
         if self.blocked.is_some() {
-            // Raft has handed out entries that wait, with the write before them, for room on the
-            // disk: it is ahead of the machine, and what was captured before is the last that
-            // belongs to one index.
             return Ok(Some(group.log_mut().capture(self.captured.clone())));
         }
-        let (index, term) = group.applied();
-        self.captured = AppliedState {
-            index,
-            term,
-            conf_state: group.conf_state()?,
-            snapshot: self.machine.snapshot(),
-        };
+        let index = self.captured.index;
         let is_alone = group.members().is_alone(self.id);
         let catchup_bytes = group.catchup_bytes();
         let log = group.log_mut();
-        let mut hard_state = log.hard_state();
-        if hard_state.commit < index {
-            hard_state.commit = index;
-            log.set_hard_state(turn, hard_state);
-        }
         if self.machine.snapshot_replaces_log() {
             // A follower slightly behind gets entries; one further behind gets the snapshot. A
             // group of one needs neither.
@@ -56,5 +43,32 @@ impl<M: Machine> GroupReplica<M> {
         }
         let log = group.log_mut();
         Ok(Some(log.capture(self.captured.clone())))
+    }
+
+    /// Brings the state that checkpoints fall back on up to date, if that is possible now.
+    pub(super) fn capture_state(&mut self, turn: &mut Turn) -> Result<(), Error> {
+        let Consensus::Running(group) = &mut self.consensus else {
+            return Ok(());
+        };
+        if self.blocked.is_some() {
+            // Raft has handed out entries that wait, with the write before them, for room on the
+            // disk: it is ahead of the machine, and what was captured before is the last that
+            // belongs to one index.
+            return Ok(());
+        }
+        let (index, term) = group.applied();
+        self.captured = AppliedState {
+            index,
+            term,
+            conf_state: group.conf_state()?,
+            snapshot: self.machine.snapshot(),
+        };
+        let log = group.log_mut();
+        let mut hard_state = log.hard_state();
+        if hard_state.commit < index {
+            hard_state.commit = index;
+            log.set_hard_state(turn, hard_state);
+        }
+        Ok(())
     }
 }

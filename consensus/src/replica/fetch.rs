@@ -156,7 +156,13 @@ impl<M: Machine> GroupReplica<M> {
             );
             return Ok(());
         }
-        let frames = or_gone(finished.frames)?;
+        let mut frames = or_gone(finished.frames)?;
+        // Compaction may have overtaken the read.
+        if let Some((log, first)) = self.log_mut().zip(frames.first())
+            && first.index < log.cleaned().rewritten_below
+        {
+            frames.clear();
+        }
         self.handle(Event::Fetched(contexts, frames), |_| {})
     }
 }

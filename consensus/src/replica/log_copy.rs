@@ -188,7 +188,7 @@ impl<M: Machine> GroupReplica<M> {
         }
         let log = group.log();
         let begins = log.begins();
-        if begins.index > upto.next() {
+        if begins.index > upto.next() || begins.cleaned.as_of > upto {
             return Err(SourceRefusal::Past);
         }
         Ok(Source {

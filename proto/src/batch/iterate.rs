@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::compression::decompress;
-use super::record::{self, Header};
+use super::record::{self, Header, Layout};
 use super::{BatchHeader, Error, HEADER_BYTES, MIN_RECORD_BYTES, TimestampType};
 use crate::Offset;
 
@@ -117,8 +117,8 @@ impl IntoIterator for &Headers {
 pub struct Records {
     header: BatchHeader,
     /// The records, decompressed.
-    body: Bytes,
-    at: usize,
+    pub(super) body: Bytes,
+    pub(super) at: usize,
     /// Records given out so far.
     given: u32,
     /// The least offset delta that the next record may have.
@@ -181,7 +181,9 @@ impl Records {
         self.body.len()
     }
 
-    fn next_record(&mut self) -> Result<Option<Record>, Error> {
+    /// Where the next record is in the body, and its timestamp.
+    #[inline]
+    pub(super) fn next_layout(&mut self) -> Result<Option<(Layout, i64)>, Error> {
         if self.given == self.header.record_count {
             let left = self.body.len() - self.at;
             if left > 0 {
@@ -205,6 +207,16 @@ impl Records {
                 .checked_add(layout.timestamp_delta_ms)
                 .ok_or_else(|| malformed(record::Problem::Timestamp))?,
         };
+        self.at = layout.end;
+        self.given += 1;
+        self.next_delta = layout.offset_delta + 1;
+        Ok(Some((layout, timestamp_ms)))
+    }
+
+    fn next_record(&mut self) -> Result<Option<Record>, Error> {
+        let Some((layout, timestamp_ms)) = self.next_layout()? else {
+            return Ok(None);
+        };
         let record = Record {
             offset: self.offset_at(layout.offset_delta),
             timestamp_ms,
@@ -219,13 +231,10 @@ impl Records {
                 count: layout.header_count,
             },
         };
-        self.at = layout.end;
-        self.given += 1;
-        self.next_delta = layout.offset_delta + 1;
         Ok(Some(record))
     }
 
-    fn offset_at(&self, offset_delta: u32) -> Offset {
+    pub(super) fn offset_at(&self, offset_delta: u32) -> Offset {
         self.header.base_offset.plus(u64::from(offset_delta))
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A batch is a Kafka record batch of magic 2, byte for byte (KIP-98): a 61-byte header and a run
 //! of records, the run compressed as a whole or not at all. Producers build it ([`BatchBuilder`]),
-//! the broker checks it once on arrival ([`validate`], [`check_readable`]) and never looks inside
-//! again, consumers take it apart ([`Records`]).
+//! the broker checks it once on arrival ([`validate`], [`check_readable`]) and looks inside again
+//! only to compact it, consumers take it apart ([`Records`]).
 //!
 //! Base offset and leader epoch stand outside the checksum and follow from the log, so each replica
 //! writes them itself ([`set_position`]); a topic with `message.timestamp.type=LogAppendTime` is
@@ -28,6 +28,7 @@ mod normalize;
 mod patch;
 mod readable;
 mod record;
+mod sparse;
 mod validate;
 mod varint;
 
@@ -44,6 +45,7 @@ pub use normalize::normalize;
 pub use patch::{set_log_append_time, set_position, set_producer, set_transactional};
 pub use readable::{check_max_timestamp, check_readable};
 pub use record::{Header, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem};
+pub use sparse::{KeyedRecord, Retained};
 pub use validate::{Limits, validate};
 
 #[cfg(test)]

@@ -99,6 +99,8 @@ pub enum Problem {
 pub(super) struct Layout {
     pub(super) timestamp_delta_ms: i64,
     pub(super) offset_delta: u32,
+    /// Where key, value and headers begin.
+    pub(super) contents_at: usize,
     pub(super) key: Option<Range<usize>>,
     pub(super) value: Option<Range<usize>>,
     pub(super) header_count: u32,
@@ -145,6 +147,7 @@ fn parse_with(
         .ok()
         .filter(|delta| offset_deltas.contains(delta))
         .ok_or(Problem::OffsetDelta { found })?;
+    let contents_at = cursor.at;
     let key = cursor.nullable_range()?;
     let value = cursor.nullable_range()?;
     let header_count = u32::try_from(cursor.varint()?).map_err(|_| Problem::NegativeLength)?;
@@ -162,6 +165,7 @@ fn parse_with(
     Ok(Layout {
         timestamp_delta_ms,
         offset_delta,
+        contents_at,
         key,
         value,
         header_count,
@@ -237,7 +241,7 @@ fn put_nullable(out: &mut BytesMut, bytes: Option<&[u8]>) {
     out.extend_from_slice(bytes.unwrap_or_default());
 }
 
-fn put_varint(out: &mut BytesMut, value: i64) {
+pub(super) fn put_varint(out: &mut BytesMut, value: i64) {
     let mut scratch = [0; varint::MAX_I64_BYTES];
     let len = varint::write(value, &mut scratch);
     out.put_slice(&scratch[..len]);
@@ -251,7 +255,7 @@ fn nullable_length(bytes: Option<&[u8]>) -> i64 {
     bytes.map_or(-1, |bytes| length(bytes.len()))
 }
 
-fn length(len: usize) -> i64 {
+pub(super) fn length(len: usize) -> i64 {
     i64::try_from(len).expect("no slice is longer than isize::MAX bytes")
 }
 

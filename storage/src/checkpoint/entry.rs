@@ -18,6 +18,7 @@
 //!     end: position, next index, term, next offset, max timestamp
 //!     limit: the smallest first index of later generations   u64
 //!     frames of a head                                       string
+//! only of a compacted log: the fields of `Cleaned`           u64 each
 //! ```
 
 use std::path::PathBuf;
@@ -26,7 +27,7 @@ use bytes::Bytes;
 
 use crate::cursor::{Cursor, put_count, put_string};
 use crate::log::encoding::{SEGMENT_FACT_BYTES, put_numbers};
-use crate::log::{Damage, HardState, LogSpec};
+use crate::log::{Cleaned, Damage, HardState, LogSpec};
 use crate::segment::{Generation, SegmentEnd, SegmentSpec};
 use crate::{LogId, Offset, RaftIndex, Term};
 
@@ -50,6 +51,7 @@ pub(crate) struct LogEntry {
     /// Where each term begins, from the first index on.
     pub(crate) terms: Vec<(RaftIndex, Term)>,
     pub(crate) segments: Vec<SegmentEntry>,
+    pub(crate) cleaned: Cleaned,
 }
 
 /// What comes first in a log, whether there is a segment or not.
@@ -128,6 +130,7 @@ impl LogEntry {
             put_numbers(&mut out, &[segment.limit.0]);
             put_string(&mut out, &segment.head);
         }
+        self.cleaned.encode(&mut out);
         out
     }
 
@@ -168,6 +171,7 @@ impl LogEntry {
         };
         let terms = decode_terms(cursor)?;
         let segments = decode_segments(cursor)?;
+        let cleaned = Cleaned::decode(cursor)?;
         (cursor.remaining() == 0).then_some(Self {
             log,
             spec,
@@ -179,6 +183,7 @@ impl LogEntry {
             damage,
             terms,
             segments,
+            cleaned,
         })
     }
 }
@@ -263,6 +268,7 @@ mod tests {
             max_timestamp_ms: -1,
         };
         LogEntry {
+            cleaned: Cleaned::default(),
             log: LogId(7),
             spec: LogSpec {
                 directory: "t/7".to_owned(),

@@ -172,6 +172,9 @@ impl Checkpoint {
         let directory = &self.directory;
         write_with_reserve(directory, || file::write(&*directory.fs, &contents))?;
         self.begun = None;
+        for log in directory.registry().logs.values() {
+            log.shared.note_checkpointed(log.clean_offset);
+        }
         let kept = self.progress.advance(number, journal, covered_bytes);
         if let Err(error) = self.clean_up(number, kept) {
             // All of it is rubbish that the next start removes.
@@ -213,6 +216,7 @@ impl Checkpoint {
         if let Some(registered) = registry.logs.get_mut(&log) {
             registered.entry = Some(captured.entry.encode().into());
             registered.snapshot_file = captured.entry.snapshot_file();
+            registered.clean_offset = captured.entry.cleaned.clean_offset;
             registered.checkpointed_changes = self.changes.get(&log).copied().unwrap_or(0);
         }
     }

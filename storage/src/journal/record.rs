@@ -35,7 +35,7 @@ use crate::checkpoint::LogStart;
 use crate::cursor::{Cursor, put_count, put_string};
 use crate::frame::EncodedFrame;
 use crate::log::encoding::{SEGMENT_FACT_BYTES, put_numbers};
-use crate::log::{AppliedState, HardState, LogSpec};
+use crate::log::{AppliedState, Cleaned, HardState, LogSpec};
 use crate::segment::{Generation, SegmentEnd, SegmentSpec};
 use crate::{LogId, Offset, RaftIndex, Term};
 
@@ -93,6 +93,7 @@ pub(crate) enum Record {
         start: LogStart,
         terms: Vec<(RaftIndex, Term)>,
         segments: Vec<(SegmentSpec, SegmentEnd)>,
+        cleaned: Cleaned,
     },
     /// The log is kept in another way from here on.
     SpecChanged {
@@ -214,6 +215,7 @@ impl Record {
                 start,
                 terms,
                 segments,
+                cleaned,
                 ..
             } => {
                 put_numbers(out, &[applied.index.0, applied.term.0, log_start.0]);
@@ -229,6 +231,7 @@ impl Record {
                     spec.encode(out);
                     end.encode(out);
                 }
+                cleaned.encode(out);
             }
         }
     }
@@ -348,6 +351,7 @@ impl Record {
             start,
             terms,
             segments,
+            cleaned: Cleaned::decode(body)?,
         })
     }
 }
@@ -474,6 +478,7 @@ mod tests {
             },
             terms: vec![(RaftIndex(5), Term(2))],
             segments: vec![(spec, spec.start())],
+            cleaned: Cleaned::default(),
         };
         let mut expected = vec![];
         let numbers = |out: &mut Vec<u8>, numbers: &[u64]| {
@@ -677,6 +682,7 @@ mod tests {
                             .map(|(first, term)| (RaftIndex(first), Term(term)))
                             .collect(),
                         segments,
+                        cleaned: Cleaned::default(),
                     }
                 }),
         ]

@@ -12,6 +12,10 @@ use bytes::Bytes;
 
 /// Lets go of the segments that may leave, and captures the rest.
 pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
+    debug_assert!(
+        log.cleaned.rewritten_below <= applied.index.next(),
+        "rewritten entries cannot be applied again"
+    );
     note_damage_met(log);
     drop_front(log, applied.index);
     let synced = log
@@ -27,6 +31,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
         hard_state,
         log_start: log.log_start,
         start: log.start,
+        cleaned: log.cleaned,
         next_generation: log.next_generation,
         applied: Applied {
             index: applied.index,
@@ -102,7 +107,9 @@ fn segments(log: &Log) -> Vec<SegmentEntry> {
     let mut limit = log.next_index;
     let mut is_last = true;
     for segment in segments.iter_mut().rev() {
-        let is_open = is_last && segment.spec.generation.next() == log.next_generation;
+        // The active segment stays open when a rewrite takes later generations.
+        let is_newest = segment.spec.generation.next() == log.next_generation;
+        let is_open = is_last && (is_newest || log.active.is_some());
         segment.limit = if is_open { NO_LIMIT } else { limit };
         limit = limit.min(segment.spec.first_index);
         is_last = false;

@@ -116,6 +116,7 @@ impl Log {
             index: self.start.index,
             offset: self.start.offset,
             term_before: self.start.term_before,
+            cleaned: self.cleaned,
         }
     }
 

@@ -47,7 +47,7 @@ impl Head {
 
     /// Takes one more frame; false when it is not the one that comes next.
     pub(crate) fn push(&mut self, frame: &Frame) -> bool {
-        let header = FrameHeader::new(&to_new(frame), frame.base_offset);
+        let header = FrameHeader::new(&frame.clone().into(), frame.base_offset);
         let Some(header) = header.ok().filter(|header| self.end.continues_with(header)) else {
             return false;
         };
@@ -115,22 +115,10 @@ impl Head {
 
     fn encoded(&self) -> Vec<EncodedFrame> {
         let encode = |frame: &Frame| {
-            frame::encode(&to_new(frame), frame.base_offset, self.spec.salt)
+            frame::encode(&frame.clone().into(), frame.base_offset, self.spec.salt)
                 .expect("it was encoded before")
         };
         self.frames.iter().map(encode).collect()
-    }
-}
-
-/// The frame as it was given to the log.
-pub(crate) fn to_new(frame: &Frame) -> NewFrame {
-    NewFrame {
-        index: frame.index,
-        term: frame.term,
-        kind: frame.kind,
-        offset_count: frame.offset_count,
-        max_timestamp_ms: frame.max_timestamp_ms,
-        payload: frame.payload.clone(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Beginning a log anew after a snapshot.
 
 use super::log::Log;
-use super::{AppliedState, HardState};
+use super::{AppliedState, Cleaned, HardState};
 use crate::checkpoint::LogStart;
 use crate::error::{Error, Result};
 use crate::journal::{Record, Turn};
@@ -76,6 +76,8 @@ impl Log {
         self.retired.append(&mut self.sealed);
         self.directory.note_leaving();
         self.heads.clear();
+        self.cleaned = Cleaned::default();
+        self.shared.forget_checkpointed();
         self.terms.clear();
         self.start = LogStart {
             index: index.next(),

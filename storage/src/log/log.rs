@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::head::Head;
 use super::shared::{Frontier, LogShared, View};
-use super::{AppliedState, Damage, HardState, LogReader, LogSpec, SegmentInfo};
+use super::{AppliedState, Cleaned, Damage, HardState, LogReader, LogSpec, SegmentInfo};
 use crate::checkpoint::{CapturedLog, LogStart};
 use crate::directory::Directory;
 use crate::error::{Error, Result};
@@ -31,6 +31,7 @@ pub struct Log {
     /// Frames below may leave, when the checkpointed applied state has them.
     pub(super) compact_below: RaftIndex,
     pub(super) start: LogStart,
+    pub(super) cleaned: Cleaned,
     pub(super) next_index: RaftIndex,
     pub(super) next_offset: Offset,
     pub(super) next_generation: Generation,
@@ -69,6 +70,7 @@ pub(crate) struct LogParts {
     pub(crate) hard_state: HardState,
     pub(crate) log_start: Offset,
     pub(crate) start: LogStart,
+    pub(crate) cleaned: Cleaned,
     pub(crate) next_index: RaftIndex,
     pub(crate) next_offset: Offset,
     pub(crate) next_generation: Generation,
@@ -88,6 +90,7 @@ impl Log {
             log_start: parts.log_start,
             compact_below: RaftIndex(0),
             start: parts.start,
+            cleaned: parts.cleaned,
             next_index: parts.next_index,
             next_offset: parts.next_offset,
             next_generation: parts.next_generation,
@@ -434,6 +437,7 @@ impl Log {
         self.shared.show(View {
             segments,
             holes,
+            cleaned: self.cleaned,
             next_offset: self.next_offset,
         });
     }
@@ -445,6 +449,19 @@ impl Log {
                 frontier,
             });
         }
+    }
+
+    /// Sets generations aside for segments that another thread writes.
+    pub(super) fn reserve_generations(&mut self, count: u32) -> Result<std::ops::Range<u32>> {
+        let first = self.next_generation.0;
+        if first > u32::MAX / 2 {
+            return Err(Error::invalid(format!(
+                "log {} has used up its generations",
+                self.id()
+            )));
+        }
+        self.next_generation = Generation(first + count);
+        Ok(first..first + count)
     }
 
     pub(super) fn directory_path(&self) -> PathBuf {
@@ -524,7 +541,8 @@ impl Log {
         self.heads
             .iter()
             .flat_map(Head::frames)
-            .map(super::head::to_new)
+            .cloned()
+            .map(NewFrame::from)
             .collect()
     }
 

@@ -2,6 +2,7 @@
 
 mod append;
 mod capture;
+mod cleaned;
 pub(crate) mod encoding;
 mod entries;
 mod frontiers;
@@ -11,16 +12,19 @@ mod install;
 mod log;
 mod reader;
 mod repair;
+mod rewrite;
 mod shared;
 mod staging;
 mod state;
 mod truncate;
 
+pub use cleaned::Cleaned;
 pub(crate) use frontiers::Frontiers;
 pub(crate) use head::{Head, take_frame};
 pub use log::Log;
 pub(crate) use log::{LogParts, Sealed};
 pub use reader::{Batches, LogReader};
+pub use rewrite::{Rewrite, Rewritten};
 pub(crate) use shared::{Frontier, LogShared};
 pub use staging::{Staged, StagedFrom, Staging, Unsynced};
 pub use state::{AppliedState, Damage, HardState, LogSpec, MissingFrames, SegmentInfo};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::shared::{LogShared, View};
-use super::{MissingFrames, SegmentInfo};
+use super::{Cleaned, MissingFrames, SegmentInfo};
 use crate::error::{Error, Result};
 use crate::segment::{self, Segment};
-use crate::{Frame, Offset};
+use crate::{Frame, LogId, Offset};
 
 /// Reads one log from any thread. It sees whole frames only and never keeps the writer waiting.
 #[derive(Clone, Debug)]
@@ -88,11 +88,29 @@ impl LogReader {
         Ok(None)
     }
 
+    /// The log's id.
+    pub fn id(&self) -> LogId {
+        self.shared.id()
+    }
+
+    /// How far compaction has come.
+    pub fn cleaned(&self) -> Cleaned {
+        self.shared.view().cleaned
+    }
+
+    /// The clean offset that survives a crash, even if the newest checkpoint is damaged.
+    pub fn durable_clean_offset(&self) -> Offset {
+        let [older, newer] = *self.shared.checkpointed_clean();
+        older.min(newer)
+    }
+
     /// The segments from oldest to newest.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let info = |segment: &Arc<Segment>| {
             let (spec, end) = (segment.spec(), segment.end());
             SegmentInfo {
+                first_index: spec.first_index,
+                next_index: end.next_index,
                 base_offset: spec.base_offset,
                 next_offset: end.next_offset,
                 bytes: end.position - spec.start().position,

@@ -44,7 +44,9 @@ impl Log {
                 .find_lost()
                 .map_err(|error| self.shared.read_error(error))?;
             for lost in lost {
-                let put = segment.put_lost(&lost, |index| self.term_of(index));
+                let put = segment.put_lost(&lost, self.cleaned.rewritten_below, |index| {
+                    self.term_of(index)
+                });
                 put.map_err(|error| self.shared.read_error(error))?;
             }
         }
@@ -91,18 +93,15 @@ impl Log {
 
     /// Fills a hole between what is there.
     fn fill(&mut self, hole: &MissingFrames) -> Result<()> {
-        let terms: Vec<Term> = (hole.from.0..hole.to.0)
-            .map(|index| self.term_of(RaftIndex(index)))
-            .collect();
-        let term = |index: RaftIndex| {
-            usize::try_from(index.0 - hole.from.0).map_or(Term(0), |at| terms[at])
-        };
+        let term = |index| self.term_of(index);
+        let lost = lost_frames(&as_hole(hole), self.cleaned.rewritten_below, 0, 0, term);
+        let frames = |salt| -> Vec<_> { lost.iter().map(|frame| frame.with_salt(salt)).collect() };
         if let Some(head) = self
             .heads
             .iter_mut()
             .find(|head| head.end().next_index == hole.from)
         {
-            for encoded in lost_frames(&as_hole(hole), head.spec().salt, 0, term) {
+            for encoded in &lost {
                 head.push(&encoded.header().with_payload(bytes::Bytes::new()));
             }
             return Ok(());
@@ -110,8 +109,7 @@ impl Log {
         let at = self
             .sealed
             .partition_point(|sealed| sealed.segment.spec().first_index < hole.from);
-        let frames = |salt| lost_frames(&as_hole(hole), salt, 0, term);
-        let bytes: u64 = frames(0)
+        let bytes: u64 = lost
             .iter()
             .map(EncodedFrame::header)
             .map(FrameHeader::frame_bytes)

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use arc_swap::ArcSwap;
 
-use super::MissingFrames;
+use super::{Cleaned, MissingFrames};
 use crate::error::{Error, Result, Scope};
 use crate::poison::Poison;
 use crate::segment::{self, Generation, Segment, SegmentEnd};
@@ -22,6 +22,8 @@ pub(crate) struct LogShared {
     damage: OnceLock<DamageMet>,
     /// Counts what the log wrote, so that a checkpoint knows which logs it can leave as they were.
     changes: AtomicU64,
+    /// The clean offset in each of the two checkpoints that are kept.
+    checkpointed_clean: Mutex<[Offset; 2]>,
 }
 
 /// Durable frames that a reader could not get, and why.
@@ -41,6 +43,7 @@ pub(crate) struct View {
     pub(crate) holes: Vec<MissingFrames>,
     /// The next offset where there is no segment.
     pub(crate) next_offset: Offset,
+    pub(crate) cleaned: Cleaned,
 }
 
 impl LogShared {
@@ -51,6 +54,7 @@ impl LogShared {
             poison: Poison::default(),
             damage: OnceLock::new(),
             changes: AtomicU64::new(1),
+            checkpointed_clean: Mutex::default(),
         }
     }
 
@@ -64,6 +68,23 @@ impl LogShared {
 
     pub(crate) fn show(&self, view: View) {
         self.view.store(Arc::new(view));
+    }
+
+    /// A checkpoint was written in which the log has this clean offset.
+    pub(crate) fn note_checkpointed(&self, clean_offset: Offset) {
+        let mut kept = self.checkpointed_clean();
+        *kept = [kept[1], clean_offset];
+    }
+
+    /// The frames were replaced by others, of which no checkpoint knows.
+    pub(super) fn forget_checkpointed(&self) {
+        *self.checkpointed_clean() = Default::default();
+    }
+
+    pub(super) fn checkpointed_clean(&self) -> MutexGuard<'_, [Offset; 2]> {
+        self.checkpointed_clean
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn note_change(&self) {

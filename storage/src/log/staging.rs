@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::append::encode;
 use super::log::{Log, Sealed};
 use super::shared::{Frontier, LogShared};
-use super::{AppliedState, LogSpec};
+use super::{AppliedState, Cleaned, LogSpec};
 use crate::checkpoint::LogStart;
 use crate::directory::Directory;
 use crate::error::{Error, Result};
@@ -24,7 +24,7 @@ use crate::segment::{
     self, ActiveSegment, Generation, SealedSegment, Segment, SegmentEnd, SegmentSpec,
     next_file_bytes,
 };
-use crate::{Offset, RaftIndex, Term};
+use crate::{Format, Offset, RaftIndex, Term};
 
 /// Segments of one take-over at most. So many generations are used up by each, whether it comes to
 /// its end or not.
@@ -43,6 +43,8 @@ pub struct StagedFrom {
     pub offset: Offset,
     /// The term of the entry before; 0 where there was none.
     pub term_before: Term,
+    /// The compaction state of the log that they come from.
+    pub cleaned: Cleaned,
 }
 
 /// Frames on their way into a log. What is not installed is removed when it is dropped, or by the
@@ -53,6 +55,7 @@ pub struct Staging {
     shared: Arc<LogShared>,
     spec: LogSpec,
     start: LogStart,
+    cleaned: Cleaned,
     next_index: RaftIndex,
     next_offset: Offset,
     next_generation: Generation,
@@ -82,18 +85,11 @@ impl Log {
     /// [`Error::Invalid`] when that was begun too often, [`Error::Damaged`], [`Error::Poisoned`].
     pub fn stage(&mut self, from: StagedFrom) -> Result<Staging> {
         self.check_writable()?;
-        if self.next_generation.0 > u32::MAX / 2 {
-            return Err(Error::invalid(format!(
-                "log {} has used up its generations",
-                self.id()
-            )));
-        }
+        let generations = self.reserve_generations(MAX_SEGMENTS)?;
         // Nothing follows in the segment that is written now: its generation is not the last one
         // any more.
         self.seal_active();
-        let first = self.next_generation;
-        let last = first.0 + MAX_SEGMENTS;
-        self.next_generation = Generation(last);
+
         let start = LogStart {
             index: from.index,
             offset: from.offset,
@@ -106,8 +102,9 @@ impl Log {
             start,
             next_index: start.index,
             next_offset: start.offset,
-            next_generation: first,
-            generations: first.0..last,
+            next_generation: Generation(generations.start),
+            generations,
+            cleaned: from.cleaned,
             terms: vec![],
             sealed: vec![],
             active: None,
@@ -148,10 +145,11 @@ impl Log {
             start,
             terms: terms.clone(),
             segments: segments.collect(),
+            cleaned: staging.cleaned,
         });
         self.wrote_journal = true;
         self.begin_after(index, term, next_offset);
-        (self.start, self.terms) = (start, terms);
+        (self.start, self.terms, self.cleaned) = (start, terms, staging.cleaned);
         self.sealed = sealed
             .into_iter()
             .map(|segment| self.durable(segment))
@@ -164,7 +162,7 @@ impl Log {
     }
 
     /// A segment of which nothing is left to be synced.
-    fn durable(&self, segment: SealedSegment) -> Sealed {
+    pub(super) fn durable(&self, segment: SealedSegment) -> Sealed {
         let (inner, end) = (Arc::clone(segment.segment()), segment.end());
         let path = self.directory_path();
         let frontier = Frontier::new(inner, path, Arc::clone(&self.shared), end, true);
@@ -179,6 +177,11 @@ impl Staging {
     /// The index of the next frame.
     pub fn next_index(&self) -> RaftIndex {
         self.next_index
+    }
+
+    /// The compaction state of the log that the frames come from.
+    pub fn cleaned(&self) -> Cleaned {
+        self.cleaned
     }
 
     /// The offset of the next record.
@@ -209,7 +212,7 @@ impl Staging {
                 error => self.shared.read_error(error),
             })?;
             if frame.term > self.last_term() || self.terms.is_empty() {
-                self.terms.push((frame.index, frame.term));
+                self.terms.push((self.next_index, frame.term));
             }
             self.next_index = frame.index.next();
             self.next_offset = header.next_offset();
@@ -258,6 +261,9 @@ impl Staging {
         if !self.sealed.is_empty() {
             self.directory.files.sync_directory(&self.path())?;
         }
+        if self.cleaned.is_rewritten() {
+            self.directory.require_format(Format::V2)?;
+        }
         Ok(Staged(self))
     }
 
@@ -267,7 +273,10 @@ impl Staging {
         let mut headers = Vec::with_capacity(frames.len());
         for frame in frames {
             let invalid = |rule: &str| Err(Error::invalid(format!("staged frame {index}: {rule}")));
-            if frame.index != index || frame.term < term {
+            if frame.kind == FrameKind::Filler && frame.index >= self.cleaned.rewritten_below {
+                return invalid("it is a filler beyond the compacted part");
+            }
+            if !frame.kind.continues_at(frame.index, index) || frame.term < term {
                 return invalid("another one comes next");
             }
             if frame.payload.len() as u64 > self.directory.config.max_payload_bytes {
@@ -278,7 +287,7 @@ impl Staging {
                 Ok(_) => return invalid("its checksum is wrong"),
                 Err(error) => return invalid(&error.to_string()),
             };
-            (index, offset, term) = (index.next(), header.next_offset(), frame.term);
+            (index, offset, term) = (frame.index.next(), header.next_offset(), frame.term);
             headers.push(header);
         }
         Ok(headers)
@@ -309,7 +318,7 @@ impl Staging {
         let spec = SegmentSpec {
             generation: self.next_generation,
             salt: self.directory.random(),
-            first_index: header.index,
+            first_index: self.next_index,
             base_offset: header.base_offset,
             file_bytes: next_file_bytes(last, first, max, bytes),
         };
@@ -371,6 +380,7 @@ impl Staged {
             index,
             offset,
             term_before,
+            cleaned: self.0.cleaned,
         }
     }
 
@@ -389,7 +399,9 @@ impl Staged {
     fn check(&self, log: &Log, applied: &AppliedState, log_start: Offset) -> Result<()> {
         let Self(staging) = self;
         let last_term = staging.last_term();
-        let leads_there = staging.next_index == applied.index.next() && last_term == applied.term;
+        let leads_there = staging.next_index == applied.index.next()
+            && last_term == applied.term
+            && staging.cleaned.rewritten_below <= staging.next_index;
         let is_ours = Arc::ptr_eq(&staging.shared, &log.shared);
         if leads_there && is_ours && staging.start.offset <= log_start {
             return Ok(());

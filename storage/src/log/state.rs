@@ -42,9 +42,13 @@ pub struct AppliedState {
     pub snapshot: Bytes,
 }
 
-/// One segment as retention sees it.
+/// One segment as retention and compaction see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
+    /// The index of its first entry.
+    pub first_index: RaftIndex,
+    /// The index after its last entry.
+    pub next_index: RaftIndex,
     /// The offset its first record has or would have.
     pub base_offset: Offset,
     /// The offset after its last record.

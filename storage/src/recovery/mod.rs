@@ -132,7 +132,12 @@ pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
 /// # Errors
 /// [`Error::Corrupt`] when no checkpoint is whole; [`Error::Io`], [`Error::NoSpace`]: nothing is
 /// lost, try again.
-pub(crate) fn recover(fs: Arc<dyn Fs>, random: Random, config: Config) -> Result<Recovered> {
+pub(crate) fn recover(
+    fs: Arc<dyn Fs>,
+    random: Random,
+    config: Config,
+    identity: Identity,
+) -> Result<Recovered> {
     let last_run = RunMark::read(&*fs)?;
     let limits = Limits {
         open_files: config.open_segments,
@@ -144,7 +149,7 @@ pub(crate) fn recover(fs: Arc<dyn Fs>, random: Random, config: Config) -> Result
     let restored = Loaded::read(&*fs)?
         .replay(&*fs, last_run)?
         .restore(&fs, &files)?;
-    restored.into_store(fs, files, pool, random, config)
+    restored.into_store(fs, files, pool, random, config, identity)
 }
 
 impl Loaded {
@@ -350,6 +355,7 @@ impl Restored {
         pool: Arc<Pool>,
         random: Random,
         config: Config,
+        identity: Identity,
     ) -> Result<Recovered> {
         let Self {
             contents,
@@ -388,6 +394,7 @@ impl Restored {
             poison,
             random,
             run_mark: RunMark::default(),
+            identity: Mutex::new(identity),
             has_leaving: AtomicBool::new(false),
             registry: Mutex::new(Registry {
                 deleted: tombstones(&deleted),
@@ -479,6 +486,7 @@ fn into_log(directory: &Arc<Directory>, rebuilt: Rebuilt) -> RecoveredLog {
         hard_state: replay.hard_state,
         log_start: replay.log_start,
         start: replay.start,
+        cleaned: replay.cleaned,
         next_index: next_index.max(RaftIndex(1)),
         next_offset,
         next_generation: replay.next_generation,
@@ -493,6 +501,7 @@ fn into_log(directory: &Arc<Directory>, rebuilt: Rebuilt) -> RecoveredLog {
         entry: None,
         snapshot_file: None,
         checkpointed_changes: 0,
+        clean_offset: replay.cleaned.clean_offset,
     };
     let mut registry = directory.registry();
     registry.directories.insert(registered.directory.clone());

@@ -14,7 +14,7 @@ use crate::checkpoint::{Applied, LogEntry, LogStart, NO_LIMIT, Snapshot};
 use crate::cursor::Cursor;
 use crate::frame::{self, Decoded, FrameHeader, HEADER_BYTES};
 use crate::journal::{Location, Record};
-use crate::log::{AppliedState, Damage, HardState, Head, LogSpec};
+use crate::log::{AppliedState, Cleaned, Damage, HardState, Head, LogSpec};
 use crate::segment::{Generation, SegmentEnd, SegmentSpec};
 use crate::{LogId, Offset, RaftIndex, Term};
 
@@ -26,6 +26,7 @@ pub(crate) struct LogReplay {
     pub(crate) hard_state: HardState,
     pub(crate) log_start: Offset,
     pub(crate) start: LogStart,
+    pub(crate) cleaned: Cleaned,
     pub(crate) next_generation: Generation,
     pub(crate) applied: Applied,
     pub(crate) damage: Option<Damage>,
@@ -97,6 +98,7 @@ impl LogReplay {
             hard_state: entry.hard_state,
             log_start: entry.log_start,
             start: entry.start,
+            cleaned: entry.cleaned,
             next_generation: entry.next_generation,
             applied: entry.applied,
             damage: entry.damage,
@@ -123,6 +125,7 @@ impl LogReplay {
             hard_state: HardState::default(),
             log_start: Offset(0),
             start,
+            cleaned: Cleaned::default(),
             next_generation: Generation(1),
             applied: inline(applied),
             damage: None,
@@ -184,10 +187,11 @@ impl LogReplay {
                 start,
                 terms,
                 segments,
+                cleaned,
                 ..
             } => {
                 if self.begin_anew(applied, start, log_start, group) {
-                    self.terms = terms;
+                    (self.terms, self.cleaned) = (terms, cleaned);
                     self.add_copied(segments);
                 }
             }
@@ -277,6 +281,7 @@ impl LogReplay {
         }
         self.segments.clear();
         self.terms.clear();
+        self.cleaned = Cleaned::default();
         self.has_strays = false;
         self.misfit = None;
         self.last_frames_group = group;

@@ -20,6 +20,9 @@ use crate::fs::{self, File, Fs};
 
 /// The directory of files that wait for another use.
 const POOL_DIRECTORY: &str = "recycled";
+/// Marks a file that has given some of its space back. It waits only for its readers, and is not
+/// used again.
+const SPARSE_EXTENSION: &str = "sparse";
 
 /// Limits on segment files.
 #[derive(Clone, Copy, Debug)]
@@ -193,13 +196,11 @@ impl SegmentFiles {
     /// When it cannot be moved; it then stays where it is, and belongs to nobody.
     pub(crate) fn retire(&self, segment: SealedSegment) -> fs::Result<()> {
         let segment = segment.into_segment();
+        let mut path = self.pool_path();
         if segment.may_have_released() {
-            return match self.fs.remove_file(&segment.path()) {
-                Err(error) if error.is_not_found() => Ok(()),
-                removed => removed,
-            };
+            path.set_extension(SPARSE_EXTENSION);
         }
-        match segment.move_to(self.pool_path()) {
+        match segment.move_to(path) {
             Err(error) if error.is_not_found() => return Ok(()),
             moved => moved?,
         }
@@ -370,6 +371,7 @@ impl SegmentFiles {
         {
             let pool = &mut *lock(&self.pool);
             if file_bytes > header::BLOCK_BYTES
+                && path.extension() != Some(SPARSE_EXTENSION.as_ref())
                 && pool.free_bytes + file_bytes <= self.limits.pool_bytes
             {
                 pool.free.entry(file_bytes).or_default().push(path);

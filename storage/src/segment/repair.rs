@@ -59,17 +59,18 @@ impl Segment {
     pub(crate) fn put_lost(
         self: &Arc<Self>,
         lost: &Lost,
+        rewritten_below: RaftIndex,
         term: impl Fn(RaftIndex) -> Term,
     ) -> Result<()> {
         let length = lost.range.end - lost.range.start;
-        let count = lost.hole.to.0 - lost.hole.from.0;
+        let count = lost.hole.to.0 - first_stand_in(&lost.hole, rewritten_below).0;
         let filling = length.checked_sub(count * HEADER_BYTES as u64);
         let filling = filling.filter(|filling| *filling <= u64::from(MAX_PAYLOAD_BYTES));
         let Some(filling) = filling.and_then(|filling| usize::try_from(filling).ok()) else {
             let reason = std::io::Error::other(format!("{count} frames do not fit {length} bytes"));
             return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
         };
-        let frames = lost_frames(&lost.hole, self.spec().salt, filling, term);
+        let frames = lost_frames(&lost.hole, rewritten_below, self.spec().salt, filling, term);
         let bytes: Vec<u8> = frames.iter().flat_map(EncodedFrame::to_vec).collect();
         let file = Arc::clone(&self.open()?.file);
         file.write_all_at(&bytes, lost.range.start)?;
@@ -81,13 +82,14 @@ impl Segment {
 /// has `filling` bytes of payload.
 pub(crate) fn lost_frames(
     hole: &Hole,
+    rewritten_below: RaftIndex,
     salt: u64,
     filling: usize,
     term: impl Fn(RaftIndex) -> Term,
 ) -> Vec<EncodedFrame> {
     let mut offset = hole.from_offset;
     let mut frames = Vec::new();
-    let mut index = hole.from;
+    let mut index = first_stand_in(hole, rewritten_below);
     while index < hole.to {
         let offset_count = u32::try_from(hole.to_offset.0 - offset.0).unwrap_or(u32::MAX);
         let is_last = index.next() == hole.to;
@@ -99,7 +101,11 @@ pub(crate) fn lost_frames(
         let frame = NewFrame {
             index,
             term: term(index),
-            kind: FrameKind::Lost,
+            kind: if index < rewritten_below {
+                FrameKind::Filler
+            } else {
+                FrameKind::Lost
+            },
             offset_count,
             max_timestamp_ms: -1,
             payload,
@@ -110,4 +116,14 @@ pub(crate) fn lost_frames(
         index = index.next();
     }
     frames
+}
+
+/// The index of the first frame that stands for those of `hole`. The compacted part of a log has
+/// no room for a frame per index, so it gets only as many fillers as its offsets need.
+fn first_stand_in(hole: &Hole, rewritten_below: RaftIndex) -> RaftIndex {
+    let fillers = (hole.to_offset.0 - hole.from_offset.0)
+        .div_ceil(u32::MAX.into())
+        .max(1);
+    let first = hole.to.min(rewritten_below).0.saturating_sub(fillers);
+    hole.from.max(RaftIndex(first))
 }

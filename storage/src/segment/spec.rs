@@ -86,6 +86,7 @@ impl SegmentEnd {
 
     /// Whether `frame` is the one that comes here.
     pub(crate) fn continues_with(&self, frame: &FrameHeader) -> bool {
-        frame.index == self.next_index && frame.base_offset == self.next_offset
+        frame.kind.continues_at(frame.index, self.next_index)
+            && frame.base_offset == self.next_offset
     }
 }

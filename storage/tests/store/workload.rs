@@ -539,6 +539,7 @@ impl Live {
             index: RaftIndex(base.index.0 + 1),
             offset: base.offset,
             term_before: base.term,
+            cleaned: highwater_storage::Cleaned::NEVER,
         };
         if random.random_ratio(1, 3) {
             let new = self.new_frame(from.index, random);

@@ -166,6 +166,8 @@ pub(crate) async fn started(data: &TempDir) -> (Broker, Client) {
         config.storage.min_free_bytes = 0;
         config.shards.threads = 1;
         config.groups.coordinators = 1;
+        // Cleaning would raise the feature level at some point during a test.
+        config.compaction.enabled = false;
     });
     let broker = broker.start().await.unwrap();
     let client = Client::connect(broker.address()).await.unwrap();

@@ -16,7 +16,6 @@ pub(super) const FIRST_LEVEL_MESSAGE_BYTES: RangeInclusive<i64> = 128..=16 << 20
 /// Kafka's default for a limit that is never reached: `i64::MAX`.
 const NEVER: &str = "9223372036854775807";
 
-const COMPACTION: &str = "Stored only: this version does not compact.";
 const COMPRESSION: &str = "Stored only: batches are kept as their producer compressed them.";
 const ELECTION: &str = "Stored only: a leader always has every acknowledged record.";
 const FILES: &str = "Stored only: the broker manages segment files and indexes by itself.";
@@ -44,8 +43,8 @@ pub static KEYS: &[Key] = &[
         name: "cleanup.policy",
         broker_name: Some("log.cleanup.policy"),
         documentation: "With `delete`, whole segments leave by `retention.ms` and \
-                        `retention.bytes`. Without it every record is kept: `compact` is \
-                        accepted, but this version does not compact.",
+                        `retention.bytes`. With `compact`, records leave when a later one has \
+                        the same key.",
         kind: Kind::ListOf(&["compact", "delete"]),
         effect: Effect::Honoured {
             get: |config| Value::Text(config.cleanup.to_string()),
@@ -185,6 +184,53 @@ pub static KEYS: &[Key] = &[
     },
 ];
 
+/// The configs that descriptions of compacted topics list too, by name.
+pub(super) static COMPACTION: &[Key] = &[
+    Key {
+        name: "delete.retention.ms",
+        broker_name: Some("log.cleaner.delete.retention.ms"),
+        documentation: "How many milliseconds a tombstone stays after all replicas have \
+                        compacted past it.",
+        kind: Kind::Long(0),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.compaction.delete_retention_ms),
+            set: |config, value| config.compaction.delete_retention_ms = value.natural(),
+        },
+    },
+    Key {
+        name: "max.compaction.lag.ms",
+        broker_name: Some("log.cleaner.max.compaction.lag.ms"),
+        documentation: "A log with an uncompacted record older than this many milliseconds is \
+                        compacted, whatever its dirty ratio.",
+        kind: Kind::Long(1),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.compaction.max_lag_ms),
+            set: |config, value| config.compaction.max_lag_ms = value.natural(),
+        },
+    },
+    Key {
+        name: "min.cleanable.dirty.ratio",
+        broker_name: Some("log.cleaner.min.cleanable.ratio"),
+        documentation: "A log is compacted when this part of its bytes was written since its last \
+                        compaction.",
+        kind: Kind::Ratio,
+        effect: Effect::Honoured {
+            get: |config| Value::Text(config.compaction.min_dirty_ratio.to_string()),
+            set: |config, value| config.compaction.min_dirty_ratio = value.ratio(),
+        },
+    },
+    Key {
+        name: "min.compaction.lag.ms",
+        broker_name: Some("log.cleaner.min.compaction.lag.ms"),
+        documentation: "Records appended less than this many milliseconds ago are not compacted.",
+        kind: Kind::Long(0),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.compaction.min_lag_ms),
+            set: |config, value| config.compaction.min_lag_ms = value.natural(),
+        },
+    },
+];
+
 /// The configs that exist only so that programs written for Kafka can set them, by name.
 pub(super) static KAFKA_ONLY: &[Key] = &[
     stored_only(
@@ -207,13 +253,6 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         Kind::Int(-131_072, 22),
         "3",
         COMPRESSION,
-    ),
-    stored_only(
-        "delete.retention.ms",
-        Some("log.cleaner.delete.retention.ms"),
-        Kind::Long(0),
-        "86400000",
-        COMPACTION,
     ),
     stored_only(
         "file.delete.delay.ms",
@@ -270,27 +309,6 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         Kind::Long(-2),
         "-2",
         TIERED,
-    ),
-    stored_only(
-        "max.compaction.lag.ms",
-        Some("log.cleaner.max.compaction.lag.ms"),
-        Kind::Long(1),
-        NEVER,
-        COMPACTION,
-    ),
-    stored_only(
-        "min.cleanable.dirty.ratio",
-        Some("log.cleaner.min.cleanable.ratio"),
-        Kind::Ratio,
-        "0.5",
-        COMPACTION,
-    ),
-    stored_only(
-        "min.compaction.lag.ms",
-        Some("log.cleaner.min.compaction.lag.ms"),
-        Kind::Long(0),
-        "0",
-        COMPACTION,
     ),
     stored_only(
         "preallocate",

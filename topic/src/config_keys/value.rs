@@ -156,6 +156,12 @@ impl Value {
         matches!(self, Self::Text(text) if list_items(text).any(|item| item == word))
     }
 
+    pub(super) fn ratio(&self) -> f64 {
+        self.to_string()
+            .parse()
+            .expect("the table takes only numbers")
+    }
+
     pub(super) fn natural(&self) -> u64 {
         self.optional()
             .expect("the table bounds it from below by 0")

@@ -11,6 +11,7 @@ use crate::replica::HostedPartitions;
 struct Topics {
     partitions: IntGaugeVec,
     log_bytes: IntGaugeVec,
+    dirty_bytes: IntGaugeVec,
     records: IntCounterVec,
     held: IntGaugeVec,
 }
@@ -27,6 +28,11 @@ impl Topics {
             log_bytes: catalog.gauges(
                 "highwater_topic_log_bytes",
                 "Bytes of the topic's logs on this broker",
+                &["topic"],
+            ),
+            dirty_bytes: catalog.gauges(
+                "highwater_topic_dirty_bytes",
+                "Bytes of a compacted topic's logs on this broker that are not cleaned yet",
                 &["topic"],
             ),
             records: catalog.counters(
@@ -49,6 +55,7 @@ impl Topics {
 struct Sums {
     partitions: i64,
     log_bytes: u64,
+    dirty_bytes: Option<u64>,
     records: u64,
     held: u64,
 }
@@ -64,6 +71,9 @@ pub(crate) fn render(partitions: &HostedPartitions) -> String {
         let high_watermark = partition.shared.high_watermark().0;
         sum.partitions += 1;
         sum.log_bytes += segments.iter().map(|segment| segment.bytes).sum::<u64>();
+        if let Some(status) = partition.shared.compaction() {
+            *sum.dirty_bytes.get_or_insert(0) += status.dirty_bytes;
+        }
         sum.records += high_watermark;
         sum.held += high_watermark - log_start;
     }
@@ -78,6 +88,12 @@ pub(crate) fn render(partitions: &HostedPartitions) -> String {
             .set(sum.partitions);
         let log_bytes = topics.log_bytes.with_label_values(labels);
         log_bytes.set(level(sum.log_bytes));
+        if let Some(bytes) = sum.dirty_bytes {
+            topics
+                .dirty_bytes
+                .with_label_values(labels)
+                .set(level(bytes));
+        }
         topics.records.with_label_values(labels).inc_by(sum.records);
         topics.held.with_label_values(labels).set(level(sum.held));
     }

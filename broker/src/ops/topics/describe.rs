@@ -16,7 +16,7 @@ use crate::controller::{Partition, Topic};
 use crate::health::{Health, HealthFinding};
 use crate::ops::metadata::{Sources, replica_brokers, with_sources};
 use crate::ops::named;
-use crate::partition::{Command, PartitionRole, ProducerSummary, Response};
+use crate::partition::{Command, PartitionRole, ProducerSummary, Response, compaction};
 use crate::raft::ReplicaId;
 use crate::replica::{HostedPartition, PartitionName, unknown_topic};
 use crate::topic::config_keys::{self, Setting};
@@ -67,6 +67,7 @@ pub(crate) enum ReplicaStanding {
 pub(crate) struct LocalReplica {
     pub(crate) role: ReplicaStanding,
     pub(crate) finding: Option<HealthFinding>,
+    pub(crate) compaction: Option<Arc<compaction::Status>>,
     pub(crate) high_watermark: Offset,
     pub(crate) newest_timestamp_ms: Option<i64>,
     pub(crate) leaderless_for: Option<Duration>,
@@ -219,6 +220,7 @@ fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> Lo
                 None => ReplicaStanding::Starting,
             },
             finding,
+            compaction: None,
             high_watermark: Offset(0),
             newest_timestamp_ms: None,
             leaderless_for: None,
@@ -238,6 +240,7 @@ fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> Lo
     LocalReplica {
         role,
         finding,
+        compaction: here.shared.compaction(),
         high_watermark: here.shared.high_watermark(),
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),
         leaderless_for: here.shared.leaderless_for(),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
-use highwater_proto::internal::v1::{SeedBeginning, SeedRequest, SeedResponse};
+use highwater_proto::internal::v1::{CleanedLog, SeedBeginning, SeedRequest, SeedResponse};
 use highwater_storage::{Error as StorageError, RaftIndex};
 use raft::eraftpb::Entry;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -76,9 +76,11 @@ pub(in crate::peer) async fn give(
         Arc::clone(&done_bytes),
         source.total_bytes(),
     ));
+    let begins = source.begins();
+    let resumes = request.cleaned_version == begins.cleaned.version;
     let giving = Giving {
         shared,
-        next: RaftIndex(request.next_index).max(source.begins().index),
+        next: RaftIndex(if resumes { request.next_index } else { 0 }).max(begins.index),
         groups,
         group,
         asked,
@@ -201,7 +203,7 @@ impl Giving {
         self.source = find(&*self.groups, group, asked, to, self.upto).await?;
         let begins = self.source.begins().index;
         if begins <= self.next {
-            // It is neither gone nor there: another replica may have it.
+            // The log was compacted, or lacks them. The other broker asks again.
             return Err(Status::unavailable("the frames are not here"));
         }
         debug!(group = group.0, index = %begins, "a replica copies the log from later on");
@@ -211,12 +213,20 @@ impl Giving {
 
     fn beginning(&self) -> SeedResponse {
         let begins = self.source.begins();
+        let cleaned = begins.cleaned;
         SeedResponse {
             beginning: Some(SeedBeginning {
                 index: begins.index.0,
                 offset: begins.offset.0,
                 term_before: begins.term_before.0,
                 log_bytes: self.source.total_bytes(),
+                cleaned: cleaned.is_rewritten().then(|| CleanedLog {
+                    version: cleaned.version,
+                    rewritten_below: cleaned.rewritten_below.0,
+                    as_of: cleaned.as_of.0,
+                    clean_offset: cleaned.clean_offset.0,
+                    first_tombstone: cleaned.first_tombstone.map(u64::from),
+                }),
             }),
             first_index: self.next.0,
             entries: Vec::new(),

@@ -16,4 +16,4 @@ mod throttle;
 
 pub(super) use log_sender::{Given, give};
 pub(super) use pull::{Pulls, PullsSpec};
-pub(super) use throttle::Throttle;
+pub(crate) use throttle::Throttle;

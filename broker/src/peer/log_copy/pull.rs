@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{SeedBeginning, SeedRequest, SeedResponse};
-use highwater_storage::{Error as StorageError, Offset, RaftIndex, StagedFrom, Term, Unsynced};
+use highwater_storage::{
+    Cleaned, Error as StorageError, Offset, RaftIndex, StagedFrom, Term, Unsynced,
+};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -203,6 +205,7 @@ impl Pulls {
             next_index: receiving.next_index().unwrap_or_default().0,
             upto_index: pull.upto().0,
             staged_bytes: receiving.bytes(),
+            cleaned_version: receiving.cleaned().version,
         };
         let opened = tokio::time::timeout(SILENCE, client.seed(request)).await;
         let opened = opened.map_err(|_| again("the source does not answer"))?;
@@ -254,6 +257,13 @@ impl Pulls {
             index: RaftIndex(beginning.index),
             offset: Offset(beginning.offset),
             term_before: Term(beginning.term_before),
+            cleaned: beginning.cleaned.map_or(Cleaned::NEVER, |cleaned| Cleaned {
+                version: cleaned.version,
+                rewritten_below: RaftIndex(cleaned.rewritten_below),
+                as_of: RaftIndex(cleaned.as_of),
+                clean_offset: Offset(cleaned.clean_offset),
+                first_tombstone: cleaned.first_tombstone.map(Offset),
+            }),
         };
         let is_anew = receiving.begin(begins, beginning.log_bytes);
         if !is_anew.map_err(|bad| self.refuse(&bad.to_string()))? {

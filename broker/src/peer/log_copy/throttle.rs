@@ -1,4 +1,4 @@
-//! How fast logs are copied.
+//! How fast logs are copied, to another broker or by the cleaner.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// while nothing is, copies may have all there is. Time that was not used is not saved up. Copies
 /// of one direction share one.
 #[derive(Debug)]
-pub(in crate::peer) struct Throttle {
+pub(crate) struct Throttle {
     /// 0: as fast as they come, whatever else goes on.
     bytes_per_second: u64,
     state: Mutex<State>,
@@ -28,7 +28,7 @@ struct State {
 }
 
 impl Throttle {
-    pub(in crate::peer) fn new(bytes_per_second: u64) -> Self {
+    pub(crate) fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second,
             state: Mutex::default(),
@@ -37,7 +37,7 @@ impl Throttle {
 
     /// Takes so many bytes of a copy. `written_bytes` is what this broker wrote to its logs since
     /// it started, copies apart. How long to wait before the next are taken.
-    pub(super) fn take(&self, bytes: usize, written_bytes: u64, now: Instant) -> Duration {
+    pub(crate) fn take(&self, bytes: usize, written_bytes: u64, now: Instant) -> Duration {
         if self.bytes_per_second == 0 {
             return Duration::ZERO;
         }

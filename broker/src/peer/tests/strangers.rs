@@ -181,6 +181,7 @@ async fn a_broker_pulls_frames_for_its_own_replicas_only() {
             next_index: 0,
             upto_index: 9,
             staged_bytes: 0,
+            cleaned_version: 0,
         };
         change(&mut request);
         let mut client = PeerServiceClient::new(channel(&a).await);

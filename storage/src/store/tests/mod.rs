@@ -7,6 +7,7 @@ mod format;
 mod inspect;
 mod recovery;
 mod repair;
+mod rewrite;
 mod shortage;
 mod staging;
 

@@ -7,6 +7,7 @@ const FROM: StagedFrom = StagedFrom {
     index: RaftIndex(21),
     offset: Offset(40),
     term_before: Term(2),
+    cleaned: Cleaned::NEVER,
 };
 
 fn state_at(index: u64, term: u64) -> AppliedState {
@@ -187,6 +188,7 @@ fn state_without_any_frame_is_taken_over_where_all_before_it_has_gone() {
         index: RaftIndex(61),
         offset: Offset(90),
         term_before: Term(4),
+        cleaned: Cleaned::NEVER,
     };
     let staged = log.stage(from).unwrap().finish().unwrap();
     let mut turn = store.turn();

@@ -1,0 +1,24 @@
+//! The cleaner of compacted topics.
+
+use super::setting::settings;
+
+settings! {
+    /// The cleaner of compacted topics.
+    pub struct CompactionConfig {
+        /// Whether this broker cleans its replicas of compacted topics. The first cleaning raises
+        /// the cluster to feature level 3: turn it off on all brokers while you may want to go back
+        /// to a version without that level.
+        pub enabled: bool = true;
+        /// Time between two looks for logs that are due for cleaning.
+        pub check_ms: u32 = 15_000, in 10..=86_400_000;
+        /// Memory for the keys of one pass, 25 bytes each, held only while the pass runs. A log
+        /// with more new keys than fit takes several passes.
+        pub key_map_bytes: usize = 128 << 20, in 1024..=1 << 36;
+        /// Bytes per second that the cleaner reads while records are written to this broker, so
+        /// that producers keep their latency; 0: no limit. An idle broker cleans at full speed.
+        pub bytes_per_second: u64 = 64 << 20, in 0..=1 << 40;
+        /// Age at which the active segment is closed if the log is dirty enough, so that small and
+        /// idle topics are cleaned too.
+        pub active_segment_ms: u64 = 600_000, in 1..=365 * 86_400_000;
+    }
+}

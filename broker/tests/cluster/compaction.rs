@@ -1,0 +1,222 @@
+//! Compacted topics on several brokers. Records are written as `key=value`; an empty side is null.
+
+use bytes::Bytes;
+use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, ProducerStamp, Records};
+use highwater_proto::{ApiError, ProducerEpoch, ProducerId, Reason, Sequence, v1};
+use v1::admin_service_client::AdminServiceClient;
+use v1::fetch_service_client::FetchServiceClient;
+use v1::offsets_service_client::OffsetsServiceClient;
+use v1::produce_service_client::ProduceServiceClient;
+
+use crate::cluster::{Client, Cluster, look_again, named, within};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_back() {
+    let mut cluster = with_table(3).await;
+    write(&cluster, "a=1 b=1 c=1 c=2").await.unwrap();
+    until_all_hold(&cluster, "0:a=1 1:b=1 3:c=2").await;
+
+    cluster.stop(&[3]).await;
+    for records in ["b=2", "b=3", "a= b=4"] {
+        write(&cluster, records).await.unwrap();
+    }
+    until(async || {
+        let mut is_awaited = false;
+        for client in cluster.clients() {
+            let described = client.describe("t").await.ok();
+            let status =
+                described.and_then(|mut topic| topic.partitions.remove(0).replica?.compaction);
+            is_awaited |= status.is_some_and(|status| status.awaited_broker_ids == [3]);
+        }
+        is_awaited
+    })
+    .await;
+    until_all_hold(&cluster, "3:c=2 6:a= 7:b=4").await;
+
+    cluster.start(&[3]).await;
+    until_all_hold(&cluster, "3:c=2 7:b=4").await;
+    cluster.stop(&[1, 2, 3]).await;
+    cluster.start(&[2, 3]).await;
+    write(&cluster, "c=3").await.unwrap();
+    until_all_hold(&cluster, "7:b=4 8:c=3").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_accepts_no_gaps_gets_runs_and_an_end_that_it_reaches() {
+    let cluster = with_table(1).await;
+    write(&cluster, "x=1 a=1 b=1 x=2 c=1 x=3").await.unwrap();
+    write(&cluster, "x=").await.unwrap();
+    until_all_hold(&cluster, "1:a=1 2:b=1 4:c=1").await;
+
+    let client = cluster.client(1);
+    for (offset, max_bytes, runs, next) in [
+        (0, 1000, &["1:a=1 2:b=1", "4:c=1"][..], 7),
+        (2, 1, &["2:b=1"], 3),
+        (5, 1000, &[], 7),
+    ] {
+        let (batches, next_offset) = fetch(&client, offset, max_bytes, false).await;
+        assert_eq!(batches, runs);
+        assert_eq!(next_offset, next);
+    }
+    for (accepts_gaps, end) in [(true, 7), (false, 5)] {
+        let spec = Some(v1::offset_spec::Spec::Latest(Default::default()));
+        let item = v1::ListOffsetsItem {
+            partition: Some(named("t", 0)),
+            spec: Some(v1::OffsetSpec { spec }),
+        };
+        let request = v1::ListOffsetsRequest {
+            items: vec![item],
+            accepts_gaps,
+            ..Default::default()
+        };
+        let listed = OffsetsServiceClient::new(client.channel.clone())
+            .list_offsets(request)
+            .await;
+        assert_eq!(listed.unwrap().into_inner().offsets[0].offset, Some(end));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_with_a_record_without_a_key_is_refused_whatever_its_size() {
+    let cluster = with_table(1).await;
+    for bytes in [1, 200_000] {
+        let error = write(&cluster, &format!("a={} =1", "x".repeat(bytes)))
+            .await
+            .unwrap_err();
+        assert_eq!(error.reason, Reason::InvalidRecord);
+        assert!(
+            error.message.contains("record 1 of the batch has no key"),
+            "{error}"
+        );
+    }
+    write(&cluster, "a=1").await.unwrap();
+    until_all_hold(&cluster, "0:a=1").await;
+}
+
+/// A cluster whose topic `t` is cleaned as soon as possible.
+async fn with_table(brokers: u32) -> Cluster {
+    let cluster = Cluster::running(brokers).await;
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("max.compaction.lag.ms", "1"),
+        ("delete.retention.ms", "0"),
+    ];
+    let request = v1::CreateTopicRequest {
+        name: "t".to_owned(),
+        replication_factor: brokers,
+        configs: configs
+            .map(|(name, value)| (name.into(), value.into()))
+            .into(),
+        ..Default::default()
+    };
+    AdminServiceClient::new(cluster.client(1).channel)
+        .create_topic(request)
+        .await
+        .unwrap();
+    cluster
+}
+
+async fn write(cluster: &Cluster, records: &str) -> Result<(), ApiError> {
+    let mut builder = BatchBuilder::new();
+    for record in records.split(' ') {
+        let (key, value) = record.split_once('=').unwrap();
+        let [key, value] = [key, value].map(|text| (!text.is_empty()).then_some(text.as_bytes()));
+        builder
+            .append(&NewRecord {
+                key,
+                value,
+                ..NewRecord::default()
+            })
+            .unwrap();
+    }
+    // A producer of its own for each batch, so that retries store nothing twice.
+    let producer = ProducerStamp {
+        id: ProducerId(crc32c::crc32c(records.as_bytes()).into()),
+        epoch: ProducerEpoch(0),
+        sequence: Sequence(0),
+    };
+    let batch = builder.finish(Compression::Lz4, Some(producer)).unwrap();
+    let item = v1::ProduceItem {
+        partition: Some(named("t", 0)),
+        payload: Some(v1::produce_item::Payload::RecordBatch(batch)),
+    };
+    let request = v1::ProduceRequest {
+        items: vec![item],
+        ..Default::default()
+    };
+    within(async {
+        loop {
+            for client in cluster.clients() {
+                let answer = ProduceServiceClient::new(client.channel)
+                    .produce(request.clone())
+                    .await;
+                let error = match answer?.into_inner().outcomes.remove(0).outcome.unwrap() {
+                    v1::produce_outcome::Outcome::Ack(_) => return Ok(()),
+                    v1::produce_outcome::Outcome::Error(error) => ApiError::from(error),
+                };
+                if !error.is_retriable() {
+                    return Err(error);
+                }
+            }
+            look_again().await;
+        }
+    })
+    .await
+}
+
+/// The batches that one broker has, and the offset to read next.
+async fn fetch(
+    client: &Client,
+    offset: u64,
+    max_bytes: u32,
+    accepts_gaps: bool,
+) -> (Vec<String>, u64) {
+    let partition = v1::FetchPartition {
+        partition: Some(named("t", 0)),
+        offset,
+        ..Default::default()
+    };
+    let request = v1::FetchRequest {
+        partitions: vec![partition],
+        max_bytes,
+        accepts_gaps,
+        allow_follower: true,
+        ..Default::default()
+    };
+    let answer = FetchServiceClient::new(client.channel.clone())
+        .fetch(request)
+        .await;
+    let fetched = answer.unwrap().into_inner().partitions.remove(0);
+    let Some(v1::fetched_partition::Data::RecordBatches(data)) = fetched.data else {
+        return (vec![], fetched.next_offset);
+    };
+    let text = |bytes: Option<Bytes>| String::from_utf8(bytes.unwrap_or_default().into()).unwrap();
+    let show = |batch| {
+        let records = Records::open(batch, 1 << 20).unwrap();
+        assert!(accepts_gaps || records.header().is_dense());
+        let shown = records
+            .map(Result::unwrap)
+            .map(|one| format!("{}:{}={}", one.offset, text(one.key), text(one.value)));
+        shown.collect::<Vec<_>>().join(" ")
+    };
+    (
+        data.batches.into_iter().map(show).collect(),
+        fetched.next_offset,
+    )
+}
+
+async fn until_all_hold(cluster: &Cluster, records: &str) {
+    println!("waiting for {records}");
+    for client in cluster.clients() {
+        until(async || fetch(&client, 0, 1 << 20, true).await.0.join(" ") == records).await;
+    }
+}
+
+async fn until(holds: impl AsyncFn() -> bool) {
+    within(async {
+        while !holds().await {
+            look_again().await;
+        }
+    })
+    .await;
+}

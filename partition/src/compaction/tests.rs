@@ -1,0 +1,141 @@
+//! The rules of compaction, one by one and against a model.
+
+mod model;
+mod replica;
+
+use highwater_proto::transaction::Outcome;
+use highwater_storage::Offset;
+
+use self::replica::Replica;
+use super::Activity;
+use crate::retention::{Appended, new_log_start};
+
+#[test]
+fn the_last_record_of_each_key_and_records_without_a_key_stay() {
+    let mut replica = Replica::new(|_| {});
+    replica.write("a=1 b=1 =x");
+    replica.write("a=2");
+    replica.write("c=1 = a=3 c=");
+    replica.roll();
+    replica.write("b=2");
+    assert_eq!(replica.clean(), Activity::ActiveSegment);
+    assert_eq!(replica.stored(), "1:b=1 2:=x 5:= 6:a=3 7:c= 8:b=2");
+}
+
+#[test]
+fn a_tombstone_goes_one_retention_after_all_replicas_have_cleaned_it() {
+    let mut replica = Replica::new(|config| config.compaction.delete_retention_ms = 100);
+    replica.write("a=1 b=1 a=");
+    replica.roll();
+    for (now_ms, everywhere) in [(0, 0), (1000, 2), (2000, 2), (2000, 3), (2099, 3)] {
+        replica.now_ms = now_ms;
+        replica.note_cleaned(everywhere);
+        assert_eq!(replica.clean(), Activity::Clean);
+        assert_eq!(replica.stored(), "1:b=1 2:a=");
+    }
+    replica.now_ms = 2100;
+    replica.note_cleaned(0);
+    replica.clean();
+    assert_eq!(replica.stored(), "1:b=1");
+}
+
+#[test]
+fn open_and_aborted_records_replace_nothing() {
+    let mut replica = Replica::new(|config| config.compaction.delete_retention_ms = 0);
+    replica.write("a=1 b=1 c=1");
+    replica.write_in_transaction(1, "a=2 b=");
+    replica.write_in_transaction(2, "c=2");
+    replica.end(2, Outcome::Commit);
+    replica.roll();
+    assert_eq!(replica.clean(), Activity::OpenTransaction(Offset(3)));
+    assert_eq!(replica.stored(), "0:a=1 1:b=1 2:c=1 3:a=2 4:b= 5:c=2");
+
+    replica.end(1, Outcome::Abort);
+    replica.roll();
+    let is_indexed = |replica: &Replica| {
+        !replica
+            .shared
+            .transactions()
+            .aborted
+            .overlapping(Offset(0)..Offset(7))
+            .is_empty()
+    };
+    for (indexed, marker) in [(true, " 6:abort"), (false, " 6:abort"), (false, "")] {
+        replica.clean();
+        assert_eq!(replica.stored(), format!("0:a=1 1:b=1 5:c=2{marker}"));
+        assert_eq!(is_indexed(&replica), indexed);
+        replica.note_cleaned(7);
+    }
+}
+
+#[test]
+fn a_key_map_with_one_key_gets_there_in_many_passes() {
+    let mut replica = Replica::new(|_| {});
+    replica.limits.key_map_bytes = 0;
+    replica.write("a=1 b=1 c=1 a=2 b=2 a=3");
+    replica.roll();
+    assert_eq!(replica.clean(), Activity::Clean);
+    assert_eq!(replica.stored(), "2:c=1 4:b=2 5:a=3");
+}
+
+#[test]
+fn cleaning_waits_for_the_minimum_lag_and_the_ratio_but_not_beyond_the_maximum_lag() {
+    let mut replica = Replica::new(|config| {
+        let policy = &mut config.compaction;
+        (policy.min_dirty_ratio, policy.min_lag_ms, policy.max_lag_ms) = (0.9, 10, 1000);
+    });
+    replica.write("a=1 a=2 b=1");
+    assert!(!replica.survey().should_roll(5));
+    replica.now_ms = 6;
+    assert!(replica.survey().should_roll(5));
+    replica.roll();
+    assert_eq!(replica.clean(), Activity::MinLag);
+    replica.now_ms = 17;
+    replica.is_clock_trusted = false;
+    assert_eq!(replica.clean(), Activity::ClockInDoubt);
+    replica.is_clock_trusted = true;
+    assert_eq!(replica.clean(), Activity::Clean);
+
+    replica.write("a=3");
+    assert_eq!(replica.clean(), Activity::DirtyRatio);
+    replica.now_ms += 1000;
+    assert!(!replica.survey().should_roll(5));
+    replica.now_ms += 1;
+    assert!(replica.survey().should_roll(5));
+    replica.roll();
+    assert_eq!(replica.clean(), Activity::MinLag);
+    replica.now_ms += 11;
+    assert_eq!(replica.clean(), Activity::Clean);
+    assert_eq!(replica.stored(), "2:b=1 3:a=3");
+}
+
+#[test]
+fn joined_segments_leave_neither_early_nor_never() {
+    let mut replica =
+        Replica::new(|config| (config.cleanup.delete, config.retention_ms) = (true, Some(1000)));
+    for (now_ms, record) in [(0, "a=1"), (200, "b=1"), (900, "c=1")] {
+        replica.now_ms = now_ms;
+        replica.write(record);
+        replica.roll();
+        replica.clean();
+    }
+    for (now_ms, expected) in [(1200, None), (1201, Some(Offset(2)))] {
+        replica.now_ms = now_ms;
+        let appended = Appended {
+            ages: &replica.ages,
+            marks: &replica.shared.marks(),
+        };
+        let (segments, config) = (replica.log.segments(), replica.shared.config());
+        assert_eq!(
+            new_log_start(
+                &segments,
+                appended,
+                &config,
+                Some(replica.now()),
+                Offset(0),
+                Offset(3)
+            ),
+            expected
+        );
+    }
+}

@@ -1,0 +1,382 @@
+//! Replacing sealed segments by copies with fewer records.
+//!
+//! Any thread writes the copies, into files that nothing names yet. They cover the same indexes,
+//! terms and offsets as the originals: each run of removed entries becomes one filler frame. Once
+//! they are synced, the log's owner swaps them in, in memory only.
+//!
+//! The next checkpoint makes the swap durable, together with an applied state that no longer needs
+//! the removed entries. The originals leave as all segments do, when no kept checkpoint names them
+//! and no reader holds them. So a crash leaves either the originals or the copies, and the start
+//! removes the others.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Cleaned;
+use super::log::Log;
+use super::shared::LogShared;
+use crate::config::BLOCK_BYTES;
+use crate::directory::Directory;
+use crate::error::{Error, Result};
+use crate::frame::{self, EncodedFrame};
+use crate::segment::{
+    self, ActiveSegment, Generation, SealedSegment, Segment, SegmentEnd, SegmentSpec,
+    next_file_bytes,
+};
+use crate::{Format, Frame, FrameKind, NewFrame, Offset, RaftIndex};
+
+/// Files of one rewrite at most. Their sizes double, so four hold as much as the originals.
+const MAX_FILES: u32 = 16;
+/// The first file has this part of the originals' size, since it is unknown how much will stay.
+const FIRST_FILE_PART: u64 = 8;
+/// Bytes between two syncs. Larger bursts would delay the journal's syncs on the same disk.
+const SYNC_BYTES: u64 = 4 << 20;
+
+/// A copy of some sealed segments that is being written. Dropping it removes its files.
+#[derive(Debug)]
+pub struct Rewrite {
+    indexes: Range<RaftIndex>,
+    base: Cleaned,
+    originals: Vec<Arc<Segment>>,
+    next_index: RaftIndex,
+    /// Stands for the entries removed since the last frame that was written.
+    filler: Option<NewFrame>,
+    output: Output,
+}
+
+/// A copy that is complete and synced.
+#[derive(Debug)]
+pub struct Rewritten {
+    rewrite: Rewrite,
+    cleaned: Cleaned,
+}
+
+/// The new files.
+#[derive(Debug)]
+struct Output {
+    directory: Arc<Directory>,
+    shared: Arc<LogShared>,
+    path: PathBuf,
+    generations: Range<u32>,
+    first_file_bytes: u64,
+    max_file_bytes: u64,
+    sealed: Vec<SealedSegment>,
+    active: Option<ActiveSegment>,
+    /// Frames for the active file that wait for one common write.
+    buffered: Vec<EncodedFrame>,
+    /// Where the frames end, the buffered ones included.
+    end: SegmentEnd,
+    unsynced_bytes: u64,
+}
+
+impl Log {
+    /// How far compaction has come.
+    pub fn cleaned(&self) -> Cleaned {
+        self.cleaned
+    }
+
+    /// Begins to rewrite the sealed segments that hold exactly `indexes`. Does no I/O.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there are no such segments or they are not committed;
+    /// [`Error::Damaged`], [`Error::Poisoned`].
+    pub fn begin_rewrite(&mut self, indexes: Range<RaftIndex>) -> Result<Rewrite> {
+        let sealed = &self.sealed[self.rewritable(&indexes)?];
+        let originals: Vec<_> = sealed
+            .iter()
+            .map(|sealed| Arc::clone(sealed.segment.segment()))
+            .collect();
+        let bytes: u64 = originals
+            .iter()
+            .map(|one| one.end().position - BLOCK_BYTES)
+            .sum();
+        let first_file_bytes = (bytes / FIRST_FILE_PART).next_power_of_two();
+        let output = Output {
+            directory: Arc::clone(&self.directory),
+            shared: Arc::clone(&self.shared),
+            path: self.directory_path(),
+            generations: self.reserve_generations(MAX_FILES)?,
+            first_file_bytes: first_file_bytes.max(self.directory.config.first_segment_bytes),
+            max_file_bytes: self.spec.max_segment_bytes.max(bytes + BLOCK_BYTES),
+            sealed: vec![],
+            active: None,
+            buffered: vec![],
+            end: originals[0].spec().start(),
+            unsynced_bytes: 0,
+        };
+        Ok(Rewrite {
+            next_index: indexes.start,
+            indexes,
+            base: self.cleaned,
+            originals,
+            filler: None,
+            output,
+        })
+    }
+
+    /// Puts the copies in place of their originals. Every later [`Log::capture`] must be given a
+    /// state that has applied all of their entries. Does no I/O unless it fails.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the originals have left or were rewritten meanwhile;
+    /// [`Error::Damaged`], [`Error::Poisoned`]. The log is unchanged then.
+    pub fn install_rewritten(&mut self, rewritten: Rewritten) -> Result<()> {
+        let Rewritten {
+            mut rewrite,
+            cleaned,
+        } = rewritten;
+        if !Arc::ptr_eq(&rewrite.output.shared, &self.shared) || rewrite.base != self.cleaned {
+            return Err(Error::invalid("the log was replaced during the rewrite"));
+        }
+        let places = self.rewritable(&rewrite.indexes)?;
+        let copies = rewrite.output.sealed.drain(..);
+        let copies: Vec<_> = copies.map(|segment| self.durable(segment)).collect();
+        self.retired.extend(self.sealed.splice(places, copies));
+        self.cleaned = cleaned;
+        self.shared.note_change();
+        self.directory.note_leaving();
+        self.show();
+        Ok(())
+    }
+
+    /// The places of the sealed segments that hold exactly `indexes`.
+    fn rewritable(&self, indexes: &Range<RaftIndex>) -> Result<Range<usize>> {
+        self.check_writable()?;
+        let segments = || self.sealed.iter().map(|sealed| &sealed.segment);
+        let first = segments().position(|one| one.spec().first_index == indexes.start);
+        let last = segments().position(|one| one.end().next_index == indexes.end);
+        let is_committed = indexes.end <= self.hard_state.commit.next();
+        match first.zip(last) {
+            Some((first, last)) if is_committed && !indexes.is_empty() => Ok(first..last + 1),
+            _ => Err(Error::invalid(format!(
+                "indexes {} to {} of log {} are not whole, sealed and committed segments",
+                indexes.start,
+                indexes.end,
+                self.id()
+            ))),
+        }
+    }
+}
+
+impl Rewrite {
+    /// The compaction state of the log when this began.
+    pub fn base(&self) -> Cleaned {
+        self.base
+    }
+
+    /// Whether all originals were copied.
+    pub fn is_complete(&self) -> bool {
+        self.next_index == self.indexes.end
+    }
+
+    /// Copies about `max_bytes` more. `filter` is given each batch: it may replace the payload and
+    /// the max timestamp, and says whether the batch stays. All other entries are removed. Returns
+    /// the bytes read. Blocks.
+    ///
+    /// # Errors
+    /// Those of `filter` and of the disk. The rewrite must be dropped then.
+    pub fn copy<E: From<Error>>(
+        &mut self,
+        max_bytes: u64,
+        mut filter: impl FnMut(&mut Frame) -> std::result::Result<bool, E>,
+    ) -> std::result::Result<u64, E> {
+        let mut bytes = 0;
+        for mut frame in self.read(max_bytes)? {
+            bytes += (frame::HEADER_BYTES + frame.payload.len()) as u64;
+            self.next_index = frame.index.next();
+            if frame.kind == FrameKind::Batch && filter(&mut frame)? {
+                self.end_filler()?;
+                self.output.push(&frame.into())?;
+            } else {
+                self.remove(&frame)?;
+            }
+        }
+        self.output.flush(SYNC_BYTES)?;
+        Ok(bytes)
+    }
+
+    /// Syncs the copies and raises the directory to [`Format::V2`]. The arguments become the
+    /// fields of the log's [`Cleaned`] with the same names. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] unless it is complete; those of the disk.
+    pub fn finish(
+        mut self,
+        as_of: RaftIndex,
+        clean_offset: Offset,
+        first_tombstone: Option<Offset>,
+    ) -> Result<Rewritten> {
+        self.end_filler()?;
+        self.output.seal()?;
+        let Output {
+            directory,
+            path,
+            end,
+            ..
+        } = &self.output;
+        let original_end = self.originals.last().map(|last| last.end().next_offset);
+        if (end.next_index, Some(end.next_offset)) != (self.indexes.end, original_end) {
+            return Err(Error::invalid(
+                "the copy does not end where its originals do",
+            ));
+        }
+        directory.files.sync_directory(path)?;
+        directory.require_format(Format::V2)?;
+        let cleaned = Cleaned {
+            version: directory.random(),
+            rewritten_below: self.base.rewritten_below.max(self.indexes.end),
+            as_of: self.base.as_of.max(as_of),
+            clean_offset,
+            first_tombstone,
+        };
+        Ok(Rewritten {
+            rewrite: self,
+            cleaned,
+        })
+    }
+
+    fn read(&self, max_bytes: u64) -> Result<Vec<Frame>> {
+        let from = self.next_index;
+        let place = self
+            .originals
+            .partition_point(|one| one.end().next_index <= from);
+        let Some(original) = self.originals.get(place) else {
+            return Ok(vec![]);
+        };
+        let frames = original.read_entries(from, self.indexes.end, max_bytes);
+        frames.map_err(|error| self.output.shared.read_error(error))
+    }
+
+    fn remove(&mut self, frame: &Frame) -> Result<()> {
+        if let Some(filler) = &mut self.filler
+            && filler.term == frame.term
+            && let Some(offset_count) = filler.offset_count.checked_add(frame.offset_count)
+        {
+            (filler.index, filler.offset_count) = (frame.index, offset_count);
+            return Ok(());
+        }
+        self.end_filler()?;
+        self.filler = Some(NewFrame {
+            index: frame.index,
+            term: frame.term,
+            kind: FrameKind::Filler,
+            offset_count: frame.offset_count,
+            max_timestamp_ms: -1,
+            payload: Bytes::new(),
+        });
+        Ok(())
+    }
+
+    fn end_filler(&mut self) -> Result<()> {
+        self.filler
+            .take()
+            .map_or(Ok(()), |filler| self.output.push(&filler))
+    }
+}
+
+impl Rewritten {
+    /// The compaction state that the log has once this is installed.
+    pub fn cleaned(&self) -> Cleaned {
+        self.cleaned
+    }
+
+    /// The index after its last entry.
+    pub fn end(&self) -> RaftIndex {
+        self.rewrite.indexes.end
+    }
+}
+
+impl Output {
+    fn push(&mut self, frame: &NewFrame) -> Result<()> {
+        let invalid = |why: &dyn std::fmt::Display| {
+            Error::invalid(format!("rewritten frame {}: {why}", frame.index))
+        };
+        if frame.payload.len() as u64 > self.directory.config.max_payload_bytes {
+            return Err(invalid(&"its payload is too long"));
+        }
+        let spec = self.active.as_ref().map(ActiveSegment::spec);
+        let (salt, file_bytes) = spec.map_or((0, 0), |spec| (spec.salt, spec.file_bytes));
+        let mut encoded =
+            frame::encode(frame, self.end.next_offset, salt).map_err(|error| invalid(&error))?;
+        let bytes = encoded.header().frame_bytes();
+        if self.end.position + bytes > file_bytes {
+            encoded = encoded.with_salt(self.open(bytes)?.salt);
+        }
+        self.end = self.end.after(encoded.header());
+        self.unsynced_bytes += bytes;
+        self.buffered.push(encoded);
+        Ok(())
+    }
+
+    /// Opens the next file. It may go below the disk's floor, because compaction makes room, but
+    /// it leaves the journal's reserve alone.
+    fn open(&mut self, frame_bytes: u64) -> Result<SegmentSpec> {
+        self.seal()?;
+        let generation = self.generations.next();
+        let generation = generation
+            .ok_or_else(|| Error::invalid("the copy is many times larger than its originals"))?;
+        let last = self.sealed.last().map(|last| last.spec().file_bytes);
+        let spec = SegmentSpec {
+            generation: Generation(generation),
+            salt: self.directory.random(),
+            first_index: self.end.next_index,
+            base_offset: self.end.next_offset,
+            file_bytes: next_file_bytes(
+                last,
+                self.first_file_bytes,
+                self.max_file_bytes,
+                frame_bytes,
+            ),
+        };
+        self.active = Some(
+            self.directory
+                .create_file(self.shared.id(), &self.path, spec)?,
+        );
+        self.end = spec.start();
+        Ok(spec)
+    }
+
+    /// Writes the buffered frames, and syncs if at least `sync_bytes` are unsynced.
+    fn flush(&mut self, sync_bytes: u64) -> Result<()> {
+        let Some(active) = &mut self.active else {
+            return Ok(());
+        };
+        if !self.buffered.is_empty() {
+            active.append(&self.buffered).map_err(of_copy)?;
+            self.buffered.clear();
+        }
+        if self.unsynced_bytes >= sync_bytes {
+            active.segment().sync().map_err(of_copy)?;
+            self.unsynced_bytes = 0;
+        }
+        Ok(())
+    }
+
+    fn seal(&mut self) -> Result<()> {
+        self.flush(0)?;
+        if let Some(active) = &self.active {
+            active.segment().release_tail().map_err(of_copy)?;
+        }
+        self.sealed
+            .extend(self.active.take().map(ActiveSegment::seal));
+        Ok(())
+    }
+}
+
+impl Drop for Output {
+    fn drop(&mut self) {
+        let active = self.active.take().map(ActiveSegment::seal);
+        self.directory.discard(self.sealed.drain(..).chain(active));
+    }
+}
+
+/// A failure of a copy is no damage of the log.
+fn of_copy(error: segment::Error) -> Error {
+    match error {
+        segment::Error::Io(error) => error.into(),
+        segment::Error::Damaged { reason, .. } => Error::invalid(reason),
+    }
+}
