@@ -8,8 +8,8 @@ use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand, ValueEnum};
 use crate::broker_address::{self, Addresses};
 use crate::command::declared::{apply, diff};
 use crate::command::{
-    bench, cluster, completion, consume, dev, group, man, mirror, produce, profile as profiles,
-    tls, top, topic,
+    access, bench, cluster, completion, consume, dev, group, man, mirror, produce,
+    profile as profiles, tls, top, topic,
 };
 use crate::failure::Failure;
 use crate::profile::{Given, Said};
@@ -162,6 +162,9 @@ pub(crate) enum Command {
     /// Show the cluster, its health and its brokers
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Users, access rules and quotas.
+    #[command(flatten)]
+    Access(access::Command),
     /// Watch throughput, lag and leaders
     Top(top::Options),
     /// Keep how clusters are reached under names

@@ -291,6 +291,14 @@ pub(crate) async fn explain_topic(
 
 /// The failure to do `what` because there is no topic `name`, with names that are near.
 pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: &str) -> Failure {
+    let metadata = admin.metadata(&[name.to_owned()]).await.unwrap_or_default();
+    if !metadata.unauthorized_topics.is_empty() {
+        return Failure::new(
+            what,
+            "you have no permission on this topic (TOPIC_AUTHORIZATION_FAILED)",
+        )
+        .remedy("check the name, or see why: highwater explain USER read topic TOPIC");
+    }
     let known = known_topics(admin).await;
     unknown_topic(what, name, known.iter().map(String::as_str))
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 pub(crate) enum ExitStatus {
     /// Everything was done.
     Success,
-    /// Everything was done, and `diff` found differences.
+    /// Everything was done, and `diff` found differences or `explain` answered no.
     Different,
     /// Something failed; stderr says what.
     Failure,

@@ -60,8 +60,8 @@ use tracing_subscriber::EnvFilter;
 use arguments::{Arguments, Command};
 use command::declared::{apply, diff};
 use command::{
-    bench, cluster, completion, consume, dev, group, man, mirror, produce, profile as profiles,
-    tls, top, topic,
+    access, bench, cluster, completion, consume, dev, group, man, mirror, produce,
+    profile as profiles, tls, top, topic,
 };
 use context::CommandContext;
 use failure::Failure;
@@ -112,6 +112,7 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
         Command::Export(options) => mirror::export(options, context).await,
         Command::Group(command) => group::run(command, context).await,
         Command::Cluster(command) => cluster::run(command, context).await,
+        Command::Access(command) => access::run(command, context).await,
         Command::Top(options) => top::run(options, context).await,
         Command::Profile(command) => profiles::run(command, given, context),
         Command::Completion(options) => completion::run(&options),

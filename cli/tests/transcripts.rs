@@ -54,6 +54,11 @@ fn groups_share_topics_and_remember_where_they_are() {
 }
 
 #[test]
+fn users_rules_and_quotas_are_managed() {
+    run("access");
+}
+
+#[test]
 fn the_cluster_is_shown() {
     run("cluster");
 }

@@ -185,6 +185,7 @@ macro_rules! ask {
     }};
 }
 
+mod access;
 mod clock;
 mod cluster;
 mod connections;
@@ -198,6 +199,7 @@ mod topic;
 mod topology;
 mod transactions;
 
+pub use access::NewUser;
 pub use cluster::{BrokerDescription, BrokerStatus, ClusterDescription, Finding};
 pub use connections::ClientConnection;
 pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};

@@ -458,6 +458,7 @@ impl Cluster {
             if let Some(topic) = metadata.topic(name) {
                 return Ok(topic.clone());
             }
+            metadata.check_authorized(name)?;
             let wait = self.settings.backoff.wait(failures, rand::random());
             if Instant::now() + wait > give_up_at {
                 break;

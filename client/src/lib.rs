@@ -45,6 +45,7 @@
 //! The client finds the leaders of partitions and follows them when they move. Every [`Error`] says
 //! whether trying again can help, and whether it is safe.
 
+pub mod access;
 mod address;
 mod admin;
 mod client;

@@ -53,6 +53,8 @@ pub(crate) struct Metadata {
     /// Racks of the brokers that are up and have one.
     racks: HashMap<BrokerId, String>,
     topics: HashMap<String, Topic>,
+    /// The names in the last answers that this client may not describe.
+    unauthorized: HashSet<String>,
     /// The last topics that this client deleted: who still names one has not heard of it.
     deleted: VecDeque<TopicId>,
 }
@@ -75,6 +77,18 @@ impl Metadata {
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.get(name)
+    }
+
+    /// Fails if the broker has said that this client may not describe the topic.
+    pub(crate) fn check_authorized(&self, name: &str) -> Result<(), ApiError> {
+        if !self.unauthorized.contains(name) {
+            return Ok(());
+        }
+        let problem = format!(
+            "this user has no permission on topic {name}: check the name, or have an \
+             administrator grant it"
+        );
+        Err(ApiError::new(Reason::TopicAuthorizationFailed, problem))
     }
 
     /// The leader of a partition and its address, if both are known.
@@ -186,7 +200,14 @@ impl Metadata {
             .collect();
         let version = answer.image_version;
         let named: HashSet<&String> = answer.topics.iter().map(|topic| &topic.name).collect();
-        let stays = |name: &String, known: &Topic| named.contains(name) || known.version > version;
+        for name in topics.iter().chain(named.iter().copied()) {
+            self.unauthorized.remove(name);
+        }
+        self.unauthorized.extend(answer.unauthorized_topics);
+        // A topic that was revoked is not deleted: requests for it get the broker's refusal.
+        let stays = |name: &String, known: &Topic| {
+            named.contains(name) || self.unauthorized.contains(name) || known.version > version
+        };
         if topics.is_empty() {
             self.topics.retain(|name, known| stays(name, known));
         }

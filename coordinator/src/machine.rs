@@ -320,7 +320,14 @@ impl CoordinatorMachine {
         subscription::restrict(update.group(), &mut heartbeat);
         let response = heartbeat::decide(&mut update, &heartbeat, &self.limits, now.0)?;
         let decision = self.propose(self.with_aborts(update.into_events(), now.0), response);
-        if heartbeat.presence == HeartbeatKind::Join || !heartbeat.tasks.stages.is_empty() {
+        let has_scope = heartbeat
+            .subscription
+            .as_ref()
+            .is_some_and(|new| new.readable.is_some());
+        if heartbeat.presence == HeartbeatKind::Join
+            || has_scope
+            || !heartbeat.tasks.stages.is_empty()
+        {
             self.check_bytes(&decision)?;
         }
         Ok(decision)

@@ -59,6 +59,7 @@ pub(super) fn restrict(group: &Group, heartbeat: &mut Heartbeat) {
     {
         heartbeat.subscription = Some(record.member.subscription.clone());
         heartbeat.assignor = record.member.assignor;
+        heartbeat.tasks = record.member.tasks.with_standbys(&BTreeSet::new());
     }
     if let Some(wanted) = &mut heartbeat.subscription {
         wanted.readable = wanted.regex.as_ref().and(heartbeat.readable.clone());

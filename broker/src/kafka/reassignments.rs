@@ -15,6 +15,7 @@ use highwater_proto::{ApiError, BrokerId, Reason};
 use super::call::Call;
 use super::ids;
 use super::items::{self, PartitionKey, invalid_request};
+use crate::access::{Permission, Resource};
 use crate::ops::{Cluster, Election, Move, Placement};
 
 const PREFERRED_ELECTION: i8 = 0;
@@ -132,6 +133,15 @@ pub(super) async fn elect_leaders(
     call: &Call,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
+    // A request for all partitions may have no items that could carry the refusal.
+    if call.version > 0
+        && let Err(error) = call.caller.may(Permission::Alter, Resource::Cluster)
+    {
+        return ElectLeadersResponse {
+            error_code: call.code(&error),
+            ..Default::default()
+        };
+    }
     let election_type = request.election_type;
     let is_for_all = request.topic_partitions.is_none();
     let topics = request

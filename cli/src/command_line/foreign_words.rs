@@ -47,6 +47,7 @@ const WORDS: &[(&str, &str, Meaning)] = &[
     ("", "groups|consumer|consumer-groups", Tip("for all groups: highwater group list")),
     ("", "server check", Tip("to check the brokers: highwater cluster health")),
     ("", "container|server|serve|start", Tip("to start a broker: highwater dev")),
+    ("", "acl|acls|security", Tip("see: highwater user, grant, revoke and rules")),
     ("", "context", Same("profile")),
     ("", "monitor", Same("top")),
 

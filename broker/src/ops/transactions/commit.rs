@@ -8,7 +8,7 @@ use highwater_proto::{ApiError, Reason};
 use tokio::time::{Instant, timeout_at};
 
 use super::{TransactionName, Transactions, producer_in};
-use crate::access::Caller;
+use crate::access::{Caller, QuotaKind};
 use crate::budget::Charge;
 use crate::cluster::settle_later;
 use crate::coordinator::Commit;
@@ -164,6 +164,7 @@ impl Transactions {
                 Err(error) if !error.is_retriable() => return Err(error),
                 _ => return Ok(None),
             };
+            caller.charge(QuotaKind::Produce, batch.len() as u64);
             let batch =
                 self.appender
                     .check(batch)?

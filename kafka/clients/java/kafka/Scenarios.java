@@ -7,7 +7,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
-import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.Config;
 import org.apache.kafka.clients.admin.ConfigEntry.ConfigSource;
@@ -24,7 +23,6 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.config.ConfigResource;
-import org.apache.kafka.common.errors.SecurityDisabledException;
 import org.apache.kafka.common.quota.ClientQuotaFilter;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
@@ -152,11 +150,7 @@ public record Scenarios(String bootstrap, String topic, Admin admin) {
 
         var quotas = admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get();
         expect("quotas", quotas, Map.of());
-        try {
-            throw new AssertionError(admin.describeAcls(AclBindingFilter.ANY).values().get());
-        } catch (ExecutionException error) {
-            expect("ACLs", error.getCause().getClass(), SecurityDisabledException.class);
-        }
+        expect("ACLs", admin.describeAcls(AclBindingFilter.ANY).values().get().size(), 0);
     }
 
     private TopicPartition partition() {

@@ -1,0 +1,111 @@
+//! `highwater explain`
+
+use std::net::IpAddr;
+
+use clap::Args;
+use highwater_client::access::{
+    Explanation, Login, Operation, Pattern, Principal, Resource, ResourceType, Rule, Verdict,
+};
+use serde_json::json;
+
+use super::words::{self, RuleText};
+use super::{ask, report};
+use crate::context::CommandContext;
+use crate::exit_status::ExitStatus;
+use crate::failure::Failure;
+
+/// Options of `explain`.
+#[derive(Debug, Args)]
+#[command(after_help = "The exit status is 3 if the answer is no.\n\
+    For records that do not move, see: highwater topic explain, highwater group explain")]
+pub(crate) struct Options {
+    /// A user's name
+    #[arg(value_parser = words::principal)]
+    principal: Principal,
+    /// read, write, describe, create, delete, alter, describe-configs or alter-configs
+    operation: Operation,
+    /// The type of the resource; txn is a transactional id
+    #[arg(value_parser = words::resource_type())]
+    resource: ResourceType,
+    /// Its name
+    name: Option<String>,
+    /// The IP address that the client connects from
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<IpAddr>,
+    /// A group that the client's token names; may be repeated
+    #[arg(long, value_name = "GROUP", value_parser = Principal::group)]
+    member_of: Vec<Principal>,
+}
+
+/// Asks a broker for a decision.
+pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let (what, operation) = ("cannot explain this", options.operation);
+    let resource = words::check_operation(operation, options.resource)
+        .and(words::resource(options.resource, options.name.as_deref()))
+        .map_err(|error| Failure::misuse(what, error))?;
+    let login = Login {
+        groups: options.member_of,
+        address: options.from,
+        ..Login::of(options.principal)
+    };
+    let answer = ask(context, what, async |admin| {
+        admin.explain_access(&login, operation, resource).await
+    })
+    .await?;
+    let json = || {
+        json!({
+            "allowed": answer.verdict.allows(),
+            "verdict": answer.verdict.name(),
+            "rule": answer.rule.as_ref().map(RuleText::from),
+            "closest": report::texts(&answer.closest),
+            "enforced": answer.is_enforced,
+        })
+    };
+    context.answer(
+        || text(&answer, &login.principal, operation, resource),
+        json,
+    )?;
+    if !answer.verdict.allows() {
+        context.end_with(ExitStatus::Different);
+        if !answer.is_enforced {
+            context.note("note: this broker does not enforce rules (auth.methods, auth.enforce)");
+        }
+    }
+    Ok(())
+}
+
+fn text(
+    answer: &Explanation,
+    who: &Principal,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> String {
+    match (answer.verdict, &answer.rule) {
+        (Verdict::Administrator, _) => format!("yes: {who} is an administrator\n"),
+        (Verdict::Blocked, _) => format!("no: {who} is blocked\n"),
+        (Verdict::Allowed, Some(rule)) => format!("yes, by the rule: {rule}\n"),
+        (_, Some(rule)) => {
+            let revoke = words::command("revoke", rule);
+            format!("no, by the rule: {rule}\n  to remove it: {revoke}\n")
+        }
+        (_, None) => {
+            let mut text = format!("no: no rule gives {who} {operation} on {resource}\n");
+            for rule in &answer.closest {
+                let difference = match (
+                    rule.covers(operation),
+                    rule.pattern.matches(resource.name()),
+                ) {
+                    (false, _) => "operation",
+                    (_, false) => "name",
+                    _ => "address",
+                };
+                text += &format!("  closest: {rule} (another {difference})\n");
+            }
+            let missing = Rule {
+                pattern: Pattern::literal(resource.name()),
+                ..Rule::allow(who.clone(), operation, resource)
+            };
+            text + &format!("  to allow it: {}\n", words::command("grant", &missing))
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! `highwater user`, `grant`, `revoke`, `rules`, `explain` and `quota`.
+
+mod explain;
+mod grant;
+mod password;
+mod quota;
+mod report;
+mod rules;
+mod user;
+mod words;
+
+use clap::Subcommand;
+use highwater_client::{Admin, Error};
+
+use crate::context::CommandContext;
+use crate::failure::Failure;
+
+/// The commands about who may do what.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create, list, block and delete users, and change their passwords
+    #[command(subcommand)]
+    User(user::Command),
+    /// Allow a user to read, write or manage something
+    Grant(grant::Options),
+    /// Remove the access rules that the same grant added
+    Revoke(grant::Options),
+    /// List access rules, or set them from a file
+    Rules(rules::Options),
+    /// Say whether a user may do something, and why
+    Explain(explain::Options),
+    /// Limit the bytes, requests and connections of clients
+    #[command(subcommand)]
+    Quota(quota::Command),
+}
+
+/// Runs one of them.
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
+    match command {
+        Command::User(command) => user::run(command, context).await,
+        Command::Grant(options) => grant::grant(options, context).await,
+        Command::Revoke(options) => grant::revoke(options, context).await,
+        Command::Rules(options) => rules::run(options, context).await,
+        Command::Explain(options) => explain::run(options, context).await,
+        Command::Quota(command) => quota::run(command, context).await,
+    }
+}
+
+/// Connects and makes one call; `what` begins the message if that fails.
+async fn ask<T>(
+    context: &CommandContext,
+    what: &str,
+    call: impl AsyncFnOnce(Admin) -> Result<T, Error>,
+) -> Result<T, Failure> {
+    let answer = call(context.connect(what).await?.admin()).await;
+    answer.map_err(|error| crate::explain::explain(what, &error))
+}

@@ -1,0 +1,157 @@
+//! How principals, operations and resources are written on the command line and in files.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use highwater_client::access::{
+    Effect, Error, Host, Operation, Pattern, Principal, Resource, ResourceType, Rule,
+};
+use serde::{Deserialize, Serialize};
+
+/// What `manage` stands for, as far as the resource has it.
+const MANAGE: [Operation; 4] = [
+    Operation::Create,
+    Operation::Delete,
+    Operation::Alter,
+    Operation::AlterConfigs,
+];
+
+/// One or several rules as a person writes them. JSON output has the same form.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RuleText {
+    pub(super) principal: String,
+    /// Several with commas between them.
+    pub(super) operation: String,
+    pub(super) resource: String,
+    pub(super) name: Option<String>,
+    /// Whether a star at the end of `name` is part of the name.
+    #[serde(default)]
+    pub(super) literal: bool,
+    #[serde(default)]
+    pub(super) deny: bool,
+    pub(super) host: Option<String>,
+}
+
+impl RuleText {
+    /// The rules that it stands for.
+    pub(super) fn rules(&self) -> Result<Vec<Rule>, Error> {
+        let resource = resource(self.resource.parse()?, self.name.as_deref())?;
+        let mut rule = Rule::allow(principal(&self.principal)?, Operation::All, resource);
+        if self.literal {
+            rule.pattern = Pattern::literal(resource.name());
+        } else if rule.pattern.name.contains('*') && !rule.pattern.is_wildcard() {
+            let problem =
+                "a star is a wildcard only at the end of a name; `literal` keeps it as it is";
+            return Err(Error::Invalid(problem.to_owned()));
+        }
+        if self.deny {
+            rule.effect = Effect::Deny;
+        }
+        rule.host = self.host.as_deref().map_or(Ok(Host::ANY), str::parse)?;
+        rule.check()?;
+        let mut operations = Vec::new();
+        for word in self.operation.split(',').map(str::trim) {
+            match (word, resource) {
+                ("manage", Resource::TransactionalId(_)) => {
+                    return Err(no_such_operation(word, resource.kind()));
+                }
+                ("manage", _) => operations.extend(
+                    MANAGE
+                        .into_iter()
+                        .filter(|one| resource.kind().operations().contains(one)),
+                ),
+                _ => operations.push(word.parse()?),
+            }
+        }
+        Ok(operations
+            .into_iter()
+            .map(|operation| Rule {
+                operation,
+                ..rule.clone()
+            })
+            .collect())
+    }
+}
+
+impl From<&Rule> for RuleText {
+    fn from(rule: &Rule) -> Self {
+        let pattern = &rule.pattern;
+        Self {
+            principal: rule.principal.to_string(),
+            operation: rule.operation.to_string(),
+            resource: rule.resource_type.to_string(),
+            name: (rule.resource_type != ResourceType::Cluster).then(|| pattern.to_string()),
+            literal: !pattern.is_prefix && !pattern.is_wildcard() && pattern.name.contains('*'),
+            deny: rule.effect == Effect::Deny,
+            host: Some(rule.host.to_string()),
+        }
+    }
+}
+
+/// A name without `User:` or `Group:` is a user's.
+pub(super) fn principal(text: &str) -> Result<Principal, Error> {
+    match text.split_once(':') {
+        Some(("User" | "Group", _)) => text.parse(),
+        _ => format!("User:{text}").parse(),
+    }
+}
+
+/// The name of a user, written with or without `User:`.
+pub(super) fn user_name(text: &str) -> Result<String, Error> {
+    let name = principal(text)?.user_name().map(str::to_owned);
+    name.ok_or_else(|| Error::Invalid("name a user, not a group".to_owned()))
+}
+
+/// Offers and reads the names of resource types.
+pub(super) fn resource_type() -> impl TypedValueParser<Value = ResourceType> {
+    let names = ResourceType::ALL.iter().map(|kind| kind.name());
+    PossibleValuesParser::new(names).try_map(|name| name.parse::<ResourceType>())
+}
+
+/// Only the cluster has no name.
+pub(super) fn resource(kind: ResourceType, name: Option<&str>) -> Result<Resource<'_>, Error> {
+    match (kind, name) {
+        (ResourceType::Cluster, None) => Ok(Resource::Cluster),
+        (ResourceType::Cluster, Some(_)) => Err(Error::Invalid("the cluster takes no name".into())),
+        (_, Some(name)) => Ok(kind.named(name)),
+        (_, None) => Err(Error::Invalid(format!("the name of the {kind} is missing"))),
+    }
+}
+
+/// Refuses an operation that nobody ever performs on this type.
+pub(super) fn check_operation(operation: Operation, kind: ResourceType) -> Result<(), Error> {
+    match kind.operations().contains(&operation) {
+        true => Ok(()),
+        false => Err(no_such_operation(operation.name(), kind)),
+    }
+}
+
+fn no_such_operation(word: &str, kind: ResourceType) -> Error {
+    let names = Vec::from_iter(kind.operations().iter().map(|one| one.name())).join(", ");
+    Error::Invalid(format!(
+        "a {kind} has no operation `{word}`: use one of {names}"
+    ))
+}
+
+/// The command line that grants or revokes a rule.
+pub(super) fn command(verb: &str, rule: &Rule) -> String {
+    let text = RuleText::from(rule);
+    let mut words = vec![&text.principal, &text.operation, &text.resource];
+    words.extend(&text.name);
+    let words: Vec<_> = words.into_iter().map(|word| quoted(word)).collect();
+    let mut line = format!("highwater {verb} {}", words.join(" "));
+    line.extend(text.literal.then_some(" --literal"));
+    line.extend(text.deny.then_some(" --deny"));
+    line.extend((rule.host != Host::ANY).then(|| format!(" --host {}", rule.host)));
+    line
+}
+
+/// A word that is safe to paste into a shell.
+pub(super) fn quoted(word: &str) -> String {
+    match word
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "-_.:@/".contains(c))
+    {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
