@@ -71,6 +71,10 @@ pub(crate) struct Health {
     strangers: Mutex<Vec<HealthFinding>>,
     /// What is wrong with the clock, as of the last look at it.
     clock: Mutex<Option<HealthFinding>>,
+    /// That the keys of tokens cannot be read.
+    token_keys: Mutex<Option<HealthFinding>>,
+    /// That another broker authenticates clients differently.
+    auth_differs: Mutex<Option<HealthFinding>>,
     /// Replicas that the cluster does not know, as of the last reconciliation.
     unknown_replicas: Mutex<BTreeMap<LogId, String>>,
     /// Replicas that could not be started, and why, as of the last reconciliation.
@@ -100,6 +104,8 @@ impl Health {
             removed: Mutex::default(),
             strangers: Mutex::default(),
             clock: Mutex::default(),
+            token_keys: Mutex::default(),
+            auth_differs: Mutex::default(),
             unknown_replicas: Mutex::default(),
             failed_starts: Mutex::default(),
             first_found: Mutex::default(),
@@ -148,6 +154,16 @@ impl Health {
     /// Replaces what is wrong with the clock.
     pub(crate) fn set_clock(&self, finding: Option<HealthFinding>) {
         *lock(&self.clock) = finding;
+    }
+
+    /// Replaces what is wrong with the keys of tokens.
+    pub(crate) fn set_token_keys(&self, finding: Option<HealthFinding>) {
+        *lock(&self.token_keys) = finding;
+    }
+
+    /// Replaces how another broker's logins differ.
+    pub(crate) fn set_auth_differs(&self, finding: Option<HealthFinding>) {
+        *lock(&self.auth_differs) = finding;
     }
 
     /// A log was deleted: nothing is wrong with it any more.
@@ -252,6 +268,8 @@ impl Health {
         let certificate_end = self.tls.get().and_then(Tls::certificate_end);
         let now = u64::try_from(now_ms() / 1000).unwrap_or_default();
         findings.extend(certificate_end.and_then(|end| certificate::expiry(end, now)));
+        findings.extend(lock(&self.token_keys).clone());
+        findings.extend(lock(&self.auth_differs).clone());
         findings.extend(lock(&self.strangers).iter().cloned());
         let unknown = lock(&self.unknown_replicas);
         findings.extend(unknown.values().map(|replica| {

@@ -65,6 +65,7 @@ mod grpc;
 mod health;
 mod http;
 mod kafka;
+mod login;
 mod metrics;
 mod net;
 mod node;

@@ -12,6 +12,7 @@ use crate::command::{
     profile as profiles, tls, top, topic,
 };
 use crate::failure::Failure;
+use crate::login_options::LoginOptions;
 use crate::profile::{Given, Said};
 use crate::tls_options::TlsOptions;
 
@@ -78,6 +79,14 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
 
+    /// As whom.
+    #[command(flatten)]
+    pub(crate) login: LoginOptions,
+
+    /// Act as an administrator through the socket in this data directory of a running broker
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(crate) local: Option<PathBuf>,
+
     /// Print help
     // One form of it, the compact one, for `-h` and `--help` alike.
     #[arg(short, long, global = true, action = ArgAction::HelpShort)]
@@ -95,6 +104,7 @@ impl Global {
                     true => self.brokers.concat(),
                     false => Vec::new(),
                 },
+                login: self.login.filter(is_wanted),
                 tls: TlsOptions {
                     tls: self.tls.tls && is_wanted("tls"),
                     tls_ca: file("tls_ca", &self.tls.tls_ca),
@@ -167,6 +177,8 @@ pub(crate) enum Command {
     Access(access::Command),
     /// Watch throughput, lag and leaders
     Top(top::Options),
+    /// Show who the brokers take you for
+    Whoami,
     /// Keep how clusters are reached under names
     #[command(subcommand)]
     Profile(profiles::Command),
@@ -210,7 +222,12 @@ impl Command {
     pub(crate) fn needs_brokers(&self) -> bool {
         !matches!(
             self,
-            Self::Dev(_) | Self::Profile(_) | Self::Tls(_) | Self::Completion(_) | Self::Man(_)
+            Self::Dev(_)
+                | Self::Profile(_)
+                | Self::Tls(_)
+                | Self::Cluster(cluster::Command::Init(_))
+                | Self::Completion(_)
+                | Self::Man(_)
         )
     }
 }

@@ -9,6 +9,7 @@ use clap_complete::{ArgValueCompleter, CompletionCandidate};
 use highwater_client::{Client, Error};
 
 use crate::broker_address;
+use crate::login_options::LoginOptions;
 use crate::profile::{Given, Said, file};
 use crate::tls_options::TlsOptions;
 
@@ -39,7 +40,7 @@ fn known<F: Future<Output = Result<Vec<String>, Error>>>(ask: fn(Client) -> F) -
     let Ok(connection) = line.given().complete(file::read) else {
         return Vec::new();
     };
-    let Ok(tls) = connection.tls.read() else {
+    let Ok(client) = connection.client() else {
         return Vec::new();
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -49,13 +50,7 @@ fn known<F: Future<Output = Result<Vec<String>, Error>>>(ask: fn(Client) -> F) -
         return Vec::new();
     };
     runtime.block_on(async {
-        let names = async {
-            let client = match tls {
-                Some(tls) => Client::builder().tls(tls),
-                None => Client::builder(),
-            };
-            ask(client.connect(&connection.brokers.join(",")).await?).await
-        };
+        let names = async { ask(client.connect(&connection.brokers.join(",")).await?).await };
         let asked = tokio::time::timeout(PATIENCE, names).await;
         asked.ok().and_then(Result::ok).unwrap_or_default()
     })
@@ -110,6 +105,14 @@ fn said(tls: bool, value: impl Fn(&str, &str) -> Option<String>) -> Said {
     let file = |flag, variable| value(flag, variable).map(PathBuf::from);
     Said {
         brokers: brokers.unwrap_or_default(),
+        login: LoginOptions {
+            user: value("--user", "HIGHWATER_USER"),
+            password_file: file("--password-file", "HIGHWATER_PASSWORD_FILE"),
+            mechanism: value("--mechanism", "HIGHWATER_MECHANISM"),
+            token_file: file("--token-file", "HIGHWATER_TOKEN_FILE"),
+            // Pressing Tab must not run a command that is half typed.
+            token_command: None,
+        },
         tls: TlsOptions {
             tls,
             tls_ca: file("--tls-ca", "HIGHWATER_TLS_CA"),

@@ -4,11 +4,13 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::Future;
 use std::io::{self, IsTerminal, Write};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
 use highwater_client::protocol::ClusterMetadata;
-use highwater_client::{Admin, Client, ClientBuilder, Error, Reason, Tls};
+use highwater_client::{Admin, Client, ClientBuilder, Error, Reason};
 use highwater_terminal::{Progress, visible};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
@@ -17,7 +19,7 @@ use crate::arguments::Format;
 use crate::exit_status::ExitStatus;
 use crate::explain::{explain, explain_connect, unknown_topic};
 use crate::failure::Failure;
-use crate::profile::Connection;
+use crate::profile::{Connection, Said};
 use crate::wrong_port;
 
 /// After so long without an answer the user is told what is being waited for.
@@ -36,8 +38,8 @@ pub(crate) struct CommandContext {
     pub(crate) brokers: Vec<String>,
     /// Form of the output.
     pub(crate) format: Format,
-    /// How to talk to them; `None`: without TLS.
-    tls: Option<Tls>,
+    /// How to talk to them.
+    client: ClientBuilder,
     /// The profile that says so, where nothing else does.
     profile: Option<String>,
     /// Whether the brokers are those of the profile.
@@ -53,7 +55,7 @@ impl CommandContext {
         Self {
             brokers: Vec::new(),
             format,
-            tls: None,
+            client: Client::builder(),
             profile: None,
             is_profile_asked: false,
             status: Cell::new(ExitStatus::Success),
@@ -63,13 +65,30 @@ impl CommandContext {
 
     /// Lets brokers be reached by `connection`.
     pub(crate) fn reach(&mut self, connection: Connection) -> Result<(), Failure> {
-        self.tls = connection.tls.read()?;
+        self.client = connection.client()?;
         self.brokers = connection.brokers;
         self.profile = connection.profile;
         self.is_profile_asked = connection.is_profile_asked;
         if let Some(note) = &connection.note {
             self.note(note);
         }
+        Ok(())
+    }
+
+    /// Lets one broker be reached through the socket in its data directory.
+    pub(crate) fn reach_locally(&mut self, data_dir: &Path, typed: &Said) -> Result<(), Failure> {
+        if !typed.brokers.is_empty() || !typed.login.is_empty() {
+            let why = "--local takes the place of --brokers and of a login";
+            return Err(Failure::misuse("cannot connect", why).remedy("leave out one or the other"));
+        }
+        let socket = data_dir.join(highwater_auth::LOCAL_SOCKET);
+        UnixStream::connect(&socket).map_err(|error| {
+            Failure::new(format!("cannot connect to {}", socket.display()), error)
+                .remedy("--local needs the data directory of a running broker with auth.methods")
+                .remedy("run it as that broker's user, or as root")
+        })?;
+        self.client = Client::builder().local_socket(data_dir);
+        self.brokers = vec!["local-socket:7410".to_owned()];
         Ok(())
     }
 
@@ -85,11 +104,7 @@ impl CommandContext {
 
     /// A client of the cluster, still to be connected.
     pub(crate) fn client(&self) -> ClientBuilder {
-        let client = Client::builder();
-        match &self.tls {
-            Some(tls) => client.tls(tls.clone()),
-            None => client,
-        }
+        self.client.clone()
     }
 
     /// Waits for an answer from `addresses`, and tells the user if that takes long.

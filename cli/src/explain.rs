@@ -117,6 +117,10 @@ fn remedy(reason: Reason, topic: &str) -> Option<String> {
         Reason::InvalidReplicationFactor => {
             "see how many brokers there are: highwater cluster brokers".into()
         }
+        Reason::AuthenticationFailed => {
+            "see --user, --password-file and --token-file; on a broker's machine, --local DATA_DIR"
+                .into()
+        }
         Reason::DiskFull => {
             "make room: highwater topic trim or highwater topic delete; see highwater cluster info"
                 .into()

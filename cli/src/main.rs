@@ -10,6 +10,7 @@ mod arguments;
 mod broker_address;
 mod broker_watch;
 mod bulk;
+mod certificates;
 mod command;
 mod command_line;
 mod completer;
@@ -32,6 +33,7 @@ mod json_record;
 mod json_text;
 mod last_records;
 mod lines;
+mod login_options;
 mod near_names;
 mod offset_spec;
 mod output_pipe;
@@ -77,7 +79,9 @@ fn main() -> ExitCode {
     let mut context = CommandContext::new(global.format);
     let result = start_log(&global.log).and_then(|()| {
         command.check_format(global.format)?;
-        if command.needs_brokers() {
+        if let Some(data_dir) = &global.local {
+            context.reach_locally(data_dir, &given.typed)?;
+        } else if command.needs_brokers() {
             context.reach(given.complete(file::read)?)?;
         }
         let runtime = tokio::runtime::Runtime::new()
@@ -114,6 +118,7 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
         Command::Cluster(command) => cluster::run(command, context).await,
         Command::Access(command) => access::run(command, context).await,
         Command::Top(options) => top::run(options, context).await,
+        Command::Whoami => command::whoami::run(context).await,
         Command::Profile(command) => profiles::run(command, given, context),
         Command::Completion(options) => completion::run(&options),
         Command::Man(options) => man::run(&options),

@@ -1,4 +1,4 @@
-//! Certificates that `tls dev-ca` makes, used by a broker and by the command line.
+//! What `tls dev-ca` and `cluster init` make, used by a broker and by the command line.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -62,4 +62,66 @@ async fn a_broker_with_certificates_for_development_is_talked_to_with_those_of_t
     let known = run(&[&trusting[..], &shown].concat()).await;
     assert!(known.status.success(), "{known:?}");
     broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_profile_logs_in_to_its_own_cluster_only() {
+    let directory = tempfile::tempdir().unwrap();
+    let home = directory.path();
+    let run = |arguments: &str| {
+        let mut command = highwater();
+        command
+            .env_remove("HIGHWATER_PROFILE")
+            .env("XDG_CONFIG_HOME", home);
+        let output = command
+            .current_dir(home)
+            .args(arguments.split(' '))
+            .output()
+            .unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let says = |arguments: &str, expected: &str| {
+        let output = run(arguments);
+        assert!(output.contains(expected), "{arguments}: {output}");
+    };
+    says(
+        "cluster init . --broker 1@b1,2@b1",
+        "--brokers b1:7410,b1:7510",
+    );
+    says("cluster init .", "it is there already");
+    says("cluster init . --if-not-exists", "profile create");
+    let generated = highwater_broker::config::Layers::new().file(home.join("broker-2/broker.toml"));
+    assert!(!generated.load().unwrap().config().insecure);
+
+    let builder = Broker::builder()
+        .in_memory()
+        .data_dir(home.join("data"))
+        .configure(|config| {
+            config.auth.methods = "scram".into();
+            config.auth.first_admin_file = home.join("broker-1/first-admin");
+        });
+    let (broker, open) =
+        tokio::try_join!(builder.start(), Broker::builder().in_memory().start()).unwrap();
+    says(
+        &format!("profile create p --brokers {}", broker.address()),
+        "is used",
+    );
+    says("whoami", "requires a login");
+    says("whoami --local data", "User:local");
+    says(
+        "whoami --local admin",
+        "the data directory of a running broker",
+    );
+    says(
+        "profile set user=admin password_file=admin/password",
+        "is changed",
+    );
+    says("profile set token_file=token", "only one of");
+    says("whoami --mechanism scram-sha-512", "User:admin");
+    says("whoami --user other", "the password is missing");
+    says("whoami --token-command false", "the token command failed");
+    says(
+        &format!("whoami --brokers {}", open.address()),
+        "User:ANONYMOUS",
+    );
 }

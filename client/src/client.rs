@@ -11,6 +11,7 @@ use tower::Service;
 
 use crate::cluster::{Cluster, Settings, current_runtime};
 use crate::connector::Custom;
+use crate::credentials::Credentials;
 use crate::{
     Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, Statistics, Tls, address,
 };
@@ -137,6 +138,24 @@ impl ClientBuilder {
     pub fn tls(mut self, tls: Tls) -> Self {
         self.settings.tls = Some(tls);
         self
+    }
+
+    /// Logs in with a password or with tokens.
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.settings.credentials = Some(credentials);
+        self
+    }
+
+    /// Connects to the socket in the data directory of a broker that has logins, whatever address
+    /// is given to [`connect`](Self::connect). The broker's own user and root are administrators
+    /// there. Calls that need another broker fail with `BROKER_NOT_AVAILABLE`.
+    #[cfg(unix)]
+    pub fn local_socket(self, data_dir: impl AsRef<std::path::Path>) -> Self {
+        let path = data_dir.as_ref().join(highwater_auth::LOCAL_SOCKET);
+        self.connector(tower::service_fn(move |_: Uri| {
+            let connecting = tokio::net::UnixStream::connect(path.clone());
+            async { connecting.await.map(hyper_util::rt::TokioIo::new) }
+        }))
     }
 
     /// Makes connections by `connector` instead of over TCP: a `tower` service from the address of

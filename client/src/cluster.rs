@@ -24,6 +24,7 @@ use self::heartbeat_thread::HeartbeatThread;
 use crate::Error;
 use crate::connector::{Connect, Tcp};
 use crate::coordinator::Coordinators;
+use crate::credentials::Credentials;
 use crate::line::Line;
 use crate::metadata::{Leader, Metadata, Topic};
 use crate::monitor::Monitor;
@@ -38,6 +39,7 @@ pub(crate) struct Settings {
     pub(crate) backoff: Backoff,
     pub(crate) connector: Arc<dyn Connect>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) credentials: Option<Credentials>,
 }
 
 impl Default for Settings {
@@ -48,6 +50,7 @@ impl Default for Settings {
             backoff: Backoff::default(),
             connector: Arc::new(Tcp),
             tls: None,
+            credentials: None,
         }
     }
 }
@@ -177,6 +180,7 @@ impl Cluster {
     fn line(&self, address: &str, channel: Channel) -> Line {
         let monitor = Arc::clone(&self.monitor);
         Line::new(address, channel, self.settings.request_timeout, monitor)
+            .with_credentials(self.settings.credentials.clone())
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {

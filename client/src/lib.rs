@@ -53,14 +53,17 @@ mod cluster;
 mod connector;
 mod consumer;
 mod coordinator;
+mod credentials;
 mod error;
 mod group;
 mod groups;
 mod health;
+mod identity;
 #[cfg(feature = "serde")]
 mod json;
 mod leader_probe;
 mod line;
+mod login;
 mod metadata;
 mod monitor;
 mod offset_commit;
@@ -85,6 +88,7 @@ pub use consumer::{
     Assignment, BatchConsumer, BatchEvent, ByKey, ConsumedRecord, Consumer, ConsumerBuilder,
     OffsetReset, Processed, ProcessingError,
 };
+pub use credentials::Credentials;
 pub use error::Error;
 pub use group::{
     Commits, Committed, GroupByKey, GroupConsumer, GroupConsumerBuilder, GroupMember,
@@ -93,6 +97,7 @@ pub use group::{
 pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
+pub use identity::Identity;
 pub use offsets::{FoundOffset, StartOffset};
 pub use producer::{
     Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata, partition_of_key,

@@ -22,6 +22,8 @@ use tonic::{Status, TimeoutExpired};
 use tower::{Service, ServiceExt as _};
 
 use crate::cluster::{LASTING_CALLS, root_cause};
+use crate::credentials::Credentials;
+use crate::login::Login;
 use crate::monitor::{Monitor, if_slow};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -36,6 +38,7 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 3_600);
 pub(crate) struct Line {
     address: String,
     channel: Channel,
+    login: Option<Arc<Login>>,
     /// How long opening a stream may take. Other calls name their limit.
     opening_limit: Duration,
     monitor: Arc<Monitor>,
@@ -51,9 +54,16 @@ impl Line {
         Self {
             address: address.to_owned(),
             channel,
+            login: None,
             opening_limit,
             monitor,
         }
+    }
+
+    /// Logs in before the first call.
+    pub(crate) fn with_credentials(self, credentials: Option<Credentials>) -> Self {
+        let login = credentials.map(|credentials| Arc::new(Login::new(credentials)));
+        Self { login, ..self }
     }
 
     /// Where it leads to.
@@ -76,11 +86,16 @@ impl Service<Request<Body>> for Line {
         let own_limit = limit_of(request.headers());
         let limit = own_limit.unwrap_or(self.opening_limit).min(LONGEST);
         let over_at = Instant::now() + limit;
-        let mut channel = self.channel.clone();
+        let (channel, login) = (self.channel.clone(), self.login.clone());
         let address = self.address.clone();
         let monitor = Arc::clone(&self.monitor);
         Box::pin(async move {
-            let answer = async { channel.ready().await?.call(request).await };
+            let answer = async {
+                match login {
+                    Some(login) => Box::pin(login.call(channel, request)).await,
+                    None => Ok(channel.oneshot(request).await?),
+                }
+            };
             let answer = if_slow(answer, || {
                 // Brokers open a stream at once. Other calls may take their time.
                 if own_limit.is_none() {
@@ -89,9 +104,9 @@ impl Service<Request<Body>> for Line {
             });
             let answer = match tokio::time::timeout_at(over_at, answer).await {
                 Ok(Ok(answer)) => answer,
-                Ok(Err(error)) if !is_over(&error) => {
-                    monitor.broker_failed(&address, &root_cause(&error));
-                    return Err(error.into());
+                Ok(Err(error)) if !is_over(&*error) => {
+                    monitor.broker_failed(&address, &root_cause(&*error));
+                    return Err(error);
                 }
                 _ => {
                     monitor.broker_failed(&address, "it did not answer in time");

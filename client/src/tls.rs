@@ -140,6 +140,7 @@ const OF_CERTIFICATES: &[AlertDescription] = &[
     AlertDescription::BadCertificate,
     AlertDescription::CertificateUnknown,
     AlertDescription::CertificateExpired,
+    AlertDescription::CertificateRevoked,
 ];
 
 /// Why there is no connection, where that has to do with TLS.

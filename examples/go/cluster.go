@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/highwater-mq/highwater/examples/go/highwaterv1"
 )
@@ -52,9 +51,12 @@ func (c *cluster) at(address string) (*broker, error) {
 	// A broker that is back is to be found soon: gRPC would wait up to two minutes.
 	retry := backoff.DefaultConfig
 	retry.MaxDelay = time.Second
-	connection, err := grpc.NewClient(address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry}))
+	options, err := securityOptions()
+	if err != nil {
+		return nil, err
+	}
+	options = append(options, grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry}))
+	connection, err := grpc.NewClient(address, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ from highwater.v1.fetch_pb2_grpc import FetchServiceStub
 from highwater.v1.groups_pb2_grpc import GroupsServiceStub
 from highwater.v1.offsets_pb2_grpc import OffsetsServiceStub
 from highwater.v1.produce_pb2_grpc import ProduceServiceStub
+from login import open_channel
 
 # How long to go on trying where that helps, and the longest wait for one answer, both in seconds.
 PATIENCE = 30
@@ -56,7 +57,7 @@ class Broker:
 
     def __init__(self, address: str):
         # A broker that is back is to be found soon: gRPC would wait up to two minutes.
-        channel = grpc.insecure_channel(address, options=[("grpc.max_reconnect_backoff_ms", 1000)])
+        channel = open_channel(address, options=[("grpc.max_reconnect_backoff_ms", 1000)])
         self.cluster = ClusterServiceStub(channel)
         self.produce = ProduceServiceStub(channel)
         self.fetch = FetchServiceStub(channel)

@@ -116,6 +116,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-tests",
         &[
+            "highwater-auth",
             "highwater-broker",
             "highwater-client",
             "highwater-proto",
@@ -138,7 +139,11 @@ const MODULES: &[(&str, &[&str])] = &[
     ("trusted_clock", &["health"]),
     ("metrics", &[]),
     ("access", &["config", "controller", "metrics"]),
-    ("net", &["config", "metrics", "tls"]),
+    (
+        "login",
+        &["config", "controller", "health", "metrics", "tls"],
+    ),
+    ("net", &["config", "login", "metrics", "tls"]),
     ("replica", &["controller", "coordinator", "partition"]),
     (
         "api_error",
@@ -204,9 +209,20 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
     (
         "grpc",
-        &["api_error", "config", "health", "metrics", "net", "ops"],
+        &[
+            "api_error",
+            "config",
+            "health",
+            "login",
+            "metrics",
+            "net",
+            "ops",
+        ],
     ),
-    ("kafka", &["api_error", "config", "metrics", "net", "ops"]),
+    (
+        "kafka",
+        &["api_error", "config", "login", "metrics", "net", "ops"],
+    ),
     (
         "http",
         &[
@@ -230,6 +246,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "health",
             "http",
             "kafka",
+            "login",
             "metrics",
             "net",
             "node",
@@ -413,7 +430,12 @@ const MAX_LINES_BEFORE_TESTS: usize = 700;
 const MAX_COLUMNS: usize = 100;
 
 /// Where `Principal::` may stand: a caller is who the gate says, and nobody else.
-const SAYS_WHO_CALLS: &[&str] = &["broker/src/net/gate.rs", "broker/src/server/rights.rs"];
+const SAYS_WHO_CALLS: &[&str] = &[
+    "broker/src/login/sessions.rs",
+    "broker/src/login/tokens.rs",
+    "broker/src/server/administrators.rs",
+    "broker/src/server/rights.rs",
+];
 
 /// Licences that a dependency may offer.
 const LICENCES: &[&str] = &[

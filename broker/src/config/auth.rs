@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use highwater_access::Principal;
 use highwater_auth::certificate::Mapping;
 use http::Uri;
 
@@ -196,5 +197,6 @@ fn items(list: &str, separator: char) -> impl Iterator<Item = &str> {
 }
 
 fn is_principal(text: &str) -> bool {
-    matches!(text.split_once(':'), Some(("User" | "Group", name)) if !["", "*"].contains(&name))
+    text.parse()
+        .is_ok_and(|principal: Principal| principal.name() != "*")
 }

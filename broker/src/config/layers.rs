@@ -24,6 +24,12 @@ const OTHER_VARIABLES: &[(&str, Option<&str>)] = &[
     ("HIGHWATER_TLS_CA", None),
     ("HIGHWATER_TLS_CERTIFICATE", None),
     ("HIGHWATER_TLS_KEY", None),
+    ("HIGHWATER_USER", None),
+    ("HIGHWATER_PASSWORD", None),
+    ("HIGHWATER_PASSWORD_FILE", None),
+    ("HIGHWATER_MECHANISM", None),
+    ("HIGHWATER_TOKEN_FILE", None),
+    ("HIGHWATER_TOKEN_COMMAND", None),
     ("HIGHWATER_LOG", Some("log.level")),
 ];
 

@@ -13,6 +13,7 @@ mod cluster;
 mod compaction;
 mod effective;
 mod error;
+mod exposure;
 mod groups;
 mod keys;
 mod layers;
@@ -59,8 +60,8 @@ settings! {
     pub struct Config {
         /// Directory that holds everything the broker stores. One broker process at a time uses it.
         pub data_dir: PathBuf = PathBuf::from("highwater-data");
-        /// Allows listeners on addresses that other machines can reach, though clients are not
-        /// authenticated: for networks that are trusted.
+        /// Allows listeners on addresses that other machines can reach, without TLS or logins:
+        /// for networks that are trusted.
         pub insecure: bool = false;
         /// Number of this broker, kept in the data directory from the first start on, so that a
         /// directory is never started as another broker's.
@@ -131,7 +132,8 @@ impl Config {
         self.cluster.check(check);
         self.log.check(check);
         self.otlp.check(check);
-        self.server.check(check, self.insecure);
+        self.server.check(check);
+        exposure::check(self, check);
         if self.server.kafka.is_on() && i32::try_from(self.broker_id).is_err() {
             let reason = "Kafka's clients know ids up to 2147483647: unset server.kafka.address";
             check.wrong("broker_id", self.broker_id, reason.to_owned());

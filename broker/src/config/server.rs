@@ -1,6 +1,7 @@
 //! Listeners, HTTP/2 and logging.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::EnvFilter;
@@ -113,6 +114,11 @@ settings! {
         pub address: String = "127.0.0.1:7412".to_owned();
         /// Takes connections with TLS only (`server.tls`).
         pub tls: bool = false;
+        /// File with the bearer token that the metrics and the findings of `/readyz` require; empty:
+        /// they are open.
+        pub token_file: PathBuf = PathBuf::new();
+        /// Allows this listener, and no other, beyond loopback without TLS and a token.
+        pub insecure: bool = false;
         /// Connections at once; further ones are closed. Probes need few.
         pub max_connections: usize = 64, in 1..=1 << 20;
     }
@@ -130,21 +136,16 @@ const NEEDS_PEER_CA: &str = "true, false; true only with `server.tls.certificate
     `server.tls.key` and `server.tls.peer_ca`";
 
 impl ServerConfig {
-    pub(super) fn check(&self, check: &mut Check, insecure: bool) {
-        check_address(
-            check,
-            "server.client.address",
-            &self.client.address,
-            insecure,
-        );
-        check_named(check, "server.client.named", &self.client.named, insecure);
+    pub(super) fn check(&self, check: &mut Check) {
+        check_address(check, "server.client.address", &self.client.address);
+        check_named(check, "server.client.named", &self.client.named);
         // Named listeners are further ones, so they need the first.
         if self.kafka.is_on() || !self.kafka.named.is_empty() {
-            check_address(check, "server.kafka.address", &self.kafka.address, insecure);
+            check_address(check, "server.kafka.address", &self.kafka.address);
         }
-        check_named(check, "server.kafka.named", &self.kafka.named, insecure);
-        check_address(check, "server.peer.address", &self.peer.address, insecure);
-        check_address(check, "server.http.address", &self.http.address, insecure);
+        check_named(check, "server.kafka.named", &self.kafka.named);
+        check_address(check, "server.peer.address", &self.peer.address);
+        check_address(check, "server.http.address", &self.http.address);
         for (key, advertised) in [
             ("server.client.advertised", &self.client.advertised),
             ("server.kafka.advertised", &self.kafka.advertised),
@@ -233,7 +234,7 @@ fn advertised_or(advertised: &str, bound: SocketAddr) -> (String, u16) {
     split_host_port(advertised).unwrap_or_else(|| (bound.ip().to_string(), bound.port()))
 }
 
-fn check_named(check: &mut Check, key: &'static str, text: &str, insecure: bool) {
+fn check_named(check: &mut Check, key: &'static str, text: &str) {
     let named = named_listener::parse_all(text);
     check.that(
         key,
@@ -241,12 +242,9 @@ fn check_named(check: &mut Check, key: &'static str, text: &str, insecure: bool)
         named.is_some(),
         NAMED_LISTENERS,
     );
-    for listener in named.unwrap_or_default() {
-        check_reach(check, key, listener.address, insecure);
-    }
 }
 
-fn check_address(check: &mut Check, key: &'static str, text: &str, insecure: bool) {
+fn check_address(check: &mut Check, key: &'static str, text: &str) {
     let address = text.parse::<SocketAddr>();
     check.that(
         key,
@@ -254,19 +252,6 @@ fn check_address(check: &mut Check, key: &'static str, text: &str, insecure: boo
         address.is_ok(),
         SOCKET_ADDRESS,
     );
-    if let Ok(address) = address {
-        check_reach(check, key, address, insecure);
-    }
-}
-
-/// Checks that only this machine can reach the address, unless that was allowed.
-fn check_reach(check: &mut Check, key: &'static str, address: SocketAddr, insecure: bool) {
-    if !address.ip().is_loopback() && !insecure {
-        let reason = "other machines could reach it, and clients are not authenticated yet: use a \
-            loopback address, or allow it with --insecure (key `insecure`) where the network is \
-            trusted";
-        check.wrong(key, address, reason.to_owned());
-    }
 }
 
 pub(super) fn split_host_port(text: &str) -> Option<(String, u16)> {

@@ -21,6 +21,11 @@ settings! {
         /// PEM file with the authorities that certificates of clients are of; empty: clients need
         /// none.
         pub client_ca: PathBuf = PathBuf::new();
+        /// PEM file with revocation lists (CRLs) of those authorities; empty: none.
+        pub client_revoked: PathBuf = PathBuf::new();
+        /// The listeners for clients also accept connections without TLS or without a certificate:
+        /// for the time in which clients move to TLS.
+        pub optional: bool = false;
         /// A client that has not completed its handshake by then is cut off, and so is one that has
         /// not begun to speak this long after it, or after connecting where there is no TLS.
         pub handshake_timeout_ms: u32 = 5_000, in 10..=600_000;
@@ -43,5 +48,11 @@ impl TlsConfig {
             let is_file = path.as_os_str().is_empty() || path.file_name().is_some();
             check.that(key, path.display(), is_file, "empty, or the path of a file");
         }
+        check.that(
+            "server.tls.client_revoked",
+            self.client_revoked.display(),
+            self.client_revoked.as_os_str().is_empty() || !self.client_ca.as_os_str().is_empty(),
+            "empty unless `server.tls.client_ca` is set",
+        );
     }
 }

@@ -5,6 +5,7 @@
 
 mod access;
 mod admin;
+mod auth;
 mod clock;
 mod cluster;
 mod connections;
@@ -24,6 +25,7 @@ mod transactions;
 
 pub(crate) use access::Access;
 pub(crate) use admin::Admin;
+pub(crate) use auth::Auth;
 pub(crate) use clock::Clock;
 pub(crate) use cluster::Cluster;
 pub(crate) use connections::Connections;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::header::{HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -59,7 +60,8 @@ async fn serve_connection(io: TokioIo<Connection>, pages: Arc<Pages>, stop: Canc
     let service = service_fn(move |request: Request<Incoming>| {
         let pages = Arc::clone(&pages);
         async move {
-            let response = answer(request.method(), request.uri().path(), &pages).await;
+            let is_trusted = pages.trusts(request.headers());
+            let response = answer(request.method(), request.uri().path(), is_trusted, &pages).await;
             Ok::<_, Infallible>(response)
         }
     });
@@ -81,7 +83,12 @@ async fn serve_connection(io: TokioIo<Connection>, pages: Arc<Pages>, stop: Canc
     }
 }
 
-async fn answer(method: &Method, path: &str, pages: &Arc<Pages>) -> Response<Full<Bytes>> {
+async fn answer(
+    method: &Method,
+    path: &str,
+    is_trusted: bool,
+    pages: &Arc<Pages>,
+) -> Response<Full<Bytes>> {
     if !matches!(*method, Method::GET | Method::HEAD) {
         return page(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -91,7 +98,9 @@ async fn answer(method: &Method, path: &str, pages: &Arc<Pages>) -> Response<Ful
     }
     let render = match path {
         "/livez" => return page(StatusCode::OK, TEXT, "live\n".to_owned()),
-        "/readyz" => Pages::ready,
+        "/readyz" if is_trusted => Pages::ready,
+        "/readyz" => Pages::ready_briefly,
+        _ if !is_trusted => return unauthorized(),
         "/metrics" => Pages::metrics,
         "/metrics/topics" => Pages::topics,
         "/metrics/groups" => return pages.groups().await,
@@ -112,6 +121,15 @@ async fn answer(method: &Method, path: &str, pages: &Arc<Pages>) -> Response<Ful
     })
 }
 
+fn unauthorized() -> Response<Full<Bytes>> {
+    let text = "send the content of server.http.token_file as `authorization: Bearer TOKEN`\n";
+    let mut response = page(StatusCode::UNAUTHORIZED, TEXT, text.to_owned());
+    response
+        .headers_mut()
+        .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    response
+}
+
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
@@ -122,9 +140,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_that_starts_is_live_and_not_ready_and_has_metrics() {
-        let pages = Arc::new(Pages::new(Readiness::default(), Catalog::default()));
+        let pages = Arc::new(Pages::new(Readiness::default(), Catalog::default(), None));
         let get = async |path| {
-            let response = answer(&Method::GET, path, &pages).await;
+            let response = answer(&Method::GET, path, true, &pages).await;
             let status = response.status();
             let body = response.into_body().collect().await.unwrap().to_bytes();
             (status, String::from_utf8(body.to_vec()).unwrap())
@@ -137,7 +155,7 @@ mod tests {
         assert_eq!(status, StatusCode::OK);
         assert!(text.contains("\nhighwater_ready 0\n"), "{text}");
         assert_eq!(get("/other").await.0, StatusCode::NOT_FOUND);
-        let post = answer(&Method::POST, "/livez", &pages).await;
+        let post = answer(&Method::POST, "/livez", true, &pages).await;
         assert_eq!(post.status(), StatusCode::METHOD_NOT_ALLOWED);
     }
 }

@@ -4,8 +4,10 @@ use std::fmt::Write as _;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{Response, StatusCode};
+use highwater_auth::Secret;
+use highwater_auth::sasl::strip_scheme;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, Response, StatusCode};
 use http_body_util::Full;
 
 use super::metrics::{MainPage, Sources, groups, topics};
@@ -22,6 +24,8 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub(crate) struct Pages {
     readiness: Readiness,
     metrics: MainPage,
+    /// The fingerprint of the token that metrics and findings require.
+    token: Option<[u8; 32]>,
     /// Absent while the broker starts.
     sources: OnceLock<Sources>,
     /// Likewise.
@@ -30,10 +34,11 @@ pub(crate) struct Pages {
 
 impl Pages {
     /// The pages of a broker that starts; `counted` are its metrics.
-    pub(crate) fn new(readiness: Readiness, counted: Catalog) -> Self {
+    pub(crate) fn new(readiness: Readiness, counted: Catalog, token: Option<&Secret>) -> Self {
         Self {
             readiness,
             metrics: MainPage::new(counted),
+            token: token.map(Secret::fingerprint),
             sources: OnceLock::new(),
             lags: OnceLock::new(),
         }
@@ -44,6 +49,26 @@ impl Pages {
         // Only the first call counts, and a broker makes one.
         let _first = self.sources.set(sources);
         let _first = self.lags.set(lags);
+    }
+
+    /// Whether a request may see metrics and findings.
+    pub(super) fn trusts(&self, headers: &HeaderMap) -> bool {
+        let value = headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.to_str().ok());
+        let shown = value.and_then(|value| strip_scheme(value, "Bearer"));
+        self.token.is_none() || self.token == shown.map(|token| Secret::from(token).fingerprint())
+    }
+
+    /// Whether clients are served, without the reasons.
+    pub(super) fn ready_briefly(&self) -> Response<Full<Bytes>> {
+        let status = self.ready().status();
+        let text = if status.is_success() {
+            "ready\n"
+        } else {
+            "not ready\n"
+        };
+        page(status, TEXT, text.to_owned())
     }
 
     /// Whether clients are served, and what somebody should know.

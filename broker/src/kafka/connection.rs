@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use highwater_kafka::{ApiKey, RequestHeader};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc};
@@ -22,7 +22,9 @@ use super::call::Call;
 use super::dispatch::{self, Answering, Operations, Request, SERVED};
 use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::produce::Pipeline;
+use super::sasl::{self, Sasl};
 use super::throttle;
+use crate::login::{self, Session, session_expired};
 use crate::net::{self, ConnectionInfo, Listener};
 
 /// Bytes that are read ahead. Small, because each idle connection holds them.
@@ -124,7 +126,9 @@ impl Connection {
         in_flight: mpsc::Sender<Answering<'a>>,
     ) -> Result<(), Disconnect> {
         let idle = self.operations.config.server.kafka.idle_timeout_ms;
+        let mut sasl = Sasl::new(&self.operations.authenticator, &self.origin).await?;
         loop {
+            sasl.check()?;
             let was_busy = self.window.available_permits() < self.window_bytes as usize;
             match timeout(Duration::from_millis(idle.into()), input.fill_buf()).await {
                 Ok(Ok([])) => return Ok(()),
@@ -136,17 +140,24 @@ impl Connection {
             let Ok(place) = in_flight.reserve().await else {
                 return Ok(());
             };
-            place.send(self.begin(&mut input).await?);
+            place.send(self.begin(&mut input, &mut sasl).await?);
         }
     }
 
     /// Reads the next request when it is its turn.
-    async fn begin(&self, input: &mut Input) -> Result<Answering<'_>, Disconnect> {
+    async fn begin(
+        &self,
+        input: &mut Input,
+        sasl: &mut Sasl<'_>,
+    ) -> Result<Answering<'_>, Disconnect> {
         let operations = &*self.operations;
-        let (budget, limits) = (&operations.budget, &operations.config.requests);
+        let limits = &operations.config.requests;
         let head = unless_stalled(self.patience(), Head::read(input, limits)).await?;
         let served = SERVED.iter().position(|api| *api == head.api);
         let method = self.first_method + served.ok_or(Disconnect::NotServed(head.api as i16))?;
+        let session = sasl.admit(head)?;
+        let separate = sasl::needs_no_login(head.api).then(login::separate_budget);
+        let budget = separate.as_ref().unwrap_or(&operations.budget);
         let is_produce = head.api == ApiKey::Produce;
         // Producers that are ahead of the disk must leave memory for consumers and metadata.
         let overlaps = is_produce && budget.free_bytes() > budget.total_bytes() / 2;
@@ -157,11 +168,17 @@ impl Connection {
             .await;
         throttle::unmuted(self.origin.client.as_deref()).await;
         let reading = head.read_frame(input, budget, limits);
-        let (frame, mut memory) = unless_stalled(self.patience(), reading).await?;
+        let reading = unless_stalled(self.patience(), reading);
+        let (frame, mut memory) = during(session.as_deref(), reading).await?;
         let arrived = Instant::now();
         let (header, body) = RequestHeader::decode(frame)?;
         let decoded_bytes = decoded_bytes(head).min(limits.max_elements as usize * ELEMENT_BYTES);
-        let call = self.call(&header, method, arrived + limits.timeout());
+        let call = self.call(
+            &header,
+            session.as_deref(),
+            method,
+            arrived + limits.timeout(),
+        );
         call.count_connection()?;
         let request = Request {
             header,
@@ -175,12 +192,15 @@ impl Connection {
                 self.pipeline.begin(operations, request, memory).await?,
                 None,
             )
+        } else if matches!(head.api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            let response = Box::pin(sasl.answer(request, budget)).await?;
+            (std::future::ready(Ok(response)).boxed(), None)
         } else {
             memory.merge(frames::charge(budget, limits, decoded_bytes).await?);
             (dispatch::answer(operations, request), Some(memory))
         };
         Ok(Box::pin(async move {
-            let response = answering.await;
+            let response = during(session.as_deref(), answering).await;
             drop((turn, memory));
             operations
                 .metrics
@@ -190,11 +210,18 @@ impl Connection {
         }))
     }
 
-    fn call(&self, header: &RequestHeader, method: usize, deadline: Instant) -> Call {
+    fn call(
+        &self,
+        header: &RequestHeader,
+        session: Option<&Session>,
+        method: usize,
+        deadline: Instant,
+    ) -> Call {
         let client_id = header.client_id.as_deref();
         let caller = net::caller(
             &self.operations.authorizer,
             Some(&self.origin),
+            session.map(|session| Arc::clone(&session.login)),
             client_id,
             Some(deadline),
         );
@@ -228,6 +255,18 @@ impl Connection {
     fn patience(&self) -> Duration {
         Duration::from_millis(self.operations.config.server.stall_timeout_ms.into())
     }
+}
+
+/// Does the work of a request, unless its session ends first.
+async fn during<T>(
+    session: Option<&Session>,
+    work: impl Future<Output = Result<T, Disconnect>>,
+) -> Result<T, Disconnect> {
+    let Some(session) = session else {
+        return work.await;
+    };
+    let outcome = session.ended().run_until_cancelled(work).await;
+    outcome.unwrap_or_else(|| Err(Disconnect::Login(session_expired())))
 }
 
 /// The most memory that a request takes when it is decoded. Lists of short names grow most.

@@ -12,12 +12,14 @@ use super::{api_versions, fetch};
 use crate::access::Authorizer;
 use crate::budget::Budget;
 use crate::config::Config;
+use crate::login::Authenticator;
 use crate::metrics::Metrics;
 use crate::ops;
 
 /// What the handlers work with.
 pub(crate) struct Operations {
     pub(crate) config: Arc<Config>,
+    pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) budget: Budget,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) authorizer: Arc<Authorizer>,
@@ -54,8 +56,14 @@ pub(super) type Answering<'a> = BoxFuture<'a, Result<Response, Disconnect>>;
 
 macro_rules! handlers {
     ($( $api:ident => $module:ident::$handler:ident($($operation:ident),*); )*) => {
-        /// The APIs that are advertised. Produce and Fetch carry records and have their own ways.
-        pub(super) const SERVED: &[ApiKey] = &[ApiKey::Produce, ApiKey::Fetch, $(ApiKey::$api),*];
+        /// The APIs that are advertised. Records and logins have their own ways.
+        pub(super) const SERVED: &[ApiKey] = &[
+            ApiKey::Produce,
+            ApiKey::Fetch,
+            ApiKey::SaslHandshake,
+            ApiKey::SaslAuthenticate,
+            $(ApiKey::$api),*
+        ];
 
         /// Each handler is boxed alone, so that no request takes the memory of the largest.
         fn by_table(operations: &Operations, request: Request) -> Answering<'_> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use highwater_kafka::{ApiKey, DecodeError, EncodeError, RequestHeader, frame_size};
+use highwater_proto::ApiError;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -44,6 +45,12 @@ pub(super) enum Disconnect {
     TimedOut,
     #[error("{0}")]
     Quota(String),
+    #[error("the client is not logged in: {}", .0.message)]
+    Login(ApiError),
+    #[error("a login must begin with SaslHandshake and continue with SaslAuthenticate only")]
+    SaslOrder,
+    #[error("a request that needs no login may have 32 KiB at most")]
+    LargeLogin,
     #[error("a batch with acks=0 was refused: {0}")]
     Unacknowledged(String),
 }

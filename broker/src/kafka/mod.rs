@@ -3,7 +3,7 @@
 //! A handler translates its request, calls the [operations](crate::ops) that gRPC calls, and
 //! translates the answer. `dispatch` lists the handlers, `codes` maps reasons to error codes.
 //!
-//! Left out: SASL, fetch sessions, share groups.
+//! Left out: fetch sessions, share groups.
 
 mod acls;
 mod api_versions;
@@ -31,6 +31,7 @@ mod metadata;
 mod partitions;
 mod produce;
 mod reassignments;
+mod sasl;
 mod scram_credentials;
 mod throttle;
 mod topics;

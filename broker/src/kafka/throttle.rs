@@ -7,6 +7,7 @@ use highwater_kafka::ApiKey as Api;
 
 use super::call::Call;
 use super::frames::Disconnect;
+use super::sasl::needs_no_login;
 use crate::access::QuotaKind;
 use crate::clients::Client;
 
@@ -15,7 +16,7 @@ impl Call {
     pub(super) fn count_connection(&self) -> Result<(), Disconnect> {
         let refused = |error: highwater_proto::ApiError| Disconnect::Quota(error.message);
         self.mute(self.caller.count_new_connection().map_err(refused)?);
-        match self.precedes_login() {
+        match needs_no_login(self.api) {
             true => Ok(()),
             false => self.caller.count_open_connection().map_err(refused),
         }
@@ -26,7 +27,7 @@ impl Call {
     pub(super) fn throttle(&self) -> i32 {
         let caller = &self.caller;
         let own = match self.api {
-            _ if self.precedes_login() => return 0,
+            _ if needs_no_login(self.api) => return 0,
             // A delay would cost a member its partitions.
             Api::Heartbeat
             | Api::ConsumerGroupHeartbeat
@@ -46,13 +47,6 @@ impl Call {
         let delay = caller.throttle(QuotaKind::Requests, 1).max(own);
         self.mute(delay);
         delay.as_millis().try_into().unwrap_or(i32::MAX)
-    }
-
-    fn precedes_login(&self) -> bool {
-        matches!(
-            self.api,
-            Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate
-        )
     }
 
     fn mute(&self, delay: Duration) {

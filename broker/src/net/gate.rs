@@ -21,8 +21,9 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
+use super::authentication::{Verdict, needs_no_login};
 use super::call_span::CallSpan;
-use super::listener::ConnectionInfo;
+use super::connection::ConnectionInfo;
 use super::meter::Measure;
 use super::metered_body::{MessageCharges, MeteredBody};
 use super::pacing;
@@ -32,6 +33,7 @@ use super::stall::Stalls;
 use crate::access::{Authorizer, Caller, access_to};
 use crate::budget::Budget;
 use crate::config::{Http2Config, RequestsConfig};
+use crate::login;
 use crate::metrics::{Metrics, OpenStream};
 
 /// Bytes that HTTP/2 counts for each header beside its name and value (RFC 9113, 6.5.2).
@@ -96,7 +98,7 @@ pub(crate) struct Gate<S> {
     rules: Arc<Rules>,
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+pub(super) type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 impl<S> Service<Request<Body>> for Gate<S>
 where
@@ -172,6 +174,8 @@ struct Admitted {
 impl Rules {
     fn admit(&self, request: Request<Body>, method: Option<Method>) -> Result<Admitted, ApiError> {
         self.check_metadata(request.headers())?;
+        let verdict = request.extensions().get().cloned();
+        let login = verdict.map(|Verdict(login)| login).transpose()?;
         let path = request.uri().path();
         if access_to(path).is_none() {
             return Err(no_such_method());
@@ -184,21 +188,12 @@ impl Rules {
         let longest = self.requests.timeout();
         let deadline = (!is_stream).then(|| asked.map_or(longest, |asked| asked.min(longest)));
 
-        let is_produce = path.starts_with("/highwater.v1.ProduceService/Produce")
-            || path == "/highwater.v1.TransactionsService/CommitAndProduce";
+        let (limit_name, max_bytes, budget) = self.limits(path);
         let measure = Measure {
             schema: Arc::clone(&self.schema),
             message: method.map(|method| method.request),
-            limit_name: if is_produce {
-                "requests.max_produce_bytes"
-            } else {
-                "requests.max_control_bytes"
-            },
-            max_bytes: if is_produce {
-                self.requests.max_produce_bytes
-            } else {
-                self.requests.max_control_bytes
-            },
+            limit_name,
+            max_bytes,
             elements_limit_name: "requests.max_elements",
             max_elements: self.requests.max_elements,
             memory_wait: is_stream
@@ -213,19 +208,46 @@ impl Rules {
         let caller = caller(
             &self.authorizer,
             parts.extensions.get(),
+            login,
             agent.and_then(|agent| agent.to_str().ok()),
             deadline.map(|deadline| Instant::now() + deadline),
         );
         let delay = pacing::delay(&caller, parts.uri.path())?;
         parts.extensions.insert(caller);
         parts.extensions.insert(charges.clone());
-        let body = MeteredBody::new(body, measure, self.budget.clone(), charges.clone());
+        let body = MeteredBody::new(body, measure, budget, charges.clone());
         Ok(Admitted {
             request: Request::from_parts(parts, Body::new(body)),
             delay,
             charges,
             deadline,
         })
+    }
+
+    /// The size limit of a method's messages, with its name, and the budget that pays for them.
+    fn limits(&self, path: &str) -> (&'static str, u32, Budget) {
+        let (requests, budget) = (&self.requests, self.budget.clone());
+        if needs_no_login(path) {
+            (
+                "a call without a login",
+                login::MAX_MESSAGE_BYTES,
+                login::separate_budget(),
+            )
+        } else if path.starts_with("/highwater.v1.ProduceService/Produce")
+            || path == "/highwater.v1.TransactionsService/CommitAndProduce"
+        {
+            (
+                "requests.max_produce_bytes",
+                requests.max_produce_bytes,
+                budget,
+            )
+        } else {
+            (
+                "requests.max_control_bytes",
+                requests.max_control_bytes,
+                budget,
+            )
+        }
     }
 
     /// Counts a call that is answered, and what becomes of it if it is a stream.
@@ -279,6 +301,7 @@ impl Rules {
 pub(crate) fn caller(
     authorizer: &Arc<Authorizer>,
     origin: Option<&ConnectionInfo>,
+    login: Option<Arc<Login>>,
     name: Option<&str>,
     deadline: Option<Instant>,
 ) -> Caller {
@@ -289,8 +312,8 @@ pub(crate) fn caller(
     let listener = origin
         .map(|origin| origin.listener.clone())
         .unwrap_or_default();
-    let address = client.as_ref().and_then(|client| client.address);
-    let login = Arc::new(Login::anonymous(address.map(|address| address.ip())));
+    let login = login.or_else(|| origin.map(|info| Arc::clone(&info.origin.anonymous)));
+    let login = login.unwrap_or_else(|| Arc::new(Login::anonymous(None)));
     Caller::new(Arc::clone(authorizer), login, listener.into(), deadline).with_client(client)
 }
 

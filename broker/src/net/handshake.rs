@@ -30,6 +30,16 @@ const HEADERS: u8 = 1;
 /// The frame that an HTTP/2 server begins with.
 const EMPTY_SETTINGS: [u8; FRAME_HEADER_BYTES] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
+/// Whether a client begins with TLS; `None` if it sends nothing in time.
+pub(super) async fn begins_with_tls(stream: &TcpStream, patience: Duration) -> Option<bool> {
+    let mut first = [0];
+    tokio::time::timeout(patience, stream.peek(&mut first))
+        .await
+        .ok()?
+        .ok()?;
+    Some(first == [TLS_HANDSHAKE])
+}
+
 /// Completes the handshake; `None` where it fails or takes too long.
 pub(super) async fn shake_hands(
     acceptor: &Acceptor,
@@ -99,7 +109,7 @@ async fn accept(acceptor: &Acceptor, mut stream: TcpStream) -> io::Result<TlsStr
 }
 
 /// The brokers that the certificate on the other end speaks for; `None` where it shows none.
-pub(super) fn brokers_shown(stream: &TlsStream<TcpStream>) -> Option<Arc<[BrokerId]>> {
+fn brokers_shown(stream: &TlsStream<TcpStream>) -> Option<Arc<[BrokerId]>> {
     let certificates = stream.get_ref().1.peer_certificates()?;
     certificates.first().map(|leaf| brokers_named(leaf).into())
 }

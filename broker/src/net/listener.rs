@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::Future as _;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,22 +12,23 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::BrokerId;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::DuplexStream;
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, Sleep};
-use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
-use tonic::transport::server::Connected;
+use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use super::connection::{Connection, Transport};
 use super::half_open::HalfOpen;
-use super::handshake::{brokers_shown, first_words, shake_hands};
+use super::handshake::{begins_with_tls, first_words, shake_hands};
+use super::local_socket;
+use super::pending::{Pending, Place};
 use super::stall::ConnectionCut;
-use crate::clients::{Client, Clients, Listing, Protocol};
-use crate::config::{CLIENT_LISTENER, ServerConfig};
+use crate::clients::{Clients, Protocol};
+use crate::config::{AuthConfig, CLIENT_LISTENER, ServerConfig};
+use crate::metrics;
 use crate::open_files::{Claim, leaves_enough};
 use crate::tls::{Acceptor, Tls};
 
@@ -57,7 +59,7 @@ impl Connections {
         self.places.available_permits() > 0
     }
 
-    fn take(&self) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn take(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.places).try_acquire_owned().ok()
     }
 
@@ -111,6 +113,9 @@ pub(crate) struct Listener {
     /// When it was last said that accepting fails.
     told: Option<Instant>,
     socket: Option<TcpListener>,
+    local: Option<UnixListener>,
+    /// Present if clients must log in before they get a place.
+    pending: Option<Pending>,
     memory: Option<mpsc::Receiver<DuplexStream>>,
     connections: Connections,
     /// Who connects.
@@ -137,6 +142,8 @@ impl Listener {
             pause: None,
             told: None,
             socket: None,
+            local: None,
+            pending: None,
             memory: None,
             connections: Connections::new(max_connections),
             claim: Claim::Client,
@@ -155,6 +162,11 @@ impl Listener {
     pub(crate) fn for_clients(mut self, clients: &Clients, protocol: Protocol) -> Self {
         self.clients = Some((clients.clone(), protocol));
         self
+    }
+
+    /// Gives connections by the socket their place only after a login.
+    pub(crate) fn require_login(&mut self, config: &AuthConfig, metrics: &metrics::Logins) {
+        self.pending = Some(Pending::new(config, metrics.clone()));
     }
 
     /// What it is called.
@@ -210,6 +222,15 @@ impl Listener {
         Ok(self)
     }
 
+    /// Listens at the local socket instead of a port.
+    ///
+    /// # Errors
+    /// What the operating system said.
+    pub(crate) fn bind_local(mut self, path: &Path) -> io::Result<Self> {
+        self.local = Some(local_socket::bind(path)?);
+        Ok(self)
+    }
+
     /// Where it listens, if it has a socket.
     pub(crate) fn address(&self) -> io::Result<Option<SocketAddr>> {
         self.socket
@@ -237,11 +258,19 @@ impl Listener {
                 ready!(pause.as_mut().poll(cx));
                 self.pause = None;
             }
-            let Some(socket) = &self.socket else {
-                return Poll::Pending;
+            let accepted = match (&self.socket, &self.local) {
+                (Some(socket), _) => ready!(socket.poll_accept(cx))
+                    .map(|(stream, peer)| Transport::Socket(stream, peer)),
+                (_, Some(local)) => {
+                    ready!(local.poll_accept(cx)).map(|(stream, _)| Transport::Local(stream))
+                }
+                (None, None) => return Poll::Pending,
             };
-            match ready!(socket.poll_accept(cx)) {
-                Ok((stream, peer)) => return Poll::Ready(Transport::Socket(stream, peer)),
+            match accepted {
+                Ok(Transport::Local(stream)) if !local_socket::is_from_owner(&stream) => {
+                    warn!("refused another user's connection to the local socket");
+                }
+                Ok(transport) => return Poll::Ready(transport),
                 Err(error) if is_of_connection(&error) => {
                     debug!(%error, "connection lost while it was accepted");
                 }
@@ -299,32 +328,27 @@ impl Listener {
         warn!(%peer, limit, "connection refused: max_connections are open");
     }
 
-    /// Gives the connection a place; `None` where none is free.
-    fn admit(&self, transport: Transport, first_words: Bytes) -> Option<Connection> {
-        let Some(place) = self.connections.take() else {
+    /// Gives the connection a place, or lets it wait for its login; `None` where no place is free.
+    fn admit(&mut self, transport: Transport, first_words: Bytes) -> Option<Connection> {
+        let cut = ConnectionCut::of(&self.abort);
+        let place = if let (Some(pending), Some(peer)) = (&mut self.pending, transport.peer()) {
+            pending.admit(peer.ip(), self.connections.clone(), cut.token().clone())
+        } else if let Some(permit) = self.connections.take() {
+            Place::taken(permit)
+        } else {
             self.refuse(&transport);
             return None;
         };
-        let brokers = match &transport {
-            Transport::Secured(stream, _) => brokers_shown(stream),
-            Transport::Socket(..) | Transport::Memory(_) => None,
-        };
         let clients = self.clients.as_ref();
         let listing = clients.map(|(clients, protocol)| clients.add(*protocol, transport.peer()));
-        let origin = ConnectionInfo {
-            client: listing.as_ref().map(|listing| Arc::clone(&listing.client)),
-            cut: ConnectionCut::of(&self.abort),
-            listener: self.name.clone(),
-            brokers,
-        };
-        Some(Connection {
+        Some(Connection::new(
             transport,
             first_words,
-            is_cut: Box::pin(origin.cut.token().clone().cancelled_owned()),
-            origin,
-            _place: place,
-            _listing: listing,
-        })
+            self.name.clone(),
+            cut,
+            place,
+            listing,
+        ))
     }
 }
 
@@ -341,24 +365,28 @@ fn is_of_connection(error: &io::Error) -> bool {
 /// A connection by the socket, with what its client said first; `None` where it says nothing, or
 /// the handshake fails.
 async fn begun(
-    mut stream: TcpStream,
+    stream: TcpStream,
     peer: SocketAddr,
     tls: Option<Acceptor>,
     patience: Duration,
 ) -> Option<(Transport, Bytes)> {
-    let Some(acceptor) = tls else {
-        let words = first_words(&mut stream, peer, patience).await?;
-        return Some((Transport::Socket(stream, peer), words));
+    let mut transport = match tls {
+        Some(acceptor) if !acceptor.is_optional() || begins_with_tls(&stream, patience).await? => {
+            Transport::Secured(Box::new(shake_hands(&acceptor, stream, peer).await?), peer)
+        }
+        _ => Transport::Socket(stream, peer),
     };
-    let mut stream = Box::new(shake_hands(&acceptor, stream, peer).await?);
-    let words = first_words(&mut stream, peer, patience).await?;
-    Some((Transport::Secured(stream, peer), words))
+    let words = first_words(&mut transport.io(), peer, patience).await?;
+    Some((transport, words))
 }
 
 impl Stream for Listener {
     type Item = io::Result<Connection>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(pending) = &mut self.pending {
+            pending.poll_settled(cx);
+        }
         while let Poll::Ready(transport) = self.poll_accept(cx) {
             if let Some(ready) = self.begin(transport) {
                 return Poll::Ready(Some(Ok(ready)));
@@ -370,32 +398,6 @@ impl Stream for Listener {
             }
         }
         Poll::Pending
-    }
-}
-
-/// What carries the bytes of a connection.
-#[derive(Debug)]
-enum Transport {
-    Socket(TcpStream, SocketAddr),
-    Secured(Box<TlsStream<TcpStream>>, SocketAddr),
-    Memory(DuplexStream),
-}
-
-impl Transport {
-    fn peer(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Socket(_, peer) | Self::Secured(_, peer) => Some(*peer),
-            Self::Memory(_) => None,
-        }
-    }
-}
-
-impl fmt::Display for Transport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Socket(_, peer) | Self::Secured(_, peer) => peer.fmt(f),
-            Self::Memory(_) => f.write_str("this process"),
-        }
     }
 }
 
@@ -421,148 +423,14 @@ impl ListenerName {
     }
 }
 
-/// Which connection a request came by; stands among the request's extensions.
-#[derive(Clone, Debug)]
-pub(crate) struct ConnectionInfo {
-    /// Cuts the connection off.
-    pub(super) cut: ConnectionCut,
-    /// The listener it came in by.
-    pub(crate) listener: ListenerName,
-    /// The connection in the list of clients; `None` for brokers and probes.
-    pub(crate) client: Option<Arc<Client>>,
-    /// The brokers that the certificate on the other end speaks for; `None` where none was shown.
-    brokers: Option<Arc<[BrokerId]>>,
-}
-
-impl ConnectionInfo {
-    /// Whether the other end may speak as `broker`. Without TLS nothing can be said against it.
-    pub(crate) fn may_be(&self, broker: BrokerId) -> bool {
-        self.brokers()
-            .is_none_or(|brokers| brokers.contains(&broker))
-    }
-
-    /// The brokers that the certificate on the other end speaks for; `None` where none was shown.
-    pub(crate) fn brokers(&self) -> Option<&[BrokerId]> {
-        self.brokers.as_deref()
-    }
-}
-
-/// An accepted connection; takes one place of its listener until dropped.
-#[derive(Debug)]
-pub(crate) struct Connection {
-    transport: Transport,
-    /// What the client said before the connection was handed out, as far as it is not read yet.
-    first_words: Bytes,
-    origin: ConnectionInfo,
-    is_cut: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Held for its drop.
-    _place: OwnedSemaphorePermit,
-    _listing: Option<Listing>,
-}
-
-impl Connection {
-    fn count_written(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if let (Some(client), Poll::Ready(Ok(bytes))) = (&self.origin.client, &written) {
-            client.outbound.add_bytes(*bytes);
-        }
-        written
-    }
-}
-
-impl Connected for Connection {
-    type ConnectInfo = ConnectionInfo;
-
-    fn connect_info(&self) -> ConnectionInfo {
-        self.origin.clone()
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.origin.cut.token().is_cancelled() || self.is_cut.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
-        }
-        let room = buffer.remaining();
-        if self.first_words.is_empty() {
-            let read = match &mut self.transport {
-                Transport::Socket(stream, _) => Pin::new(stream).poll_read(cx, buffer),
-                Transport::Secured(stream, _) => Pin::new(stream).poll_read(cx, buffer),
-                Transport::Memory(stream) => Pin::new(stream).poll_read(cx, buffer),
-            };
-            ready!(read)?;
-        } else {
-            let most = room.min(self.first_words.len());
-            buffer.put_slice(&self.first_words.split_to(most));
-        }
-        if let Some(client) = &self.origin.client {
-            client.inbound.add_bytes(room - buffer.remaining());
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = match &mut self.transport {
-            Transport::Socket(stream, _) => Pin::new(stream).poll_write(cx, bytes),
-            Transport::Secured(stream, _) => Pin::new(stream).poll_write(cx, bytes),
-            Transport::Memory(stream) => Pin::new(stream).poll_write(cx, bytes),
-        };
-        self.count_written(written)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let written = match &mut self.transport {
-            Transport::Socket(stream, _) => Pin::new(stream).poll_write_vectored(cx, slices),
-            Transport::Secured(stream, _) => Pin::new(stream).poll_write_vectored(cx, slices),
-            Transport::Memory(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-        };
-        self.count_written(written)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match &self.transport {
-            Transport::Socket(stream, _) => stream.is_write_vectored(),
-            Transport::Secured(stream, _) => stream.is_write_vectored(),
-            Transport::Memory(stream) => stream.is_write_vectored(),
-        }
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.transport {
-            Transport::Socket(stream, _) => Pin::new(stream).poll_flush(cx),
-            Transport::Secured(stream, _) => Pin::new(stream).poll_flush(cx),
-            Transport::Memory(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.transport {
-            Transport::Socket(stream, _) => Pin::new(stream).poll_shutdown(cx),
-            Transport::Secured(stream, _) => Pin::new(stream).poll_shutdown(cx),
-            Transport::Memory(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio_stream::StreamExt as _;
+    use tonic::transport::server::Connected as _;
 
     use super::*;
+    use crate::net::ConnectionInfo;
 
     const LIMITS: HalfOpenLimits = HalfOpenLimits {
         connections: 8,
@@ -698,7 +566,7 @@ mod tests {
         let mut next = std::pin::pin!(listener.next());
         assert!(futures::poll!(&mut next).is_pending());
         assert_eq!(refused.read(&mut [0]).await.unwrap(), 0);
-        accepted.origin.cut.token().cancel();
+        accepted.connect_info().cut.token().cancel();
         assert!(accepted.read_u8().await.is_err());
     }
 

@@ -6,6 +6,7 @@
 //! [`reconciler`] follows the cluster's image and
 //! [`upkeep`] what happens by the clock.
 
+mod auth_comparison;
 mod balance;
 mod cleaner;
 mod controller_membership;

@@ -29,7 +29,8 @@ use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::transaction_upkeep::TransactionUpkeep;
 use super::{
-    Error, Node, controller_service, group_upkeep, note_removal, removal, strangers, upkeep,
+    Error, Node, auth_comparison, controller_service, group_upkeep, note_removal, removal,
+    strangers, upkeep,
 };
 use crate::api_error::REMOVED_BROKER;
 use crate::cluster::{ControllerClient, Coordination, Partitions, TransactionSteps, Watermarks};
@@ -329,6 +330,8 @@ impl Running {
         ));
         self.tasks
             .spawn(strangers::tell(self.peers.clone(), Arc::clone(health)));
+        self.tasks
+            .spawn(auth_comparison::run(self.peers.clone(), Arc::clone(health)));
         let room = Room {
             period: Duration::from_millis(u64::from(self.config.upkeep.disk_check_ms)),
             health: Arc::clone(health),
@@ -355,6 +358,7 @@ fn me(config: &Config, recovered: &Recovered) -> LocalBroker {
         run_id: rand::rng().random(),
         feature_level: LATEST_FEATURE_LEVEL,
         seeds: config.cluster.seeds.clone(),
+        client_auth: auth_comparison::summary(&config.auth),
         was_empty: identity.cluster.is_none()
             && recovered.logs.is_empty()
             && recovered.controller.newest.is_none(),

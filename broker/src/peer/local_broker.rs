@@ -21,6 +21,8 @@ pub(crate) struct LocalBroker {
     pub(crate) feature_level: u32,
     /// The seeds as configured.
     pub(crate) seeds: String,
+    /// How it authenticates clients; empty: it does not.
+    pub(crate) client_auth: String,
     /// Whether the data directory held nothing at the start: no cluster, no log.
     pub(crate) was_empty: bool,
 }
@@ -137,6 +139,7 @@ impl Identity {
             run_id: self.me.run_id,
             feature_level: self.me.feature_level,
             seeds: self.me.seeds.clone(),
+            client_auth: self.me.client_auth.clone(),
             is_empty: self.me.was_empty && cluster_id.is_none(),
             registration: self.registration.load().as_deref().cloned(),
             ..DescribeResponse::default()
@@ -170,6 +173,7 @@ mod tests {
             run_id: 9,
             feature_level: 1,
             seeds: "1@a:1,2@b:2".to_owned(),
+            client_auth: String::new(),
             was_empty: true,
         };
         Identity::new(me, None)

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_auth::Secret;
 use highwater_consensus::Clock;
 use highwater_proto::BrokerId;
 use highwater_storage::Identity;
@@ -15,6 +16,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tracing::{info, warn};
 
+use super::administrators::FirstAdmin;
 use super::builder::{BrokerBuilder, Ports};
 use super::connector::Connector;
 use super::listeners::{self, ClientListeners, Listeners};
@@ -27,9 +29,10 @@ use crate::controller;
 use crate::health::Readiness;
 use crate::http::{Pages, Sources};
 use crate::kafka;
+use crate::login::Authenticator;
 use crate::metrics::{Catalog, Metrics};
 use crate::net::schema::{Schema, client_descriptors};
-use crate::net::{Connections, GateLayer, Listener, ListenerName, Stalls};
+use crate::net::{Authentication, Connections, GateLayer, Listener, ListenerName, Stalls};
 use crate::node::{Error, Node};
 use crate::ops::GroupLags;
 use crate::tls::Tls;
@@ -107,11 +110,9 @@ impl Broker {
         let (connector, incoming) = Connector::new();
         let listeners = Listeners::open(&config, ports, incoming, &abort).await?;
         let addresses = listeners.addresses;
-        let mut catalog = Catalog::default();
-        let (schema, metrics) = methods(&mut catalog);
-        let audit = open_audit(&config, &clock, &metrics)?;
         let readiness = Readiness::default();
-        let pages = Arc::new(Pages::new(readiness.clone(), catalog));
+        let (schema, metrics, pages) = metrics_and_pages(&config, &readiness)?;
+        let audit = open_audit(&config, &clock, &metrics)?;
         let mut servers =
             begin_serving(listeners.http, listeners.tls.clone(), &pages, &stop, &abort);
         let describe = |identity: &Identity| entry(&config, identity, listeners.advertised);
@@ -133,12 +134,10 @@ impl Broker {
                 return Err(error);
             }
         };
-        if let Some(tls) = &listeners.tls {
-            node.health.watch_certificate(tls.clone());
-        }
         let opening = Opening {
             config: &config,
             node: &node,
+            first_admin: FirstAdmin::read(&config, &node.cluster.image())?,
             metrics,
             audit,
             schema,
@@ -264,12 +263,23 @@ impl Broker {
 }
 
 /// The methods of gRPC, and the metrics, in which Kafka's APIs are numbered behind them.
-fn methods(catalog: &mut Catalog) -> (Schema, Arc<Metrics>) {
+fn metrics_and_pages(
+    config: &Config,
+    readiness: &Readiness,
+) -> Result<(Schema, Arc<Metrics>, Arc<Pages>), Error> {
     let schema =
         Schema::parse(&client_descriptors()).expect("the compiled protos are a descriptor set");
     let mut names = schema.method_names().to_vec();
     names.extend(kafka::method_names());
-    (schema, Arc::new(Metrics::new(catalog, &names)))
+    let mut catalog = Catalog::default();
+    let metrics = Arc::new(Metrics::new(&mut catalog, &names));
+    let file = &config.server.http.token_file;
+    let token = (!file.as_os_str().is_empty()).then(|| Secret::read_private(file));
+    let token = token
+        .transpose()
+        .map_err(|error| Error::file("server.http.token_file", file, error))?;
+    let pages = Pages::new(readiness.clone(), catalog, token.as_ref());
+    Ok((schema, metrics, Arc::new(pages)))
 }
 
 fn open_audit(config: &Config, clock: &Clock, metrics: &Metrics) -> Result<Audit, Error> {
@@ -328,6 +338,7 @@ fn announce(config: &Config, address: &str, addresses: Addresses, kafka: Option<
 struct Opening<'a> {
     config: &'a Arc<Config>,
     node: &'a Node,
+    first_admin: Option<FirstAdmin>,
     metrics: Arc<Metrics>,
     audit: Audit,
     schema: Schema,
@@ -350,11 +361,15 @@ struct Open {
 impl Opening<'_> {
     async fn open(
         self,
-        listeners: ClientListeners,
+        mut listeners: ClientListeners,
         connections: Vec<(ListenerName, Connections)>,
         tls: Option<Tls>,
     ) -> Open {
         let (config, node) = (self.config, self.node);
+        if let Some(tls) = &tls {
+            node.health.watch_certificate(tls.clone());
+        }
+        listeners.prepare_logins(config, &self.metrics, self.abort);
         let budget = Budget::new(config.requests.memory_bytes);
         let stalls = Stalls::new();
         let partitions = Partitions::new(
@@ -371,13 +386,19 @@ impl Opening<'_> {
             clients: listeners.connected,
             metrics: &self.metrics,
             audit: self.audit.clone(),
-            clock: self.clock,
+            clock: self.clock.clone(),
             stop: self.stop,
         };
         let operations = services.operations();
         let routes = services.routes(&operations);
         let authorizer = Arc::clone(&operations.authorizer);
-        let confirming = operations.access.clone().confirm_rules(self.stop.clone());
+        let authenticator = Arc::clone(&operations.authenticator);
+        let watching = self.watch(&operations, &stalls);
+        if let Some(admin) = self.first_admin {
+            admin
+                .create(operations.access.clone(), self.stop.clone())
+                .await;
+        }
         let first_method = self.schema.method_names().len();
         let kafka = kafka::serve(listeners.kafka, operations, first_method, self.stop.clone());
         let kafka = tokio::spawn(unless_aborted(self.abort.clone(), kafka));
@@ -392,12 +413,6 @@ impl Opening<'_> {
             tls,
         };
         self.pages.complete(sources, lags);
-        let stall_timeout = Duration::from_millis(u64::from(config.server.stall_timeout_ms));
-        let watching = stalls.clone().run(stall_timeout, self.abort.clone());
-        let auditing = self.audit.run(self.abort.clone());
-        let watching = tokio::spawn(async move {
-            tokio::join!(watching, auditing, confirming);
-        });
         let gate = GateLayer::new(
             authorizer,
             self.schema,
@@ -409,7 +424,15 @@ impl Opening<'_> {
         );
         #[cfg(test)]
         let behind_the_gate = routes.clone();
-        let serving = serve_clients(config, listeners.grpc, gate, routes, self.stop, self.abort);
+        let serving = serve_clients(
+            config,
+            listeners.grpc,
+            authenticator,
+            gate,
+            routes,
+            self.stop,
+            self.abort,
+        );
         let (health, serving) = serving.await;
         Open {
             health,
@@ -418,11 +441,25 @@ impl Opening<'_> {
             routes: behind_the_gate,
         }
     }
+
+    /// Starts what runs beside the requests, until the last of them has ended.
+    fn watch(&self, operations: &kafka::Operations, stalls: &Stalls) -> JoinHandle<()> {
+        let stall_timeout = Duration::from_millis(self.config.server.stall_timeout_ms.into());
+        let stalls = stalls.clone().run(stall_timeout, self.abort.clone());
+        let audit = self.audit.clone().run(self.abort.clone());
+        let rules = operations.access.clone().confirm_rules(self.stop.clone());
+        let sessions = Arc::clone(&operations.authenticator).run(Arc::clone(&self.node.health));
+        let sessions = unless_aborted(self.abort.clone(), sessions);
+        tokio::spawn(async move {
+            tokio::join!(stalls, audit, rules, sessions);
+        })
+    }
 }
 
 async fn serve_clients(
     config: &Config,
     listeners: Vec<Listener>,
+    authenticator: Arc<Authenticator>,
     gate: GateLayer,
     routes: Routes,
     stop: &CancellationToken,
@@ -463,6 +500,10 @@ async fn serve_clients(
         .http2_keepalive_interval(millis(http2.keepalive_interval_ms))
         .http2_keepalive_timeout(millis(http2.keepalive_timeout_ms))
         .http2_max_header_list_size(hard_metadata_bytes)
+        .layer(tower::layer::layer_fn(move |gate| Authentication {
+            gate,
+            authenticator: Arc::clone(&authenticator),
+        }))
         .layer(gate)
         .serve_with_incoming_shutdown(
             routes,

@@ -56,6 +56,8 @@ pub(super) struct Ports {
     /// The listener for other brokers, where it was bound before.
     pub(super) bound_peer: Option<TcpListener>,
     pub(super) http: bool,
+    /// Whether the data directory is a real one, which can hold a socket.
+    pub(super) local: bool,
     /// The first listener for Kafka's clients, where it was bound before.
     pub(super) bound_kafka: Option<TcpListener>,
 }
@@ -238,6 +240,7 @@ impl BrokerBuilder {
             self.config.server.kafka.address = address.to_string();
         }
         self.config.validate()?;
+        self.ports.local = matches!(self.disk, Disk::Directory);
         let fs: Arc<dyn Fs> = match self.disk {
             Disk::Directory => {
                 let directory = &self.config.data_dir;

@@ -8,11 +8,13 @@ use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::administrators::local_listener;
 use super::broker::Addresses;
 use super::builder::Ports;
 use crate::clients::{Clients, Protocol};
 use crate::config::{CLIENT_LISTENER, Config, NamedListener};
 use crate::controller;
+use crate::metrics::Metrics;
 use crate::net::{Connections, HalfOpenLimits, Listener, ListenerName};
 use crate::node::Error;
 use crate::peer::PEER_LISTENER;
@@ -47,6 +49,27 @@ pub(super) struct ClientListeners {
     pub(super) kafka: Vec<Listener>,
     /// The connections of all of them.
     pub(super) connected: Clients,
+    can_have_socket: bool,
+}
+
+impl ClientListeners {
+    /// Adds what logins need. The caller must hold the lock of the data directory.
+    pub(super) fn prepare_logins(
+        &mut self,
+        config: &Config,
+        metrics: &Metrics,
+        abort: &CancellationToken,
+    ) {
+        if config.auth.requires_login() {
+            for listener in self.grpc.iter_mut().chain(&mut self.kafka) {
+                listener.require_login(&config.auth, &metrics.logins);
+            }
+        }
+        if config.auth.is_on() && self.can_have_socket {
+            self.grpc
+                .extend(local_listener(config, &self.connected, abort));
+        }
+    }
 }
 
 impl Listeners {
@@ -96,6 +119,7 @@ impl Listeners {
                 grpc: vec![client],
                 kafka: Vec::new(),
                 connected: connected.clone(),
+                can_have_socket: ports.local,
             },
             kafka_address: None,
             peer: addresses.peer.map(|_| peer),

@@ -1,6 +1,7 @@
 //! A broker as a whole: what it is started with, its ports, its start and its end; and what can be
 //! done while it is stopped.
 
+mod administrators;
 mod broker;
 mod builder;
 pub mod command_line;

@@ -16,6 +16,7 @@ use crate::cluster::{Partitions, ProducerIds};
 use crate::config::Config;
 use crate::grpc;
 use crate::kafka::Operations;
+use crate::login::{self, Authenticator};
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::ops::{self, Appender, Coordinators, Reader};
@@ -121,6 +122,16 @@ impl Services<'_> {
         }
     }
 
+    fn authenticator(&self) -> Authenticator {
+        Authenticator::new(login::Sources {
+            config: Arc::clone(self.config),
+            cluster: Arc::clone(&self.node.cluster),
+            clock: self.clock.clone(),
+            audit: self.audit.clone(),
+            metrics: self.metrics.logins.clone(),
+        })
+    }
+
     fn recovery(&self) -> ops::Recovery {
         ops::Recovery {
             config: Arc::clone(self.config),
@@ -135,6 +146,7 @@ impl Services<'_> {
         let access = self.access();
         let appender = Arc::new(self.appender());
         Operations {
+            authenticator: Arc::new(self.authenticator()),
             authorizer: Arc::clone(&access.authorizer),
             access,
             config: Arc::clone(self.config),
@@ -158,6 +170,7 @@ impl Services<'_> {
     pub(super) fn routes(&self, shared: &Operations) -> Routes {
         use v1::access_service_server::AccessServiceServer;
         use v1::admin_service_server::AdminServiceServer;
+        use v1::auth_service_server::AuthServiceServer;
         use v1::clock_service_server::ClockServiceServer;
         use v1::cluster_service_server::ClusterServiceServer;
         use v1::connections_service_server::ConnectionsServiceServer;
@@ -184,6 +197,11 @@ impl Services<'_> {
             metrics: Arc::clone(self.metrics),
         };
         let access = grpc::Access(shared.access.clone());
+        let auth = grpc::Auth {
+            authenticator: Arc::clone(&shared.authenticator),
+            authorizer: Arc::clone(&shared.authorizer),
+            stop: self.stop.clone(),
+        };
         let placement = grpc::Placement(shared.placement.clone());
         let recovery = grpc::Recovery(self.recovery());
         let slow_log = grpc::SlowLog(cluster.clone());
@@ -199,6 +217,7 @@ impl Services<'_> {
                 TransactionsServiceServer::new(transactions).max_decoding_message_size(ANY),
             )
             .add_service(AdminServiceServer::new(admin).max_decoding_message_size(ANY))
+            .add_service(AuthServiceServer::new(auth))
             .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY))
             .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))
             .add_service(SlowLogServiceServer::new(slow_log).max_decoding_message_size(ANY))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use highwater_proto::BrokerId;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
@@ -16,11 +16,12 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion
 use super::error::{Error, Problem};
 use super::names::{broker_name, dns_names};
 use super::validity;
-use crate::config::Config;
+use crate::config::{AuthMethod, Config};
 
 const CERTIFICATE: &str = "server.tls.certificate";
 const KEY: &str = "server.tls.key";
 const CLIENT_CA: &str = "server.tls.client_ca";
+const CLIENT_REVOKED: &str = "server.tls.client_revoked";
 const PEER_CA: &str = "server.tls.peer_ca";
 
 const HTTP_2: &[u8] = b"h2";
@@ -34,6 +35,9 @@ pub(super) struct Source {
     certificate: PathBuf,
     key: PathBuf,
     client_ca: Option<PathBuf>,
+    client_revoked: Option<PathBuf>,
+    /// Whether clients may connect without a certificate.
+    is_certificate_optional: bool,
     /// Present where other brokers come in with TLS.
     peer_ca: Option<PathBuf>,
     broker: BrokerId,
@@ -45,6 +49,7 @@ pub(super) struct Files {
     certificate: Vec<u8>,
     key: Vec<u8>,
     client_ca: Option<Vec<u8>>,
+    client_revoked: Option<Vec<u8>>,
     peer_ca: Option<Vec<u8>>,
 }
 
@@ -63,12 +68,17 @@ pub(super) struct Material {
 
 impl Source {
     pub(super) fn of(config: &Config) -> Self {
-        let tls = &config.server.tls;
+        let (tls, auth) = (&config.server.tls, &config.auth);
+        // Unless logins are enforced, the certificate is all that keeps strangers out.
+        let is_one_of_several =
+            auth.enforce && auth.has(AuthMethod::Certificate) && auth.methods().len() > 1;
         let named = |path: &PathBuf| (!path.as_os_str().is_empty()).then(|| path.clone());
         Self {
             certificate: tls.certificate.clone(),
             key: tls.key.clone(),
             client_ca: named(&tls.client_ca),
+            client_revoked: named(&tls.client_revoked),
+            is_certificate_optional: tls.optional || is_one_of_several,
             peer_ca: named(&tls.peer_ca).filter(|_| config.server.peer.tls),
             broker: BrokerId(config.broker_id),
         }
@@ -84,6 +94,7 @@ impl Source {
             certificate: read(CERTIFICATE, &self.certificate)?,
             key: read(KEY, &self.key)?,
             client_ca: optional(CLIENT_CA, &self.client_ca)?,
+            client_revoked: optional(CLIENT_REVOKED, &self.client_revoked)?,
             peer_ca: optional(PEER_CA, &self.peer_ca)?,
         })
     }
@@ -92,6 +103,7 @@ impl Source {
         let path = match key {
             KEY => Some(&self.key),
             CLIENT_CA => self.client_ca.as_ref(),
+            CLIENT_REVOKED => self.client_revoked.as_ref(),
             PEER_CA => self.peer_ca.as_ref(),
             _ => Some(&self.certificate),
         };
@@ -112,7 +124,7 @@ impl Material {
     /// Makes connections possible with what stands in the files.
     pub(super) fn of(files: Files, source: &Source) -> Result<Self, Error> {
         let wrong = |key| move |problem| source.wrong(key, problem);
-        let chain = certificates(&files.certificate).map_err(wrong(CERTIFICATE))?;
+        let chain = all_of(&files.certificate, "certificate").map_err(wrong(CERTIFICATE))?;
         let key = PrivateKeyDer::from_pem_slice(&files.key)
             .map_err(|error| match error {
                 rustls::pki_types::pem::Error::NoItemsFound => Problem::Missing("private key"),
@@ -137,14 +149,24 @@ impl Material {
             config.map(Arc::new).map_err(wrong(CERTIFICATE))
         };
         let nobody: Verifier = Arc::new(NoClientAuth);
-        let of_clients = clients.map_or(Ok(Arc::clone(&nobody)), verifier);
+        let of_clients = clients.map_or(Ok(Arc::clone(&nobody)), |authority| {
+            verifier(
+                authority,
+                files.client_revoked.as_deref(),
+                source.is_certificate_optional,
+            )
+        });
         let of_peers = if peers.is_empty() {
             Ok(Arc::clone(&nobody))
         } else {
-            verifier(peers.clone())
+            verifier(peers.clone(), None, false)
         };
         Ok(Self {
-            clients: server(WITH_OTHERS, of_clients.map_err(wrong(CLIENT_CA))?, HTTP_2)?,
+            clients: server(
+                WITH_OTHERS,
+                of_clients.map_err(wrong(CLIENT_REVOKED))?,
+                HTTP_2,
+            )?,
             peers: server(BETWEEN_BROKERS, of_peers.map_err(wrong(PEER_CA))?, HTTP_2)?,
             probes: server(WITH_OTHERS, nobody, HTTP_1)?,
             dial: Arc::new(identity.client(peers).map_err(wrong(CERTIFICATE))?),
@@ -231,12 +253,12 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The certificates of a file; at least one.
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Problem> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+/// The items of one kind in a file; at least one.
+fn all_of<T: PemObject>(pem: &[u8], kind: &'static str) -> Result<Vec<T>, Problem> {
+    let found: Result<Vec<_>, _> = T::pem_slice_iter(pem).collect();
     let found = found.map_err(Problem::Pem)?;
     if found.is_empty() {
-        return Err(Problem::Missing("certificate"));
+        return Err(Problem::Missing(kind));
     }
     Ok(found)
 }
@@ -244,18 +266,30 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Problem> {
 /// The authorities of a file.
 fn authority(pem: &[u8]) -> Result<RootCertStore, Problem> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(pem)? {
+    for certificate in all_of(pem, "certificate")? {
         roots.add(certificate).map_err(unusable)?;
     }
     Ok(roots)
 }
 
-/// Takes those who show a certificate of the authority.
-fn verifier(authority: RootCertStore) -> Result<Verifier, Problem> {
-    let built =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(authority), provider()).build();
-    match built {
-        Ok(verifier) => Ok(verifier),
-        Err(error) => Err(Problem::Unusable(error.to_string())),
+/// Takes those who show a certificate of the authority that is not revoked, and with `is_optional`
+/// those who show none.
+fn verifier(
+    authority: RootCertStore,
+    revoked: Option<&[u8]>,
+    is_optional: bool,
+) -> Result<Verifier, Problem> {
+    let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(authority), provider());
+    if let Some(pem) = revoked {
+        // Not every authority needs to have a list.
+        builder = builder
+            .with_crls(all_of(pem, "revocation list")?)
+            .allow_unknown_revocation_status();
     }
+    if is_optional {
+        builder = builder.allow_unauthenticated();
+    }
+    builder
+        .build()
+        .map_err(|error| Problem::Unusable(error.to_string()))
 }

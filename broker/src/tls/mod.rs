@@ -33,6 +33,7 @@ pub(crate) use dial::Dial;
 pub use error::{Age, Error, Problem, Usage};
 pub use names::broker_name;
 pub(crate) use names::brokers_named;
+pub(crate) use validity::end_of;
 
 use dial::Directory;
 use material::{Files, Material, Source};
@@ -45,6 +46,7 @@ pub(crate) struct Tls {
     directory: Arc<Directory>,
     reload_interval: Duration,
     handshake_timeout: Duration,
+    is_optional: bool,
 }
 
 impl fmt::Debug for Tls {
@@ -92,6 +94,7 @@ impl Tls {
             directory: Arc::default(),
             reload_interval: millis(server.tls.reload_interval_ms),
             handshake_timeout: millis(server.tls.handshake_timeout_ms),
+            is_optional: server.tls.optional,
         }))
     }
 
@@ -202,6 +205,11 @@ impl Acceptor {
             Side::Peers => &material.peers,
             Side::Probes => &material.probes,
         })
+    }
+
+    /// Whether connections without TLS are accepted too.
+    pub(crate) fn is_optional(&self) -> bool {
+        self.tls.is_optional && matches!(self.side, Side::Clients | Side::Kafka)
     }
 
     pub(crate) fn side(&self) -> Side {

@@ -47,7 +47,7 @@ pub(super) fn check_for_clients(
 }
 
 /// The last second in which a certificate is valid; `None` where it cannot be read.
-pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
+pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
     // The verifier looks at the time first, and says when a certificate ended that is past its end.
     let chain = std::slice::from_ref(certificate);
     match verify(chain, &[], END_OF_TIME, Usage::Server) {

@@ -11,4 +11,5 @@ mod metadata;
 mod produce;
 mod records;
 mod replicas;
+mod sasl;
 mod transactions;

@@ -16,3 +16,4 @@ pub(crate) mod profile;
 pub(crate) mod tls;
 pub(crate) mod top;
 pub(crate) mod topic;
+pub(crate) mod whoami;

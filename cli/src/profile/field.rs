@@ -21,6 +21,16 @@ pub(crate) enum Field {
     TlsCertificate,
     /// PEM file with its key.
     TlsKey,
+    /// The user to log in as.
+    User,
+    /// File with that user's password.
+    PasswordFile,
+    /// How to prove the password.
+    Mechanism,
+    /// File with a token to log in with.
+    TokenFile,
+    /// Shell command that prints a token.
+    TokenCommand,
 }
 
 /// Reads `KEY=VALUE`.
@@ -46,6 +56,11 @@ impl Field {
             Self::TlsCa => "tls_ca",
             Self::TlsCertificate => "tls_certificate",
             Self::TlsKey => "tls_key",
+            Self::User => "user",
+            Self::PasswordFile => "password_file",
+            Self::Mechanism => "mechanism",
+            Self::TokenFile => "token_file",
+            Self::TokenCommand => "token_command",
         }
     }
 }
@@ -56,6 +71,7 @@ impl Profile {
     /// # Errors
     /// What is wrong with it.
     pub(crate) fn set(&mut self, key: Field, value: &str) -> Result<(), String> {
+        let text = || (!value.is_empty()).then(|| value.to_owned());
         let file = || (!value.is_empty()).then(|| PathBuf::from(value));
         match key {
             Field::Brokers => self.brokers = broker_address::parse_list(value)?,
@@ -67,6 +83,11 @@ impl Profile {
             Field::TlsCa => self.tls_ca = file(),
             Field::TlsCertificate => self.tls_certificate = file(),
             Field::TlsKey => self.tls_key = file(),
+            Field::User => self.login.user = text(),
+            Field::PasswordFile => self.login.password_file = file(),
+            Field::Mechanism => self.login.mechanism = text(),
+            Field::TokenFile => self.login.token_file = file(),
+            Field::TokenCommand => self.login.token_command = text(),
         }
         Ok(())
     }
@@ -83,6 +104,11 @@ impl Profile {
             Field::TlsCa => file(&self.tls_ca),
             Field::TlsCertificate => file(&self.tls_certificate),
             Field::TlsKey => file(&self.tls_key),
+            Field::User => self.login.user.clone().unwrap_or_default(),
+            Field::PasswordFile => file(&self.login.password_file),
+            Field::Mechanism => self.login.mechanism.clone().unwrap_or_default(),
+            Field::TokenFile => file(&self.login.token_file),
+            Field::TokenCommand => self.login.token_command.clone().unwrap_or_default(),
         }
     }
 

@@ -10,12 +10,14 @@ pub(crate) mod file;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use highwater_client::{Client, ClientBuilder};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::field::{Field, parse_setting};
 
 use crate::arguments::DEFAULT_BROKERS;
 use crate::failure::Failure;
+use crate::login_options::LoginOptions;
 use crate::near_names::near_names;
 use crate::tls_options::TlsOptions;
 
@@ -48,6 +50,8 @@ pub(crate) struct Profile {
     pub(crate) tls_certificate: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tls_key: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "LoginOptions::is_empty")]
+    pub(crate) login: LoginOptions,
 }
 
 /// What the command line and the environment say.
@@ -69,6 +73,7 @@ pub(crate) struct Said {
     /// Addresses of brokers; none: not said.
     pub(crate) brokers: Vec<String>,
     pub(crate) tls: TlsOptions,
+    pub(crate) login: LoginOptions,
 }
 
 /// How brokers are reached.
@@ -77,12 +82,27 @@ pub(crate) struct Connection {
     /// Addresses of brokers.
     pub(crate) brokers: Vec<String>,
     pub(crate) tls: TlsOptions,
+    pub(crate) login: LoginOptions,
     /// The profile that filled in what was not said.
     pub(crate) profile: Option<String>,
     /// Whether the brokers are those of that profile.
     pub(crate) is_profile_asked: bool,
     /// What the user may not expect: variables that come before the profile.
     pub(crate) note: Option<String>,
+}
+
+impl Connection {
+    /// A client with its TLS and its credentials, still to be connected.
+    pub(crate) fn client(&self) -> Result<ClientBuilder, Failure> {
+        let mut client = Client::builder();
+        if let Some(tls) = self.tls.read()? {
+            client = client.tls(tls);
+        }
+        if let Some(credentials) = self.login.read()? {
+            client = client.credentials(credentials);
+        }
+        Ok(client)
+    }
 }
 
 impl Given {
@@ -112,7 +132,12 @@ impl Given {
             Some((name, profile)) => {
                 note = self.overridden(name, profile);
                 said.fill_from(&self.environment);
-                said.fill_from(&Said::from(profile));
+                let mut of_profile = Said::from(profile);
+                // Its password or token must not go to another cluster by accident.
+                if !said.brokers.iter().all(|one| profile.brokers.contains(one)) {
+                    of_profile.login = LoginOptions::default();
+                }
+                said.fill_from(&of_profile);
             }
             None => said.fill_from(&self.environment),
         }
@@ -124,6 +149,7 @@ impl Given {
             is_profile_asked: profile.as_ref().is_some_and(is_asked),
             brokers: said.brokers,
             tls: said.tls,
+            login: said.login,
             profile: profile.map(|(name, _)| name),
             note,
         })
@@ -164,7 +190,10 @@ impl Given {
             ),
         ];
         let set = set.iter().filter(|(_, is_set)| *is_set);
-        let names: Vec<&str> = set.map(|(name, _)| *name).collect();
+        let login = variables.login.identity_variable().filter(|_| {
+            typed.login.is_empty() && !profile.login.is_empty() && variables.login != profile.login
+        });
+        let names: Vec<&str> = set.map(|(name, _)| *name).chain(login).collect();
         let (is, comes, it) = match names.len() {
             0 => return None,
             1 => ("is", "comes", "it"),
@@ -182,6 +211,7 @@ impl From<&Profile> for Said {
     fn from(profile: &Profile) -> Self {
         Self {
             brokers: profile.brokers.clone(),
+            login: profile.login.clone(),
             tls: TlsOptions {
                 tls: profile.tls,
                 tls_ca: profile.tls_ca.clone(),
@@ -198,6 +228,7 @@ impl Said {
         if self.brokers.is_empty() {
             self.brokers.clone_from(&other.brokers);
         }
+        self.login.fill_from(&other.login);
         if !self.tls.says_whom_to_trust() {
             self.tls.tls = other.tls.tls;
             self.tls.tls_ca.clone_from(&other.tls.tls_ca);
@@ -272,6 +303,7 @@ mod tests {
 
     fn said(brokers: &[&str], ca: Option<&str>) -> Said {
         Said {
+            login: LoginOptions::default(),
             brokers: brokers.iter().map(|&broker| broker.to_owned()).collect(),
             tls: TlsOptions {
                 tls_ca: ca.map(PathBuf::from),

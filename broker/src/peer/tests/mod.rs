@@ -154,6 +154,7 @@ impl TestBroker {
                 run_id: spec.run_id,
                 feature_level: 1,
                 seeds: String::new(),
+                client_auth: String::new(),
                 was_empty: false,
             },
             cluster_id: spec.cluster_id,

@@ -1,4 +1,4 @@
-//! `highwater cluster`: info, health, brokers, clients, slowlog, move, moves, cancel,
+//! `highwater cluster`: init, info, health, brokers, clients, slowlog, move, moves, cancel,
 //! transfer-leader, decommission, replace, recover, trust-clock.
 
 mod brokers;
@@ -7,6 +7,7 @@ mod clients;
 mod decommission;
 mod health;
 mod info;
+mod init;
 pub(crate) mod moves;
 mod recover;
 mod replace;
@@ -24,6 +25,8 @@ use survey::Cluster;
 /// The commands about the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Write certificates, passwords and configuration for a new cluster with TLS and logins
+    Init(init::Options),
     /// Show what the cluster is and holds
     Info,
     /// Show what needs attention; the exit status is 1 when something does not work
@@ -56,6 +59,7 @@ pub(crate) enum Command {
 /// Runs a command about the cluster.
 pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
+        Command::Init(options) => init::run(&options, context),
         Command::Info => info::run(context).await,
         Command::Health => health::run(context).await,
         Command::Brokers => brokers::run(context).await,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::broker_address;
 use crate::failure::Failure;
+use crate::login_options::LoginOptions;
 use crate::profile::Profile;
 use crate::tls_options::TlsOptions;
 
@@ -24,6 +25,7 @@ pub(super) fn checked(profile: Profile, what: &str) -> Result<Profile, Failure> 
     };
     // Files that cannot be used now will not be better later.
     tls.read()?;
+    profile.login.check()?;
     let absolute = |path: Option<PathBuf>| {
         let path = path.map(std::path::absolute).transpose();
         path.map_err(|error| Failure::new(what, error))
@@ -34,5 +36,10 @@ pub(super) fn checked(profile: Profile, what: &str) -> Result<Profile, Failure> 
         tls_ca: absolute(tls.tls_ca)?,
         tls_certificate: absolute(tls.tls_certificate)?,
         tls_key: absolute(tls.tls_key)?,
+        login: LoginOptions {
+            password_file: absolute(profile.login.password_file)?,
+            token_file: absolute(profile.login.token_file)?,
+            ..profile.login
+        },
     })
 }

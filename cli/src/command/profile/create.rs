@@ -11,7 +11,7 @@ use crate::profile::{Given, Profile, Said, file, parse_name};
 /// Options of `highwater profile create`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What is kept is what --brokers, --tls, --tls-ca, --tls-certificate and --tls-key say, or the \
+What is kept is what --brokers and the options for TLS and logins say, or the \
         environment:
   highwater profile create prod --brokers broker-1:7410,broker-2:7410 --tls-ca ca.pem")]
 pub(crate) struct Options {
@@ -37,13 +37,18 @@ pub(super) fn run(
             )),
         );
     }
-    let Said { brokers, tls } = given.said();
+    let Said {
+        brokers,
+        tls,
+        login,
+    } = given.said();
     let profile = Profile {
         brokers,
         tls: tls.tls,
         tls_ca: tls.tls_ca,
         tls_certificate: tls.tls_certificate,
         tls_key: tls.tls_key,
+        login,
     };
     let profile = checked(profile, &what)?;
     let shown = Shown::new(&name, &profile, Some(&name));

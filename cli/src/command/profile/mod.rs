@@ -21,6 +21,7 @@ use serde::Serialize;
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
+use crate::login_options::LoginOptions;
 use crate::profile::{Given, Profile, Profiles, file};
 
 /// The commands about profiles.
@@ -114,6 +115,8 @@ struct Shown {
     tls_ca: Option<String>,
     tls_certificate: Option<String>,
     tls_key: Option<String>,
+    #[serde(skip_serializing_if = "LoginOptions::is_empty")]
+    login: LoginOptions,
 }
 
 impl Shown {
@@ -130,6 +133,7 @@ impl Shown {
             tls_ca: text(&profile.tls_ca),
             tls_certificate: text(&profile.tls_certificate),
             tls_key: text(&profile.tls_key),
+            login: profile.login.clone(),
         }
     }
 }

@@ -15,7 +15,8 @@ const WHAT: &str = "cannot change the profile";
 /// Options of `highwater profile set`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-KEY is brokers, tls, tls_ca, tls_certificate or tls_key. That of a file is unset by an empty VALUE:
+KEY is brokers, tls, tls_ca, tls_certificate, tls_key, user, password_file, mechanism, token_file
+or token_command. An empty VALUE unsets it:
   highwater profile set brokers=broker-1:7410,broker-2:7410
   highwater profile set tls_certificate=me.pem tls_key=me.key --profile prod
   highwater profile set tls_ca= tls=false")]

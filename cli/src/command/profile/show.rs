@@ -1,5 +1,7 @@
 //! `highwater profile show`
 
+use std::path::PathBuf;
+
 use clap::Args;
 use highwater_terminal::Summary;
 
@@ -48,13 +50,19 @@ fn text(shown: &Shown) -> String {
         .line("CURRENT", yes(shown.current))
         .line("BROKERS", shown.brokers.join(","))
         .line("TLS", yes(shown.tls));
-    for (name, path) in [
+    let file = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+    for (name, value) in [
         ("TLS CA", &shown.tls_ca),
         ("TLS CERTIFICATE", &shown.tls_certificate),
         ("TLS KEY", &shown.tls_key),
+        ("USER", &shown.login.user),
+        ("PASSWORD FILE", &file(&shown.login.password_file)),
+        ("MECHANISM", &shown.login.mechanism),
+        ("TOKEN FILE", &file(&shown.login.token_file)),
+        ("TOKEN COMMAND", &shown.login.token_command),
     ] {
-        if let Some(path) = path {
-            summary.line(name, path);
+        if let Some(value) = value {
+            summary.line(name, value);
         }
     }
     summary.to_string()

@@ -1,34 +1,18 @@
 //! `highwater tls dev-ca`
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
-use highwater_broker::tls::broker_name;
-use highwater_proto::BrokerId;
 use highwater_terminal::Table;
-use jiff::{Span, Timestamp};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, date_time_ymd,
-};
 use serde::Serialize;
 
+use crate::certificates::{Authority, CANNOT_MAKE, Content, PRIVATE, PUBLIC, Subjects, write_all};
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
-const CANNOT_MAKE: &str = "cannot make certificates";
-/// Hosts by which each broker can be reached on the machine that it runs on.
-const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// Name of the files of a client.
 const CLIENT: &str = "client";
-/// Who may read a key, and a certificate.
-const PRIVATE: u32 = 0o600;
-const PUBLIC: u32 = 0o644;
 
 /// Options of `highwater tls dev-ca`.
 #[derive(Debug, Args)]
@@ -44,41 +28,8 @@ pub(crate) struct Options {
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
 
-    /// Brokers by their numbers, with a host that clients are told; a number may come again with
-    /// another host
-    #[arg(
-        long,
-        value_name = "N@HOST,..",
-        default_value = "1@localhost",
-        value_delimiter = ',',
-        value_parser = parse
-    )]
-    broker: Vec<(u32, String)>,
-
-    /// Days until the certificates expire
-    #[arg(
-        long,
-        value_name = "DAYS",
-        default_value_t = 365,
-        value_parser = clap::value_parser!(u16).range(1..=3650)
-    )]
-    days: u16,
-}
-
-fn parse(text: &str) -> Result<(u32, String), String> {
-    const FORM: &str = "use N@HOST, such as 1@broker-1.example.com";
-    let (broker, host) = text.split_once('@').ok_or(FORM)?;
-    let broker = broker.parse().ok().filter(|broker| *broker != 0);
-    let broker = broker.ok_or("brokers have numbers from 1")?;
-    if host.is_empty() || host.contains(['/', '@', ' ']) {
-        return Err(FORM.into());
-    }
-    if host.contains(':') && host.parse::<std::net::Ipv6Addr>().is_err() {
-        return Err(format!(
-            "leave out the port of {host}: certificates hold for hosts"
-        ));
-    }
-    Ok((broker, host.to_owned()))
+    #[command(flatten)]
+    subjects: Subjects,
 }
 
 /// What was made, as JSON.
@@ -99,38 +50,28 @@ struct Files {
     names: Vec<String>,
 }
 
-/// A file to be written.
-struct Content {
-    path: PathBuf,
-    mode: u32,
-    text: String,
-}
-
 /// Makes everything, then writes it.
 pub(crate) fn run(options: &Options, context: &CommandContext) -> Result<(), Failure> {
     let made = |error| Failure::new(CANNOT_MAKE, error);
     let mut contents = Vec::new();
     let made = make(options, &mut contents).map_err(made)?;
-    write_all(&options.directory, &contents)?;
+    write_all(&contents)?;
     context.answer(|| text(&made), || &made)
 }
 
 fn make(options: &Options, contents: &mut Vec<Content>) -> Result<Made, rcgen::Error> {
     let directory = &options.directory;
-    let authority = Authority::new(options.days)?;
+    let authority = Authority::new(&options.subjects)?;
     let ca = directory.join("ca.pem");
-    contents.push(Content::new(ca.clone(), PUBLIC, authority.issuer.pem()));
-    let key = authority.issuer.key().serialize_pem();
+    contents.push(Content::new(ca.clone(), PUBLIC, authority.certificate()));
+    let key = authority.key();
     contents.push(Content::new(directory.join("ca.key"), PRIVATE, key));
 
-    let mut hosts: BTreeMap<u32, Vec<String>> = BTreeMap::new();
-    for (broker, host) in &options.broker {
-        hosts.entry(*broker).or_default().push(host.clone());
-    }
-    let mut issue = |broker: Option<u32>, name: String, names: Vec<String>| {
+    let mut issue = |broker: Option<u32>, names: Vec<String>| {
+        let name = &names[0];
         let certificate = directory.join(format!("{name}.pem"));
         let key = directory.join(format!("{name}.key"));
-        let (certificate_text, key_text) = authority.issue(&name, &names)?;
+        let (certificate_text, key_text) = authority.issue(&names)?;
         contents.push(Content::new(certificate.clone(), PUBLIC, certificate_text));
         contents.push(Content::new(key.clone(), PRIVATE, key_text));
         Ok::<_, rcgen::Error>(Files {
@@ -140,105 +81,15 @@ fn make(options: &Options, contents: &mut Vec<Content>) -> Result<Made, rcgen::E
             names,
         })
     };
-    let client = issue(None, CLIENT.to_owned(), vec![CLIENT.to_owned()])?;
-    let brokers = hosts.into_iter().map(|(broker, hosts)| {
-        let name = broker_name(BrokerId(broker));
-        let mut names = vec![name.clone()];
-        let local = LOCAL_HOSTS.map(str::to_owned);
-        for host in hosts.into_iter().chain(local) {
-            if !names.contains(&host) {
-                names.push(host);
-            }
-        }
-        issue(Some(broker), name, names)
-    });
+    let client = issue(None, vec![CLIENT.to_owned()])?;
+    let brokers = options.subjects.hosts().into_keys();
+    let brokers = brokers.map(|broker| issue(Some(broker), options.subjects.names(broker)));
     let brokers = brokers.collect::<Result<_, _>>()?;
     Ok(Made {
         ca,
         client,
         brokers,
     })
-}
-
-/// An authority that signs for as long as this process runs.
-struct Authority {
-    issuer: CertifiedIssuer<'static, KeyPair>,
-    days: u16,
-}
-
-impl Authority {
-    fn new(days: u16) -> Result<Self, rcgen::Error> {
-        let mut params = CertificateParams::new(Vec::new())?;
-        // Two authorities of one name would be taken for one with a bad signature.
-        let name = format!("Highwater development {}", uuid::Uuid::new_v4());
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        limit(&mut params, days);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
-        Ok(Self { issuer, days })
-    }
-
-    /// Certificate and key, for servers and clients alike: brokers are both.
-    fn issue(&self, name: &str, names: &[String]) -> Result<(String, String), rcgen::Error> {
-        let mut params = CertificateParams::new(names.to_vec())?;
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        params.use_authority_key_identifier_extension = true;
-        limit(&mut params, self.days);
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &self.issuer)?;
-        Ok((certificate.pem(), key.serialize_pem()))
-    }
-}
-
-/// Valid from yesterday, since clocks differ, for so many days from today.
-fn limit(params: &mut CertificateParams, days: u16) {
-    let day = |days: i64| {
-        let today = jiff::Zoned::new(Timestamp::now(), jiff::tz::TimeZone::UTC).date();
-        let day = today.saturating_add(Span::new().days(days));
-        let month = day.month().unsigned_abs();
-        date_time_ymd(day.year().into(), month, day.day().unsigned_abs())
-    };
-    params.not_before = day(-1);
-    params.not_after = day(i64::from(days));
-}
-
-impl Content {
-    fn new(path: PathBuf, mode: u32, text: String) -> Self {
-        Self { path, mode, text }
-    }
-
-    fn write(&self) -> io::Result<()> {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(self.mode)
-            .open(&self.path)?;
-        file.write_all(self.text.as_bytes())
-    }
-}
-
-/// Writes all files, or none where one is there already.
-fn write_all(directory: &Path, contents: &[Content]) -> Result<(), Failure> {
-    let failed = |path: &Path, error: &dyn std::fmt::Display| {
-        Failure::new(CANNOT_MAKE, format!("{}: {error}", path.display()))
-    };
-    if let Some(there) = contents.iter().find(|content| content.path.exists()) {
-        return Err(failed(&there.path, &"it is there already")
-            .remedy("choose another directory, or remove the files of this one first"));
-    }
-    std::fs::create_dir_all(directory).map_err(|error| failed(directory, &error))?;
-    for content in contents {
-        content
-            .write()
-            .map_err(|error| failed(&content.path, &error))?;
-    }
-    Ok(())
 }
 
 /// The files, and how they are used.
@@ -272,18 +123,22 @@ fn text(made: &Made) -> String {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
+    use std::path::Path;
 
     use super::*;
     use crate::arguments::Format;
+    use crate::certificates::parse;
 
     fn options(directory: &Path, brokers: &[&str]) -> Options {
         Options {
             directory: directory.to_owned(),
-            broker: brokers
-                .iter()
-                .map(|broker| parse(broker).unwrap())
-                .collect(),
-            days: 1,
+            subjects: Subjects {
+                broker: brokers
+                    .iter()
+                    .map(|broker| parse(broker).unwrap())
+                    .collect(),
+                days: 1,
+            },
         }
     }
 

@@ -8,10 +8,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
 
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(crate) struct Authority(pub(crate) CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -19,12 +19,16 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, key).expect("it signs itself"))
     }
 
-    fn trusted(&self) -> Tls {
+    pub(crate) fn trusted(&self) -> Tls {
         Tls::new().ca_pem(self.0.pem())
     }
 
     /// Certificate and key for a host.
-    fn issue(&self, host: &str, change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
+    pub(crate) fn issue(
+        &self,
+        host: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> (String, String) {
         let mut params = CertificateParams::new(vec![host.to_owned()]).expect("a host");
         change(&mut params);
         let key = KeyPair::generate().expect("random bytes");
@@ -33,14 +37,14 @@ impl Authority {
     }
 }
 
-fn write(directory: &Path, name: &str, text: &str) -> PathBuf {
+pub(crate) fn write(directory: &Path, name: &str, text: &str) -> PathBuf {
     let path = directory.join(name);
     std::fs::write(&path, text).expect("it is written");
     path
 }
 
 /// A broker that shows this certificate.
-fn showing(directory: &Path, (certificate, key): (String, String)) -> BrokerBuilder {
+pub(crate) fn showing(directory: &Path, (certificate, key): (String, String)) -> BrokerBuilder {
     let certificate = write(directory, "broker.pem", &certificate);
     let key = write(directory, "broker.key", &key);
     Broker::builder().in_memory().configure(move |config| {
@@ -50,7 +54,7 @@ fn showing(directory: &Path, (certificate, key): (String, String)) -> BrokerBuil
     })
 }
 
-async fn problem(broker: &Broker, tls: Option<Tls>) -> TlsProblem {
+pub(crate) async fn problem(broker: &Broker, tls: Option<Tls>) -> TlsProblem {
     let client = Client::builder();
     let client = match tls {
         Some(tls) => client.tls(tls),
@@ -66,7 +70,7 @@ async fn problem(broker: &Broker, tls: Option<Tls>) -> TlsProblem {
     }
 }
 
-async fn round_trip(client: &Client) -> Result<(), Error> {
+pub(crate) async fn round_trip(client: &Client) -> Result<(), Error> {
     client.admin().create_topic(NewTopic::new("t")).await?;
     let producer = client.producer().build()?;
     producer.send(Record::to("t").value("v")).await?.await?;

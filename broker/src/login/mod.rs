@@ -1,0 +1,38 @@
+//! Authentication: from a credential to a session, for both protocols.
+//!
+//! A credential is a SASL exchange, an `authorization` header, or the connection itself: its
+//! certificate, or the fact that it is local. A client that presents one of the first two is judged
+//! by it alone, so a certificate never makes up for a wrong password.
+
+mod authenticator;
+mod exchange;
+mod failures;
+mod header;
+mod key_source;
+mod origin;
+mod passwords;
+mod sessions;
+mod tokens;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::budget::Budget;
+
+pub(crate) use authenticator::{Authenticator, Sources};
+pub(crate) use exchange::{Exchange, Step};
+pub(crate) use header::SessionToken;
+pub(crate) use origin::Origin;
+pub(crate) use sessions::{Session, session_expired};
+
+/// The largest message that a client without a login may send.
+pub(crate) const MAX_MESSAGE_BYTES: u32 = 32 << 10;
+
+/// The memory for one request of such a client. It is apart from the broker's budget, which
+/// strangers must not be able to use up.
+pub(crate) fn separate_budget() -> Budget {
+    Budget::new(64 * u64::from(MAX_MESSAGE_BYTES))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

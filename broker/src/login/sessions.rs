@@ -1,0 +1,128 @@
+//! Sessions: a login lasts until it expires, or until its user is blocked or deleted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use highwater_access::{Login, Method, Policy, Principal};
+use highwater_auth::scram::Verifier;
+use highwater_proto::{ApiError, Reason};
+use prometheus::IntGauge;
+use tokio_util::sync::CancellationToken;
+
+use super::failures::Failure;
+use super::origin::Origin;
+
+const NEVER_MS: i64 = i64::MAX;
+
+/// What an accepted credential proves.
+#[derive(Debug)]
+pub(super) struct Identity {
+    pub(super) principal: Principal,
+    pub(super) groups: Vec<Principal>,
+    /// In milliseconds since the Unix epoch.
+    pub(super) expiry_ms: i64,
+    /// The verifier that the password fitted.
+    pub(super) verifier: Option<Verifier>,
+}
+
+impl Identity {
+    /// A user without groups, for an unlimited time.
+    pub(super) fn user(name: &str) -> Result<Self, Failure> {
+        Ok(Self {
+            principal: Principal::user(name)
+                .map_err(|error| Failure::new("invalid_name", error))?,
+            groups: Vec::new(),
+            expiry_ms: NEVER_MS,
+            verifier: None,
+        })
+    }
+}
+
+/// A client that is logged in. Its connection and its calls share it.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) login: Arc<Login>,
+    pub(super) verifier: Option<Verifier>,
+    expiry_ms: AtomicI64,
+    ended: CancellationToken,
+    close_connection: CancellationToken,
+    open_sessions: IntGauge,
+}
+
+impl Session {
+    pub(super) fn new(identity: Identity, method: Method, origin: &Origin, open: IntGauge) -> Self {
+        open.inc();
+        Self {
+            login: Arc::new(Login {
+                principal: identity.principal,
+                groups: identity.groups,
+                address: origin.address,
+                method,
+                is_admin: method == Method::Local,
+            }),
+            verifier: identity.verifier,
+            expiry_ms: AtomicI64::new(identity.expiry_ms),
+            ended: CancellationToken::new(),
+            close_connection: origin.close.clone(),
+            open_sessions: open,
+        }
+    }
+
+    /// Cancelled when the session ends. Its calls must end with it.
+    pub(crate) fn ended(&self) -> &CancellationToken {
+        &self.ended
+    }
+
+    /// The time that is left, as both protocols state it: 0 stands for no limit.
+    pub(super) fn lifetime_ms(&self, now_ms: i64) -> i64 {
+        match self.expiry_ms.load(Ordering::Relaxed) {
+            NEVER_MS => 0,
+            expiry_ms => expiry_ms.saturating_sub(now_ms).max(1),
+        }
+    }
+
+    /// Takes over the expiry of `newer` if both have the same rights, and ends otherwise. Returns
+    /// whether this session goes on.
+    pub(super) fn extend_by(&self, newer: &Self) -> bool {
+        if self.login == newer.login {
+            self.expiry_ms
+                .store(newer.expiry_ms.load(Ordering::Relaxed), Ordering::Relaxed);
+        } else {
+            self.ended.cancel();
+        }
+        !self.ended.is_cancelled()
+    }
+
+    /// Ends the session if that is due. Returns whether it goes on.
+    pub(super) fn check(&self, policy: &Policy, now_ms: i64) -> bool {
+        if self.login.method == Method::Local {
+            return true;
+        }
+        let is_expired = now_ms >= self.expiry_ms.load(Ordering::Relaxed);
+        let lost_user = match policy.user(self.login.principal.name()) {
+            Some(user) => user.is_blocked,
+            // Certificates and tokens need no stored user.
+            None => self.verifier.is_some(),
+        };
+        if lost_user || is_expired {
+            self.ended.cancel();
+        }
+        // A certificate can be shown again only on a new connection.
+        if lost_user || (is_expired && self.login.method == Method::Certificate) {
+            self.close_connection.cancel();
+        }
+        !self.ended.is_cancelled()
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.open_sessions.dec();
+    }
+}
+
+/// What the calls of a session get after its end.
+pub(crate) fn session_expired() -> ApiError {
+    let message = "the login has expired or was ended: log in again, then repeat the call";
+    ApiError::new(Reason::SessionExpired, message)
+}

@@ -1,0 +1,88 @@
+# Three brokers with TLS on every port, and logins. The first start makes certificates and passwords.
+#
+#   docker compose -f docker-compose.secure.yml up --build --wait
+#   docker compose -f docker-compose.secure.yml cp broker-1:/etc/highwater/admin .
+#   highwater profile create secure --brokers localhost:9410 --tls-ca admin/ca.pem --user admin --password-file admin/password
+#
+# On the host: gRPC at localhost:9410 to 9412, Kafka's protocol at 9492 to 9494, metrics at 9420 to 9422.
+# Inside this network: broker-N:7410, 9092 and 7412.
+
+name: highwater-secure
+
+x-image: &image
+  build: .
+  image: ${HIGHWATER_IMAGE:-highwater:local}
+
+x-broker: &broker
+  <<: *image
+  command: ["--config", "broker.toml"]
+  depends_on:
+    init:
+      condition: service_completed_successfully
+  restart: unless-stopped
+  stop_grace_period: 30s
+  healthcheck:
+    test: ["CMD", "highwater", "whoami", "--local", "/var/lib/highwater"]
+    interval: 5s
+    timeout: 3s
+    retries: 12
+    start_period: 60s
+
+services:
+  init:
+    <<: *image
+    entrypoint: ["highwater", "cluster", "init", "/var/lib/highwater", "--if-not-exists"]
+    command: ["--broker", "1@broker-1,2@broker-2,3@broker-3"]
+    healthcheck:
+      disable: true
+    volumes:
+      # At this path a new volume belongs to the image's user.
+      - configuration:/var/lib/highwater
+
+  broker-1:
+    <<: *broker
+    working_dir: /etc/highwater/broker-1
+    environment:
+      HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9410@localhost:9410
+      HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9492@localhost:9492
+    ports:
+      - 127.0.0.1:9410:9410
+      - 127.0.0.1:9492:9492
+      - 127.0.0.1:9420:7412
+    volumes:
+      - configuration:/etc/highwater:ro
+      - broker-1:/var/lib/highwater
+
+  broker-2:
+    <<: *broker
+    working_dir: /etc/highwater/broker-2
+    environment:
+      HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9411@localhost:9411
+      HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9493@localhost:9493
+    ports:
+      - 127.0.0.1:9411:9411
+      - 127.0.0.1:9493:9493
+      - 127.0.0.1:9421:7412
+    volumes:
+      - configuration:/etc/highwater:ro
+      - broker-2:/var/lib/highwater
+
+  broker-3:
+    <<: *broker
+    working_dir: /etc/highwater/broker-3
+    environment:
+      HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9412@localhost:9412
+      HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9494@localhost:9494
+    ports:
+      - 127.0.0.1:9412:9412
+      - 127.0.0.1:9494:9494
+      - 127.0.0.1:9422:7412
+    volumes:
+      - configuration:/etc/highwater:ro
+      - broker-3:/var/lib/highwater
+
+volumes:
+  configuration:
+  broker-1:
+  broker-2:
+  broker-3:

@@ -1,0 +1,11 @@
+//! TLS and logins, between the client crate and brokers inside the test.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests may panic")]
+
+mod before_login;
+mod certificates;
+mod closing;
+mod passwords;
+mod stage;
+mod tls;
+mod tokens;
