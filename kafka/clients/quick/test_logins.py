@@ -120,7 +120,9 @@ def test_java(secured: Secured, client: Client, topic: str, mechanism: str) -> N
 
 def test_java_logs_in_again_on_the_same_connection(tmp_path: Path) -> None:
     secured = Secured(tmp_path)
-    with secured.running({"auth.login_lifetime_ms": 2000, "server.kafka.auto_create_topics": "true"}):
+    with secured.running(
+        {"auth.login_lifetime_ms": 2000, "server.kafka.auto_create_topics": "true"}
+    ):
         arguments = "--topic t --num-records 100 --record-size 9 --throughput 5 --print-metrics"
         lines = java_tool(secured, "PLAIN", "ProducerPerformance", arguments).splitlines()
     assert any(line.startswith("100 records sent") for line in lines)
@@ -147,7 +149,9 @@ def test_no_output_shows_a_secret(tmp_path: Path) -> None:
         command = [str(binary("highwater")), "whoami", "--log=trace", *flag.split(",")]
         command += [f"--brokers={secured.grpc}", f"--tls-ca={secured.ca}"]
         variables = {"HIGHWATER_PASSWORD": secured.password + typo, "JWT": secured.token + typo}
-        done = subprocess.run(command, env=ENVIRONMENT | variables, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            command, env=ENVIRONMENT | variables, capture_output=True, text=True, check=False
+        )
         assert done.returncode == len(typo), done.stderr[-1000:]
         outputs.append(done.stdout + done.stderr)
 
@@ -161,7 +165,9 @@ def test_no_output_shows_a_secret(tmp_path: Path) -> None:
         outputs.append(refusal({**sasl(secured, "PLAIN"), "sasl.username": secured.password}))
         tls = ssl.create_default_context(cafile=secured.ca)
         with closing(http.client.HTTPSConnection(secured.http, context=tls)) as port:
-            port.request("GET", "/metrics", None, {"authorization": f"Bearer {secured.metrics_token}"})
+            port.request(
+                "GET", "/metrics", None, {"authorization": f"Bearer {secured.metrics_token}"}
+            )
             outputs.append(port.getresponse().read().decode())
         outputs.append(run(*secured.broker_command("config", "print")))
         broker.stop()
