@@ -66,6 +66,7 @@ mod line;
 mod login;
 mod metadata;
 mod monitor;
+mod named_producer;
 mod offset_commit;
 mod offsets;
 mod producer;
@@ -98,6 +99,7 @@ pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
 pub use identity::Identity;
+pub use named_producer::NamedProducer;
 pub use offsets::{FoundOffset, StartOffset};
 pub use producer::{
     Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata, partition_of_key,

@@ -346,6 +346,7 @@ const PURE: &[&str] = &[
     "client/src/consumer/by_key/key_queues.rs",
     "client/src/consumer/core.rs",
     "client/src/consumer/core/following.rs",
+    "client/src/consumer/core/stalls.rs",
     "client/src/consumer/core/flow_control.rs",
     "client/src/consumer/broker_subscription.rs",
     "client/src/group/beginning.rs",

@@ -13,7 +13,10 @@ use super::pipeline::Numbering;
 use super::task::Task;
 use super::{Producer, Running, Shared};
 use crate::cluster::{Cluster, current_runtime};
-use crate::{Error, MemberHandle, TransactionOwner, TransactionalProducer, transaction};
+use crate::{
+    Client, Error, MemberHandle, NamedProducer, TransactionOwner, TransactionalProducer,
+    transaction,
+};
 
 /// When a record counts as acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -250,6 +253,15 @@ impl ProducerBuilder {
             cluster: self.cluster,
             running,
         })
+    }
+
+    /// Makes a producer that remembers under `name` how far it has come; see [`NamedProducer`].
+    ///
+    /// # Errors
+    /// As [`ProducerBuilder::transactional`], or the topic for positions cannot be created.
+    pub async fn named(self, name: &str) -> Result<NamedProducer, Error> {
+        let cluster = Arc::clone(&self.cluster);
+        NamedProducer::start(Client { cluster }, self.transactional(name).await?, name).await
     }
 
     /// What is promised of a record fits together, and can be kept.

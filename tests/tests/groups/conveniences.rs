@@ -163,3 +163,40 @@ async fn brokers_list_the_client_by_its_name_and_version() {
     let expected = concat!("highwater-client/", env!("CARGO_PKG_VERSION"));
     assert!(name.starts_with(expected), "{name}");
 }
+
+#[tokio::test]
+async fn a_named_producer_continues_where_its_predecessor_committed() {
+    let stage = Stage::new(1).await;
+    let builder = || stage.client.producer().linger(Duration::ZERO);
+    let line = |text| Record::to(TOPIC).value::<str>(text);
+    let mut old = builder().named("tailer").await.unwrap();
+    assert_eq!(old.last_stored().await.unwrap(), None);
+    // An open transaction of somebody else lies before the position.
+    let other = builder().transactional("other").await.unwrap();
+    let open = other.transaction().await.unwrap();
+    let record = Record::to("producer-positions").key("position/other");
+    open.send(record).await.unwrap().await.unwrap();
+    old.send(line("one")).await.unwrap();
+    old.commit("1").await.unwrap();
+    old.send(line("two")).await.unwrap();
+
+    let mut new = builder().named("tailer").await.unwrap();
+    let waiting = crate::misuse::told(&stage.client, "waiting for its position");
+    let (position, ()) = tokio::join!(new.last_stored(), async {
+        in_time("the report", waiting).await;
+        open.abort().await.unwrap();
+    });
+    assert_eq!(position.unwrap().unwrap(), "1");
+    assert!(matches!(old.commit("2").await, Err(Error::Fenced(_))));
+    new.send(line("two")).await.unwrap();
+    new.send(line("three")).await.unwrap();
+    new.commit("3").await.unwrap();
+    new.send(line("discarded")).await.unwrap();
+    assert_eq!(new.last_stored().await.unwrap().unwrap(), "3");
+
+    let mut consumer = reader(&stage, StartOffset::Earliest).await;
+    for text in ["one", "two", "three"] {
+        assert_eq!(consumer.recv().await.unwrap().value.unwrap(), text);
+    }
+    assert!(rest(&mut consumer).await.is_empty());
+}

@@ -62,7 +62,7 @@ async fn every_misuse_ends_in_an_error_or_an_event() {
 }
 
 /// Waits for a problem with these words, from this call on.
-fn told<'a>(client: &Client, words: &'a str) -> impl Future<Output = ()> + use<'a> {
+pub(crate) fn told<'a>(client: &Client, words: &'a str) -> impl Future<Output = ()> + use<'a> {
     let is_it = move |event| matches!(event, Event::Problem(it) if it.to_string().contains(words));
     client
         .events()
