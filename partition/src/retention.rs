@@ -98,8 +98,8 @@ impl Appended<'_> {
 }
 
 /// The log start that retention asks for: the end of the last segment of the longest run, from the
-/// oldest on, in which each is sealed, committed, and too old or too much. `None` when nothing may
-/// leave.
+/// oldest on, in which each is sealed, below the last stable offset, and too old or too much.
+/// `None` when nothing may leave.
 ///
 /// `segments` are those of one log from oldest to newest. Without a time that can be trusted
 /// nothing is too old.
@@ -109,7 +109,7 @@ pub fn new_log_start(
     config: &TopicConfig,
     now: Option<Timestamp>,
     log_start: Offset,
-    high_watermark: Offset,
+    last_stable_offset: Offset,
 ) -> Option<Offset> {
     let live = |segment: &&SegmentInfo| segment.next_offset > log_start;
     let mut bytes_kept: u64 = segments
@@ -123,7 +123,7 @@ pub fn new_log_start(
     };
     let mut end = None;
     for segment in segments.iter().filter(live) {
-        let may_leave = segment.sealed && segment.next_offset <= high_watermark;
+        let may_leave = segment.sealed && segment.next_offset <= last_stable_offset;
         let without = bytes_kept - segment.bytes;
         let is_too_much = config
             .size_limit_bytes()

@@ -18,6 +18,7 @@ const FINDERS: [(Bug, u64); Bug::ALL.len()] = [
     (Bug::NamesNotSynced, 1),
     (Bug::ReadToLogEnd, 22),
     (Bug::ProducersNotInSnapshot, 16),
+    (Bug::TransactionsNotInSnapshot, 1),
     (Bug::DamageUnnoticed, 3),
     (Bug::DamageAccepted, 3),
     (Bug::ClockBelieved, 7),
@@ -45,11 +46,13 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Vec<Result<Summary, Box<F
 fn a_hundred_seeds_break_no_promise() {
     let mut red = Vec::new();
     let (mut acked, mut aged, mut leaders) = (0, 0, 0);
+    let mut transactions = 0;
     for outcome in run_all((0..100).chain(KEPT)) {
         match outcome {
             Ok(summary) => {
                 acked += summary.acked_batches;
                 aged += summary.aged_batches;
+                transactions += summary.transactions;
                 leaders += summary.leaders;
             }
             Err(failure) => red.push(failure.to_string()),
@@ -59,6 +62,10 @@ fn a_hundred_seeds_break_no_promise() {
     // The runs did something: batches went through, grew old and left, and leaders changed.
     assert!(acked > 10_000, "{acked} batches were acknowledged");
     assert!(aged > 1_000, "{aged} batches went for their age");
+    assert!(
+        transactions > 200,
+        "{transactions} transactions were committed"
+    );
     assert!(leaders > 500, "{leaders} leaders were elected");
 }
 

@@ -130,3 +130,6 @@ impl TransactionUpkeep {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,6 +11,7 @@ use highwater_storage::Offset;
 
 use super::committer;
 use super::ledger::BatchNumber;
+use super::transactions::Step;
 
 /// One request on its way to a broker, and who hears of it.
 #[derive(Clone, Debug)]
@@ -34,6 +35,8 @@ pub(super) enum Attempt {
     Commit { group: GroupId, offset: u64 },
     /// The same, to see what is committed.
     Committed { group: GroupId },
+    /// Of a transaction.
+    Transaction(Step),
 }
 
 impl Attempt {
@@ -43,6 +46,7 @@ impl Attempt {
             | Self::Trim { group, .. }
             | Self::Commit { group, .. }
             | Self::Committed { group } => *group,
+            Self::Transaction(step) => step.group(),
         }
     }
 
@@ -75,6 +79,7 @@ impl Attempt {
             }
             Self::Commit { offset, .. } => committer::commit(*offset),
             Self::Committed { .. } => committer::fetch(),
+            Self::Transaction(step) => (step.clone().command(), 0),
         }
     }
 }
@@ -99,6 +104,7 @@ impl fmt::Display for Attempt {
             Self::Trim { group, to } => write!(f, "a trim of group {} to {to}", group.0),
             Self::Commit { offset, .. } => write!(f, "a commit of offset {offset}"),
             Self::Committed { .. } => f.write_str("a question for the committed offset"),
+            Self::Transaction(step) => write!(f, "{step:?}"),
         }
     }
 }

@@ -19,6 +19,8 @@ pub enum Bug {
     ReadToLogEnd,
     /// A replica's snapshot lacks the producers.
     ProducersNotInSnapshot,
+    /// A replica's snapshot lacks the transactions.
+    TransactionsNotInSnapshot,
     /// Damaged batches pass for whole: what is read is not what was written.
     DamageUnnoticed,
     /// A broker that finds damage at its start goes on with what is left.
@@ -29,7 +31,7 @@ pub enum Bug {
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
@@ -37,6 +39,7 @@ impl Bug {
         Self::NamesNotSynced,
         Self::ReadToLogEnd,
         Self::ProducersNotInSnapshot,
+        Self::TransactionsNotInSnapshot,
         Self::DamageUnnoticed,
         Self::DamageAccepted,
         Self::ClockBelieved,

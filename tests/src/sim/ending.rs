@@ -8,7 +8,7 @@ use highwater_storage::{LogReader, Offset};
 use super::durable;
 use super::ledger::{BatchNumber, Seen};
 use super::node::Placed;
-use super::plan::NodeId;
+use super::plan::{NodeId, TRANSACTIONAL_GROUPS};
 use super::schedule::{MS, SECOND};
 use super::violation::{Check, Checked, broken};
 use super::world::{Event, World};
@@ -63,6 +63,7 @@ impl World {
             None => {
                 self.is_done = true;
                 self.note(format_args!("all is well again"));
+                self.check_transactions()?;
                 self.drain()
             }
             Some(missing) => {
@@ -106,6 +107,7 @@ impl World {
         let mut groups = self.plan.all_groups().map(|plan| plan.group);
         let missing = groups.find_map(|group| self.missing_in(group));
         let missing = missing.or_else(|| self.find_damage());
+        let missing = missing.or_else(|| self.transactions.missing());
         missing.or_else(|| self.committer.as_ref()?.missing())
     }
 
@@ -144,7 +146,10 @@ impl World {
     /// Reads every replica from end to end.
     fn drain(&mut self) -> Checked {
         for placed in self.placed.clone() {
-            if placed.is_removed || placed.is_coordinator {
+            if placed.is_removed
+                || placed.is_coordinator
+                || TRANSACTIONAL_GROUPS.contains(&placed.group)
+            {
                 continue;
             }
             let process = self.nodes[placed.node.0].process.as_ref();

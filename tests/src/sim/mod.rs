@@ -13,7 +13,8 @@
 //! must hold at each moment is listed in [`Check`].
 //!
 //! Some runs have a coordinator of consumer groups beside the partitions, to which a `committer`
-//! commits offsets. In some, records grow old and clocks are days off (`ageing`).
+//! commits offsets. In some, records grow old and clocks are days off (`ageing`). Some have
+//! `transactions`.
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `replica_repair`
 //! and `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
@@ -49,6 +50,7 @@ mod schedule;
 mod threads;
 mod trace;
 mod traffic;
+mod transactions;
 mod violation;
 mod witness;
 mod world;
@@ -70,6 +72,8 @@ pub struct Summary {
     pub acked_batches: u64,
     /// Batches that went because they were too old.
     pub aged_batches: u64,
+    /// Transactions whose commit was acknowledged.
+    pub transactions: u64,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -99,6 +103,7 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             events: world.trace.lines(),
             acked_batches: world.ledger.acked(),
             aged_batches: world.ageing.gone,
+            transactions: world.transactions.acknowledged(),
             leaders: world.witness.leaders() as u64,
             time,
         }),

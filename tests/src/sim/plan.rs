@@ -14,6 +14,8 @@ const MOST_BATCHES: u64 = 2_500;
 const MINUTE_MS: u64 = 60_000;
 /// The group of the coordinator: partitions have lower numbers.
 pub(super) const COORDINATOR_GROUP: u64 = 9;
+/// The partitions that only transactions write to.
+pub(super) const TRANSACTIONAL_GROUPS: [GroupId; 2] = [GroupId(7), GroupId(8)];
 
 /// A broker: its place among the simulated ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -96,6 +98,8 @@ pub(super) struct Plan {
     pub(super) groups: Vec<GroupPlan>,
     /// A coordinator of consumer groups, in some runs.
     pub(super) coordinator: Option<GroupPlan>,
+    /// The partitions of transactions, in some runs with a coordinator.
+    pub(super) transactional: Vec<GroupPlan>,
     pub(super) producers_per_group: usize,
     pub(super) readers: usize,
     /// Longest pause between two batches of a producer in microseconds.
@@ -124,6 +128,7 @@ impl Plan {
             nodes,
             groups: Vec::new(),
             coordinator: None,
+            transactional: Vec::new(),
             producers_per_group: chance.place(3) + 1,
             readers: chance.place(3) + 1,
             think_time: chance.within(10..=400) * MS,
@@ -171,11 +176,19 @@ impl Plan {
             self.retention_ms = Some(retention.within(2..=8) * MINUTE_MS);
             self.perils.push(Peril::ClockSet);
         }
+        // Their check reads whole logs.
+        if self.coordinator.is_some() && self.retention_ms.is_none() {
+            let draw = |group: GroupId| Self::draw_group(&mut coordinator, self.nodes, group.0);
+            self.transactional = TRANSACTIONAL_GROUPS.map(draw).into();
+        }
     }
 
     /// Every group: the partitions, and the coordinator where there is one.
     pub(super) fn all_groups(&self) -> impl Iterator<Item = &GroupPlan> {
-        self.groups.iter().chain(&self.coordinator)
+        self.groups
+            .iter()
+            .chain(&self.coordinator)
+            .chain(&self.transactional)
     }
 
     fn draw_group(chance: &mut Chance, nodes: usize, group: u64) -> GroupPlan {

@@ -310,13 +310,13 @@ fn build(
     bug: Option<Bug>,
 ) -> Result<GroupMachine, String> {
     let mut snapshot = applied.snapshot.clone();
-    if bug == Some(Bug::ProducersNotInSnapshot) && !snapshot.is_empty() {
-        let whole = PartitionSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
-        let without = PartitionSnapshot {
-            producers: Vec::new(),
-            ..whole
-        };
-        snapshot = without.encode_to_vec().into();
+    if let Some(Bug::ProducersNotInSnapshot | Bug::TransactionsNotInSnapshot) = bug {
+        let mut decoded = PartitionSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
+        match bug {
+            Some(Bug::ProducersNotInSnapshot) => decoded.producers.clear(),
+            _ => decoded.transactions = None,
+        }
+        snapshot = decoded.encode_to_vec().into();
     }
     PartitionReplica::new(&snapshot, Limits::default(), shared)
         .map(|replica| GroupMachine::Partition(Box::new(replica)))

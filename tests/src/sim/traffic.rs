@@ -12,7 +12,7 @@ use super::attempt::Attempt;
 use super::bug::Bug;
 use super::durable;
 use super::ledger::{BatchNumber, Seen};
-use super::plan::{COORDINATOR_GROUP, NodeId};
+use super::plan::{COORDINATOR_GROUP, NodeId, TRANSACTIONAL_GROUPS};
 use super::process::Hosted;
 use super::producer::{AttemptId, Producer};
 use super::schedule::MS;
@@ -163,6 +163,12 @@ impl World {
         let Some(asked) = self.attempts.get(&attempt).cloned() else {
             return Ok(());
         };
+        if let Attempt::Transaction(_) = asked {
+            self.note(format_args!("{id} answers {asked}: {outcome:?}"));
+            self.attempts.remove(&attempt);
+            self.transactions.answered(attempt, outcome);
+            return Ok(());
+        }
         let told = match &outcome {
             Ok(_) => Told::Done,
             Err(error) => told_of(error, &asked)?,
@@ -332,7 +338,9 @@ impl World {
         else {
             return Ok(());
         };
-        let holds_records = |(group, _): &(&GroupId, _)| group.0 != COORDINATOR_GROUP;
+        let holds_records = |(group, _): &(&GroupId, _)| {
+            group.0 != COORDINATOR_GROUP && !TRANSACTIONAL_GROUPS.contains(group)
+        };
         let hosted: Vec<_> = process.hosted().iter().filter(holds_records).collect();
         if hosted.is_empty() {
             return Ok(());

@@ -33,6 +33,10 @@ pub enum Check {
     StoredOnce,
     /// What was definitely refused is not found.
     FailedMeansFailed,
+    /// A transaction is visible in all of its partitions or in none, as its producer was told.
+    Atomicity,
+    /// The last stable offset reaches the high watermark.
+    NoHangingTransaction,
     /// A replica whose disk did not fail goes on.
     HealthyReplicasGoOn,
     /// A producer meets only errors that it can expect.
@@ -61,6 +65,8 @@ impl fmt::Display for Check {
             Self::NoPhantom => "I16 no phantom",
             Self::StoredOnce => "I17 stored once",
             Self::FailedMeansFailed => "I18 failed means failed",
+            Self::Atomicity => "I29 transactions are atomic",
+            Self::NoHangingTransaction => "I31 no hanging transaction",
             Self::HealthyReplicasGoOn => "I35 a healthy replica goes on",
             Self::ExpectedErrors => "a producer meets only errors that it can expect",
             Self::KeptForItsTime => "records stay for their time, whatever a clock says",

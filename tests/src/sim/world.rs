@@ -23,6 +23,7 @@ use super::replica_repair;
 use super::schedule::{MS, Schedule, Time};
 use super::trace::Trace;
 use super::traffic::Told;
+use super::transactions::Transactions;
 use super::violation::{Check, Checked, broken};
 use super::witness::Witness;
 
@@ -52,6 +53,7 @@ pub(super) enum Event {
     Hear(AttemptId, Told),
     Timeout(AttemptId),
     Commit,
+    Transact,
     Read,
     Trim,
     Move,
@@ -82,6 +84,7 @@ pub(super) struct World {
     pub(super) producers: Vec<Producer>,
     /// Who commits offsets, where there is a coordinator.
     pub(super) committer: Option<Committer>,
+    pub(super) transactions: Transactions,
     pub(super) attempts: BTreeMap<AttemptId, Attempt>,
     pub(super) next_attempt: AttemptId,
     pub(super) next_batch: u64,
@@ -113,6 +116,7 @@ impl World {
             network: Network::new(plan.network, chance.split()),
             producers: Vec::new(),
             committer: None,
+            transactions: Transactions::new(Chance::new(!seed)),
             attempts: BTreeMap::new(),
             next_attempt: 0,
             next_batch: 0,
@@ -140,6 +144,7 @@ impl World {
         world.begin_repair();
         world.add_committer(chance.split());
         world.begin_ageing();
+        world.begin_transactions();
         world
     }
 
@@ -215,6 +220,10 @@ impl World {
             }
             Event::Commit => {
                 self.commit();
+                Ok(())
+            }
+            Event::Transact => {
+                self.transact();
                 Ok(())
             }
             Event::Read => self.read(),

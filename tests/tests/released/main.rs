@@ -10,3 +10,4 @@ mod feature_level_2;
 mod lists;
 mod protos;
 mod releases;
+mod transactions;

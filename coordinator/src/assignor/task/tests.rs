@@ -37,7 +37,10 @@ impl App {
             .coordinator
             .heartbeat("app", &member.to_string(), HeartbeatKind::Join);
         let names = ["left", "right", "plain"].map(String::from).into();
-        beat.subscription = Some(Subscription { names, regex: None });
+        beat.subscription = Some(Subscription {
+            names,
+            ..Subscription::default()
+        });
         beat.assignor = Some(Assignor::Task);
         let stage = Stage::new(["left", "right"].map(String::from).into(), format, true);
         beat.tasks.stages.insert("join".to_owned(), stage);

@@ -1,0 +1,112 @@
+use highwater_proto::batch::{
+    BatchBuilder, BatchHeader, Compression, Compressor, NewRecord, ProducerStamp,
+};
+use highwater_proto::transaction::{Outcome, Producer};
+use highwater_proto::{Sequence, v1};
+use highwater_storage::Offset;
+use tokio::sync::Notify;
+
+use super::*;
+use crate::Broker;
+use crate::coordinator::transaction::{Action, End, Owner, Protocol};
+use crate::replica::HostedPartition;
+
+/// Appends a batch as a parallel commit does: without the coordinator's knowledge.
+async fn append(partition: &HostedPartition, Producer { id, epoch }: Producer) {
+    let mut builder = BatchBuilder::new();
+    builder.append(&NewRecord::default()).unwrap();
+    let stamp = ProducerStamp {
+        id,
+        epoch,
+        sequence: Sequence(0),
+    };
+    let batch = builder
+        .finish_transactional(&mut Compressor::new(Compression::None), stamp)
+        .unwrap();
+    let produce = partition::Command::Produce {
+        header: BatchHeader::parse(&batch).unwrap(),
+        batch,
+        first_sequence: partition::FirstSequence::Zero,
+        transaction: Some(0),
+    };
+    partition
+        .execute(produce, 0, Instant::now() + Duration::from_secs(60))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_remains_of_interrupted_parallel_commits_are_settled() {
+    let builder = Broker::builder()
+        .in_memory()
+        .configure(|config| config.groups.coordinators = 1);
+    let broker = builder.start().await.unwrap();
+    let address = tonic::transport::Endpoint::from_shared(format!("http://{}", broker.address()));
+    let channel = address
+        .unwrap()
+        .connect_with_connector_lazy(broker.connector());
+    let topic = v1::CreateTopicRequest {
+        name: "t".into(),
+        partitions: 1,
+        ..Default::default()
+    };
+    v1::admin_service_client::AdminServiceClient::new(channel.clone())
+        .create_topic(topic)
+        .await
+        .unwrap();
+    let mut service = v1::produce_service_client::ProduceServiceClient::new(channel);
+    let partition = Arc::clone(broker.hosted().load().iter().next().unwrap());
+
+    // The first is whole, the second lacks a batch, and the third the coordinator's entry.
+    for (name, awaited) in [("a", Some(1)), ("b", Some(2)), ("c", None)] {
+        let request = v1::InitProducerIdRequest {
+            transactional_id: name.into(),
+            ..Default::default()
+        };
+        let producer = Producer::new(
+            service
+                .init_producer_id(request)
+                .await
+                .unwrap()
+                .get_ref()
+                .producer_id,
+            0,
+        );
+        append(&partition, producer).await;
+        if let Some(next) = awaited {
+            let mut end = End::new(producer, Outcome::Commit, Protocol::V2);
+            end.awaited.insert(partition.id(), Sequence(next));
+            let (hosted, command) = (
+                broker.hosted().load(),
+                Command::Act(Owner::Id(name.into()), Action::End(end)),
+            );
+            ask_about_transaction(hosted.coordinators().next().unwrap(), command, 0)
+                .await
+                .unwrap();
+        }
+    }
+    // No coordinator knows this producer.
+    append(&partition, Producer::new(1 << 40, 0)).await;
+
+    let changed = Arc::new(Notify::new());
+    let _watch = partition.shared.watch(Arc::clone(&changed));
+    // Four records, and three control batches.
+    while partition.shared.last_stable_offset() < Offset(7) {
+        tokio::time::timeout(Duration::from_secs(120), changed.notified())
+            .await
+            .unwrap();
+    }
+    let aborted = partition
+        .shared
+        .transactions()
+        .aborted
+        .overlapping(Offset(0)..Offset(7));
+    assert_eq!(
+        aborted
+            .iter()
+            .filter(|one| one.first_offset > Offset(0))
+            .count(),
+        3
+    );
+    broker.shutdown().await;
+}
