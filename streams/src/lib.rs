@@ -4,6 +4,24 @@
 //! running copies share the work. A [`Stream`] is events, and a [`Table`] is the newest value of
 //! each key.
 //!
+//! ```no_run
+//! use highwater_streams::{App, Error, Topic};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Error> {
+//!     let lines: Topic<(), String> = Topic::text("lines");
+//!     let counts: Topic<String, u64> = Topic::json("word-counts");
+//!
+//!     let app = App::new("word-count");
+//!     app.stream(&lines)
+//!         .flat_map(|line| line.split_whitespace().map(str::to_lowercase).collect::<Vec<_>>())
+//!         .key_by(|word| word.clone())
+//!         .count()
+//!         .to(&counts);
+//!     app.run("127.0.0.1:7410").await
+//! }
+//! ```
+//!
 //! A [`TestDriver`] runs an app without a broker:
 //!
 //! ```
@@ -26,6 +44,7 @@ pub mod aggregate;
 mod dsl;
 mod error;
 mod late;
+mod runtime;
 mod state;
 mod steps;
 mod task;
@@ -37,7 +56,10 @@ mod topology;
 pub use aggregate::{Aggregate, Retract};
 pub use dsl::{App, Everywhere, Found, Join, OnUnreadable, Regrouped, Stream, Table, Windowing};
 pub use error::{BoxError, Error};
+pub use highwater_client::Client;
+pub use highwater_streams_plan::{Hold, HoldReason, TaskStatus};
 pub use late::{Late, LateReason};
+pub use runtime::{Backend, Delivery, Running, Status, Summary};
 pub use state::Stored;
 pub use steps::join::Within;
 pub use steps::pattern::{Match, Pattern};

@@ -85,6 +85,16 @@ pub struct Plan {
     pub state: BTreeMap<String, StepState>,
 }
 
+impl Plan {
+    /// The input with this topic, in whichever stage reads it.
+    pub fn input(&self, topic: &str) -> Option<&Input> {
+        self.stages
+            .iter()
+            .flat_map(|stage| &stage.inputs)
+            .find(|input| input.topic == topic)
+    }
+}
+
 /// Steps that run together, without repartitioning between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {

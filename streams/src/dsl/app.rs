@@ -1,9 +1,12 @@
 //! An app: its inputs, its settings, and the ways to run it.
 
+use std::time::Duration;
+
 use super::{Everywhere, SharedGraph, Stream, Table};
+use crate::runtime::{self, Settings, Until};
 use crate::steps::source;
 use crate::topology::{Graph, Node};
-use crate::{Key, TestDriver, Topic, Value};
+use crate::{Backend, Client, Delivery, Error, Key, Running, Summary, TestDriver, Topic, Value};
 
 /// What happens to a record that cannot be decoded, or for which a function fails or panics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,9 +21,8 @@ pub enum OnUnreadable {
 /// A stream processing program. All running copies with the same name share its work.
 #[must_use]
 pub struct App {
-    name: String,
+    settings: Settings,
     graph: SharedGraph,
-    on_unreadable: OnUnreadable,
 }
 
 impl App {
@@ -28,18 +30,67 @@ impl App {
     /// may have letters, digits, `-` and `_`.
     pub fn new(name: &str) -> Self {
         Self {
-            name: name.to_owned(),
+            settings: Settings::new(name),
             graph: SharedGraph::default(),
-            on_unreadable: OnUnreadable::Dead,
         }
     }
 
+    /// The number of threads that run tasks. One for each core unless set.
+    pub fn workers(mut self, workers: usize) -> Self {
+        self.settings.workers = workers;
+        self
+    }
+
+    /// Where state is kept. Unless set, on disk in the first free folder under
+    /// `~/.cache/highwater/apps/<app>`, which follows `XDG_CACHE_HOME`.
+    pub fn state(mut self, backend: Backend) -> Self {
+        self.settings.backend = Some(backend);
+        self
+    }
+
+    /// Roughly how much decoded state each worker keeps in memory. 256 MiB unless set. The keys and
+    /// times of open windows, timers and buffered events are in memory in addition.
+    pub fn cache_bytes(mut self, bytes: usize) -> Self {
+        self.settings.cache_bytes = bytes;
+        self
+    }
+
+    /// How many other copies follow the state of each task, so that they can take over without
+    /// restoring it. None unless set.
+    pub fn standbys(mut self, standbys: u32) -> Self {
+        self.settings.standbys = standbys;
+        self
+    }
+
+    /// How often results become visible. Every 100 ms unless set, and earlier if there are many.
+    pub fn commit_every(mut self, interval: Duration) -> Self {
+        self.settings.commit_interval = interval;
+        self
+    }
+
+    /// How long a copy may be silent before others take its tasks. 10 s unless set.
+    pub fn session_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.session_timeout = timeout;
+        self
+    }
+
+    /// Lets this copy keep its tasks if it restarts within the session timeout. Each copy needs
+    /// its own id.
+    pub fn instance_id(mut self, id: &str) -> Self {
+        self.settings.instance_id = Some(id.to_owned());
+        self
+    }
+
+    /// [`Delivery::ExactlyOnce`] unless set.
+    pub fn delivery(mut self, delivery: Delivery) -> Self {
+        self.settings.delivery = delivery;
+        self
+    }
+
     /// What happens to records that cannot be processed. [`OnUnreadable::Dead`] unless set.
-    pub fn unreadable(self, on_unreadable: OnUnreadable) -> Self {
-        Self {
-            on_unreadable,
-            ..self
-        }
+    pub fn unreadable(mut self, on_unreadable: OnUnreadable) -> Self {
+        self.settings.on_unreadable = on_unreadable;
+        self
     }
 
     /// Reads each record of a topic as an event.
@@ -84,9 +135,43 @@ impl App {
         Stream::new(&self.graph, index)
     }
 
+    /// Runs a copy of the app until Ctrl-C or SIGTERM. `brokers` is one or more addresses with
+    /// commas between them. For TLS or a login, use [`App::start`].
+    pub async fn run(self, brokers: &str) -> Result<(), Error> {
+        let client = Client::connect(brokers).await?;
+        self.start(&client).await?.until_signal().await.map(drop)
+    }
+
+    /// Checks the app against its topics and its stored state, creates the topics that it needs,
+    /// and starts a copy in the background.
+    pub async fn start(self, client: &Client) -> Result<Running, Error> {
+        runtime::start(client, self.take_graph(), self.settings, Until::Stopped).await
+    }
+
+    /// Processes the records that exist now, then closes all windows, fires all timers and returns.
+    /// No other copy of the app may be running.
+    ///
+    /// A later run continues with the same tables. If it has events for a window that was closed
+    /// early in this way, that window gives a second result for them.
+    pub async fn run_to_end(self, brokers: &str) -> Result<Summary, Error> {
+        self.run_to_end_on(&Client::connect(brokers).await?).await
+    }
+
+    /// Like [`App::run_to_end`], with a client that is already connected.
+    pub async fn run_to_end_on(self, client: &Client) -> Result<Summary, Error> {
+        let mut running =
+            runtime::start(client, self.take_graph(), self.settings, Until::EndOfInput).await?;
+        running.wait().await?;
+        running.stop().await
+    }
+
     /// Runs the app in a test, without a broker.
     pub fn test(self) -> TestDriver {
-        TestDriver::new(self.take_graph(), self.name, self.on_unreadable)
+        TestDriver::new(
+            self.take_graph(),
+            self.settings.name,
+            self.settings.on_unreadable,
+        )
     }
 
     fn take_graph(&self) -> Graph {

@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use highwater_proto::batch::Records;
 
 use super::HashMap;
-use crate::error::{Error, Result};
-use crate::task::MAX_BATCH_BYTES;
+use crate::error::Result;
+use crate::task::read_records;
 
 /// The memory that an entry takes in addition to its key and value.
 const ENTRY_OVERHEAD_BYTES: usize = 80;
@@ -20,7 +19,7 @@ pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 /// The state up to some offset of the state log, kept outside of memory.
 pub(crate) trait Checkpoint: Send {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
-    fn has_prefix(&self, prefix: &[u8]) -> bool;
+    fn may_have_prefix(&self, prefix: &[u8]) -> bool;
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<()>;
     /// Atomically adds changes, sorted by key, that bring it up to `offset`.
     fn write(&mut self, changes: &[(&[u8], Option<&[u8]>)], offset: u64) -> Result<()>;
@@ -60,7 +59,7 @@ impl Store {
             || self
                 .checkpoint
                 .as_ref()
-                .is_some_and(|checkpoint| checkpoint.has_prefix(prefix))
+                .is_some_and(|checkpoint| checkpoint.may_have_prefix(prefix))
     }
 
     /// Visits the entries with a prefix, in any order.
@@ -84,19 +83,22 @@ impl Store {
         })
     }
 
-    /// Applies a committed batch of the state log.
-    pub(crate) fn restore(&mut self, topic: &str, batch: Bytes) -> Result<()> {
-        let damaged = |source| Error::bad_batch(topic, source);
-        let records = Records::open(batch, MAX_BATCH_BYTES).map_err(damaged)?;
-        let next = records.header().next_offset().0;
-        for record in records {
-            let record = record.map_err(damaged)?;
-            if let Some(key) = record.key.filter(|key| !key.is_empty()) {
+    /// Applies a committed batch of the state log, and returns the number of its records.
+    pub(crate) fn restore(&mut self, topic: &str, batch: Bytes) -> Result<u64> {
+        let mut count = 0;
+        let next = read_records(topic, batch, |record| {
+            count += 1;
+            // The app's own keys begin with ASCII.
+            if let Some(key) = record
+                .key
+                .filter(|key| key.first().is_some_and(u8::is_ascii))
+            {
                 self.apply((key[..].into(), record.value.as_deref().map(Box::from)));
             }
-        }
+            Ok(())
+        })?;
         self.offset = self.offset.max(next);
-        Ok(())
+        Ok(count)
     }
 
     pub(crate) fn apply(&mut self, (key, value): Change) {

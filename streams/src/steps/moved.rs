@@ -48,6 +48,13 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
     }
 }
 
+pub(crate) fn is_event(record: &Record) -> bool {
+    matches!(
+        record.value.as_deref().map(postcard::from_bytes),
+        Some(Ok(Envelope::Event(_)))
+    )
+}
+
 fn decode<K: Key, V: Stored>(
     format: &Format<V>,
     record: &Record,

@@ -18,6 +18,9 @@ use crate::{BoxError, Time};
 /// An input asks for more batches while it holds less than this.
 const BUFFER_BYTES: usize = 256 << 10;
 
+/// A key must fit the state log's key even if each of its bytes is escaped there.
+const MAX_STATE_KEY_BYTES: usize = 16 << 10;
+
 /// Turns records into typed events.
 pub(crate) trait Source: Send {
     /// Decodes a record. An event is held until `accept` or the next `decode`.
@@ -51,6 +54,7 @@ pub(crate) struct Input {
     pub(super) step: usize,
     pub(super) is_table: bool,
     pub(super) source: Box<dyn Source>,
+    keeps_state: bool,
     timing: Timing,
     /// The next record.
     head: Option<(Record, Decoded)>,
@@ -99,6 +103,10 @@ impl Input {
             is_table: reading.is_table,
             source: (reading.source)(setup),
             timing,
+            keeps_state: plan
+                .reader_of(&topic.name)
+                .and_then(|stage| plan.state_topic(stage))
+                .is_some(),
             head: None,
             batches: VecDeque::new(),
             buffered_bytes: 0,
@@ -172,11 +180,8 @@ impl Input {
         if self.head.is_none()
             && let Some(record) = self.next_record()?
         {
-            let decoded = catch_panic(|| self.source.decode(&record));
-            self.head = Some((
-                record,
-                decoded.unwrap_or_else(|panic| Ok(Decoded::Unreadable(panic)))?,
-            ));
+            let decoded = self.decode(&record)?;
+            self.head = Some((record, decoded));
         }
         if let Timing::Processing(clock) = &mut self.timing {
             *clock = now.wall.max(*clock);
@@ -188,6 +193,20 @@ impl Input {
             Decoded::Event(time) => *time,
             _ => Time::MIN,
         }))
+    }
+
+    fn decode(&mut self, record: &Record) -> Result<Decoded> {
+        if self.keeps_state
+            && record
+                .key
+                .as_ref()
+                .is_some_and(|key| key.len() > MAX_STATE_KEY_BYTES)
+        {
+            let cause = format!("steps with state take keys of up to {MAX_STATE_KEY_BYTES} bytes");
+            return Ok(Decoded::Unreadable(cause));
+        }
+        catch_panic(|| self.source.decode(record))
+            .unwrap_or_else(|panic| Ok(Decoded::Unreadable(panic)))
     }
 
     fn next_record(&mut self) -> Result<Option<Record>> {
@@ -289,4 +308,16 @@ impl Input {
 /// No step has an empty name, so no cache uses this key.
 fn marks_key(topic: &str) -> Vec<u8> {
     format!("/watermarks/{topic}").into_bytes()
+}
+
+/// Visits the records of a batch, and returns the offset after it.
+pub(crate) fn read_records(
+    topic: &str,
+    batch: Bytes,
+    mut visit: impl FnMut(Record) -> Result<()>,
+) -> Result<u64> {
+    let damaged = |source| Error::bad_batch(topic, source);
+    let mut records = Records::open(batch, MAX_BATCH_BYTES).map_err(damaged)?;
+    records.try_for_each(|record| visit(record.map_err(damaged)?))?;
+    Ok(records.header().next_offset().0)
 }

@@ -21,7 +21,7 @@ use self::chunk::Arrival;
 pub(crate) use self::chunk::{Event, Events, Origin, Side, interleave};
 pub(crate) use self::effects::{Counts, Quarantine};
 use self::effects::{Effects, Letter};
-pub(crate) use self::input::{Decoded, Input, Source};
+pub(crate) use self::input::{Decoded, Input, Source, read_records};
 use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
 pub(crate) use self::progress::Progress;
@@ -84,6 +84,7 @@ pub(crate) struct Task {
     has_due_timers: bool,
     /// The steps have seen the end of time.
     has_ended: bool,
+    is_stopping: bool,
     /// The inputs' own progress in the last commit.
     sealed: Vec<Progress>,
 }
@@ -142,12 +143,25 @@ impl Task {
             watermark_rose_at: now.wall,
             has_due_timers: true,
             has_ended: false,
+            is_stopping: false,
             sealed: Vec::new(),
         })
     }
 
     pub(crate) fn take_quarantine(&mut self) -> Quarantine {
         std::mem::take(&mut self.effects.quarantine)
+    }
+
+    /// Makes the next commit tell later stages to wait for this task. Records may pile up before it
+    /// runs again, so it must not count as idle.
+    pub(crate) fn prepare_to_stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    /// Whether a rollback would repeat the way to a record that has already caused one.
+    pub(crate) fn has_skipped_poison(&self) -> bool {
+        let mut places = self.effects.quarantine.panics.keys();
+        places.any(|(input, offset)| *offset < self.inputs[*input].position)
     }
 
     /// Processes one chunk.
@@ -250,7 +264,7 @@ impl Task {
         } else {
             self.watermark
         };
-        let is_idle = self.bounds(now).is_idle();
+        let is_idle = self.bounds(now).is_idle() && !self.is_stopping;
         let planned = &self.effects.plan.stages[self.id.stage].steps;
         for (outlet, step) in self.outlets.iter_mut().zip(planned) {
             if step.node.reading().is_some() {
@@ -404,12 +418,12 @@ impl Task {
     }
 
     pub(crate) fn held_by(&self, now: Now) -> Option<Hold> {
-        let steps = &self.effects.plan.stages[self.id.stage].steps;
+        let stage = &self.effects.plan.stages[self.id.stage];
         let slowest = self
             .inputs
             .iter()
             .min_by_key(|input| (!input.is_awaited(), input.bounds(now).hold))?;
-        steps.iter().any(|step| step.time_matters).then(|| Hold {
+        stage.time_matters().then(|| Hold {
             topic: slowest.topic.to_string(),
             partition: self.id.partition,
             since_ms: self.watermark_rose_at.as_millis(),

@@ -11,6 +11,11 @@ use crate::{BoxError, Time};
 /// A batch is closed at this size, unless one record is larger.
 const BATCH_BYTES: usize = 512 << 10;
 
+/// Brokers refuse more by default, which would fail every commit.
+const MAX_KEY_BYTES: usize = (64 << 10) - 1;
+const MAX_HEADERS: usize = 1024;
+const MAX_HEADER_BYTES: usize = 240 << 10;
+
 /// What the brokers accept in a topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -77,6 +82,7 @@ impl TopicWriter {
         partition: u32,
         record: &NewRecord<'_>,
     ) -> Result<(), BoxError> {
+        check_parts(record)?;
         let (index, most) = (partition as usize, self.limits.batch_bytes);
         if self.open.len() <= index {
             self.open.resize_with(index + 1, BatchBuilder::new);
@@ -118,6 +124,20 @@ impl TopicWriter {
         let open = self.open.iter().map(BatchBuilder::batch_bytes);
         open.chain(self.closed.iter().map(|batch| batch.records.batch_bytes()))
             .sum()
+    }
+}
+
+fn check_parts(record: &NewRecord<'_>) -> Result<(), String> {
+    let sizes = record
+        .headers
+        .iter()
+        .map(|header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len()));
+    if record.key.is_some_and(|key| key.len() > MAX_KEY_BYTES) {
+        Err(format!("its key has more than {MAX_KEY_BYTES} bytes"))
+    } else if record.headers.len() > MAX_HEADERS || sizes.sum::<usize>() > MAX_HEADER_BYTES {
+        Err("its headers are too large".to_owned())
+    } else {
+        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! The graph of steps that a program builds, and its division into stages.
 
+mod compatibility;
 mod plan;
 mod planner;
 
@@ -38,37 +39,27 @@ impl Graph {
         self.nodes.len() - 1
     }
 
-    /// Applies a record to the tables that hold its topic whole.
+    /// Applies a record to the tables that hold its topic whole. Returns why one skipped it.
     pub(crate) fn update_everywhere(
         &self,
         topic: &str,
         partition: u32,
         record: &Record,
         on_unreadable: OnUnreadable,
-    ) -> Result<()> {
+    ) -> Result<Option<String>> {
         let tables = self
             .everywhere
             .iter()
             .filter(|(settings, _)| *settings.name == *topic);
-        for cause in tables.filter_map(|(_, apply)| apply(record).err()) {
-            let (topic, offset) = (topic.to_owned(), record.offset.0);
-            if on_unreadable == OnUnreadable::Stop {
-                return Err(Error::Poison {
-                    topic,
-                    partition,
-                    offset,
-                    cause,
-                });
-            }
-            tracing::warn!(
-                topic,
+        match tables.fold(None, |first, (_, apply)| first.or(apply(record).err())) {
+            Some(cause) if on_unreadable == OnUnreadable::Stop => Err(Error::Poison {
+                topic: topic.to_owned(),
                 partition,
-                offset,
+                offset: record.offset.0,
                 cause,
-                "a table leaves out a record"
-            );
+            }),
+            skipped => Ok(skipped),
         }
-        Ok(())
     }
 
     /// The topics that the program names.

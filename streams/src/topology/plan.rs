@@ -49,7 +49,7 @@ impl Plan {
         existing: &BTreeMap<String, u32>,
         on_unreadable: OnUnreadable,
     ) -> Result<Self> {
-        check(app, graph).map_err(Error::Invalid)?;
+        Self::check(app, graph)?;
         let mut placed = planner::place(app, graph, existing)?;
         let read = placed.iter().filter_map(|placed| placed.node.reading());
         if let Some(topic) = duplicate(read.map(|reading| &*reading.topic.name)) {
@@ -80,6 +80,25 @@ impl Plan {
         })
     }
 
+    /// Finds the mistakes that do not depend on topics.
+    pub(crate) fn check(app: &str, graph: &Graph) -> Result<()> {
+        check(app, graph).map_err(Error::Invalid)
+    }
+
+    pub(crate) fn reading(&self, topic: &str) -> Option<&Reading> {
+        let mut readings = self
+            .stages
+            .iter()
+            .flat_map(Stage::inputs)
+            .map(|(reading, _)| reading);
+        readings.find(|reading| *reading.topic.name == *topic)
+    }
+
+    pub(crate) fn is_moved(&self, topic: &str) -> bool {
+        self.reading(topic)
+            .is_some_and(|reading| reading.moved_format.is_some())
+    }
+
     pub(crate) fn state_topic(&self, stage: usize) -> Option<Arc<str>> {
         let stage = &self.stages[stage];
         let keeps_state = stage.steps.iter().any(|step| step.node.is_keyed)
@@ -99,10 +118,7 @@ impl Plan {
     /// The stages that must finish before a bounded run can end a topic. A stage that feeds the
     /// program's own input in a loop is not waited for.
     pub(crate) fn writers_of(&self, topic: &str) -> impl Iterator<Item = usize> {
-        let mut inputs = self.stages.iter().flat_map(Stage::inputs);
-        let is_moved = inputs
-            .any(|(reading, _)| *reading.topic.name == *topic && reading.moved_format.is_some());
-        let fed = if is_moved {
+        let fed = if self.is_moved(topic) {
             BTreeSet::new()
         } else {
             self.stages_after(topic)
@@ -201,6 +217,10 @@ impl Stage {
             .inputs()
             .filter(move |(_, partitions)| partition < *partitions);
         present.map(|(reading, _)| &reading.topic.name)
+    }
+
+    pub(crate) fn time_matters(&self) -> bool {
+        self.steps.iter().any(|step| step.time_matters)
     }
 
     pub(crate) fn outputs(&self) -> impl Iterator<Item = &Arc<str>> {

@@ -56,7 +56,7 @@ pub(super) fn place(
         moves: Vec::new(),
     };
     let mut indexes = Vec::new();
-    for node in &graph.nodes {
+    for (index, node) in graph.nodes.iter().enumerate() {
         let mut node = node.clone();
         for edge in &mut node.inputs {
             edge.from.node = indexes[edge.from.node];
@@ -66,6 +66,7 @@ pub(super) fn place(
             None => planner.connect(&mut node),
         };
         indexes.push(planner.push(node, partitions));
+        planner.keep_moves(graph, index, indexes[index]);
     }
     Ok(planner.placed)
 }
@@ -91,6 +92,26 @@ impl Planner<'_> {
             partitions,
         });
         index
+    }
+
+    /// Adds the moved topics behind a node that exist already. Steps share such a topic, and a new
+    /// step must not rename it by coming first.
+    fn keep_moves(&mut self, graph: &Graph, original: usize, placed: usize) {
+        if !self.placed[placed].node.scatters_keys {
+            return;
+        }
+        for reader in graph.nodes.iter().filter(|reader| reader.is_keyed) {
+            if let [edge] = &reader.inputs[..]
+                && edge.from.node == original
+                && let Some(partitions) = self.existing.get(&self.moved_topic(reader, 0))
+            {
+                let mut reader = reader.clone();
+                reader.inputs[0].from.node = placed;
+                if self.moved_copies(&reader.inputs[0]).next().is_none() {
+                    self.add_move(&reader, 0, *partitions);
+                }
+            }
+        }
     }
 
     fn source(&self, edge: &Edge) -> &Placed {

@@ -1,0 +1,165 @@
+//! Sends what the tasks of one worker have sealed, and commits it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use highwater_client::{
+    Error as ClientError, Offset, OffsetCommit, Producer, Transaction, TransactionalProducer,
+};
+
+use super::deployment::set_aside_topic;
+use super::session::Session;
+use super::{Delivery, partition_of};
+use crate::error::Result;
+use crate::task::{Batch, Commit, TaskId};
+
+enum Lane {
+    Transactional(TransactionalProducer),
+    Plain(Producer),
+}
+
+enum Target<'a> {
+    Transaction(&'a Transaction),
+    Producer(&'a Producer),
+}
+
+/// For each task, the offset in its state log after its records.
+pub(super) type StateOffsets = BTreeMap<TaskId, u64>;
+
+pub(super) struct Committer {
+    session: Arc<Session>,
+    lane: Lane,
+    /// The late and dead topics that are known to exist.
+    created: BTreeSet<Arc<str>>,
+}
+
+impl Committer {
+    pub(super) async fn new(session: &Arc<Session>, lane: u32) -> Result<Self> {
+        let producer = session.instance.producer();
+        let lane = match session.instance.settings.delivery {
+            Delivery::ExactlyOnce => {
+                Lane::Transactional(session.member.lane(lane, producer).await?)
+            }
+            Delivery::AtLeastOnce => Lane::Plain(producer.override_owner().build()?),
+        };
+        // A lane belongs to the id under which it was made, so that fences all its transactions.
+        require_same_member(session)?;
+        Ok(Self {
+            session: Arc::clone(session),
+            lane,
+            created: BTreeSet::new(),
+        })
+    }
+
+    /// Takes the batches out of `commits`.
+    pub(super) async fn commit(
+        &mut self,
+        commits: &mut [(TaskId, Commit)],
+    ) -> Result<StateOffsets> {
+        let started = Instant::now();
+        let (mut output, mut state, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
+        for (task, commit) in commits {
+            output.extend(commit.output.drain(..).map(|batch| (None, batch)));
+            state.extend(commit.state.drain(..).map(|batch| (Some(*task), batch)));
+            offsets.extend(
+                commit
+                    .progress
+                    .iter()
+                    .map(|(topic, progress)| OffsetCommit {
+                        partition: partition_of(topic, task.partition),
+                        offset: Offset(progress.offset),
+                        metadata: progress.metadata(),
+                    }),
+            );
+        }
+        for (_, batch) in &output {
+            self.create_if_needed(&batch.topic).await?;
+        }
+        let Session {
+            instance, member, ..
+        } = &*self.session;
+        let state_offsets;
+        match &self.lane {
+            Lane::Transactional(lane) => {
+                let mut transaction = lane.transaction().await?;
+                output.append(&mut state);
+                let sent = send(Target::Transaction(&transaction), output).await?;
+                transaction.commit_offsets(&instance.settings.name, offsets);
+                transaction.commit().await?;
+                state_offsets = acknowledged(sent).await?;
+            }
+            Lane::Plain(producer) => {
+                // Results go first: a window must not be deleted before its result is stored.
+                acknowledged(send(Target::Producer(producer), output).await?).await?;
+                require_same_member(&self.session)?;
+                state_offsets =
+                    acknowledged(send(Target::Producer(producer), state).await?).await?;
+                member.commit(offsets).await?;
+            }
+        }
+        let totals = &mut instance.board().totals;
+        totals.commits += 1;
+        totals.commit_time += started.elapsed();
+        Ok(state_offsets)
+    }
+
+    async fn create_if_needed(&mut self, topic: &Arc<str>) -> Result<()> {
+        let Session {
+            instance,
+            deployment,
+            ..
+        } = &*self.session;
+        if !deployment.topics.contains_key(&**topic) && self.created.insert(Arc::clone(topic)) {
+            instance
+                .client
+                .admin()
+                .ensure_topic(set_aside_topic(&instance.settings.name, topic))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+fn require_same_member(session: &Session) -> Result<(), ClientError> {
+    let is_same = session.member.member_id() == session.member_id;
+    if is_same {
+        Ok(())
+    } else {
+        Err(ClientError::Fenced(Arc::new(ClientError::Closed)))
+    }
+}
+
+/// A batch on its way: the task whose state it holds, if any, and the number of its records.
+type Sent = (Option<TaskId>, u32, highwater_client::Delivery);
+
+async fn send(target: Target<'_>, batches: Vec<(Option<TaskId>, Batch)>) -> Result<Vec<Sent>> {
+    let mut sent = Vec::new();
+    for (
+        task,
+        Batch {
+            topic,
+            partition,
+            records,
+        },
+    ) in batches
+    {
+        let count = records.record_count();
+        let delivery = match target {
+            Target::Transaction(open) => open.send_batch(&topic, partition, records).await?,
+            Target::Producer(producer) => producer.send_batch(&topic, partition, records).await?,
+        };
+        sent.push((task, count, delivery));
+    }
+    Ok(sent)
+}
+
+/// An unknown offset is left out. The store then reads those records once more, which is harmless.
+async fn acknowledged(sent: Vec<Sent>) -> Result<StateOffsets> {
+    let mut offsets = StateOffsets::new();
+    for (task, count, delivery) in sent {
+        let first = delivery.await?.known_offset();
+        offsets.extend(task.zip(first.map(|first| first + u64::from(count))));
+    }
+    Ok(offsets)
+}

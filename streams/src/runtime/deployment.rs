@@ -1,0 +1,240 @@
+//! Fits a program to the cluster: checks its inputs and its stored plan, and creates its topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_client::{Admin, NewTopic, StartOffset, TopicId};
+use highwater_streams_plan::{self as stored, topics};
+
+use super::plan_topic::{self, PlanWriter};
+use super::{Instance, MAX_WRITE_BYTES, leftovers};
+use crate::Start;
+use crate::error::{Error, Result};
+use crate::task::Limits;
+use crate::topic::Clock;
+use crate::topology::Plan;
+
+/// How long a state log keeps deletes. An older checkpoint could miss one.
+pub(super) const DELETE_RETENTION: Duration = Duration::from_hours(24);
+const SET_ASIDE_RETENTION: Duration = Duration::from_hours(7 * 24);
+/// Only closed segments are compacted or deleted.
+const SEGMENT_BYTES: u64 = 64 << 20;
+const PLAN_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// The id and the number of partitions of topics.
+pub(super) type Catalog = BTreeMap<String, (TopicId, u32)>;
+
+pub(super) struct Deployment {
+    pub(super) plan: Arc<Plan>,
+    pub(super) stored: stored::Plan,
+    /// The topics that the plan was made for.
+    pub(super) topics: Catalog,
+}
+
+impl Deployment {
+    /// Nothing is created or stored unless all checks against the stored plan pass.
+    pub(super) async fn new(instance: &Instance) -> Result<Self> {
+        let (admin, app) = (instance.client.admin(), &instance.settings.name);
+        let mut existing = catalog(&admin).await?;
+        let mut old = stored::Plan::default();
+        if existing.contains_key(&topics::plan(app)) {
+            old = plan_topic::read(instance).await?;
+            // Another copy may have created topics and stored its plan in the meantime.
+            existing = catalog(&admin).await?;
+        }
+        let sizes = existing
+            .iter()
+            .map(|(name, (_, size))| (name.clone(), *size))
+            .collect();
+        let mut plan = Plan::new(
+            app,
+            &instance.graph,
+            &sizes,
+            instance.settings.on_unreadable,
+        )?;
+        let mut stored = plan.succeed(&old)?;
+        leftovers::check(instance, &plan, &old, &existing).await?;
+        for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
+            pin_input(&admin, &plan, input, &existing).await?;
+        }
+        let mut topics = create_topics(&admin, &mut plan, &stored, &existing).await?;
+        for input in instance.graph.inputs() {
+            topics.insert(input.name.to_string(), existing[&*input.name]);
+        }
+        if stored != old {
+            PlanWriter::new(instance)?.write_plan(&stored).await?;
+        }
+        Ok(Self {
+            plan: Arc::new(plan),
+            stored,
+            topics,
+        })
+    }
+
+    /// Whether no topic has grown, or been deleted.
+    pub(super) async fn is_current(&self, instance: &Instance) -> Result<bool> {
+        let existing = catalog(&instance.client.admin()).await?;
+        Ok(self
+            .topics
+            .iter()
+            .all(|(name, known)| existing.get(name) == Some(known)))
+    }
+}
+
+async fn catalog(admin: &Admin) -> Result<Catalog> {
+    let topics = admin.topics().await?.into_iter();
+    Ok(topics
+        .map(|topic| (topic.name, (topic.id, topic.partitions)))
+        .collect())
+}
+
+/// Records which topic an input is and where the app begins in it, or checks what was recorded.
+async fn pin_input(
+    admin: &Admin,
+    plan: &Plan,
+    input: &mut stored::Input,
+    existing: &Catalog,
+) -> Result<()> {
+    let name = &input.topic;
+    let Some(reading) = plan
+        .reading(name)
+        .filter(|reading| reading.moved_format.is_none())
+    else {
+        return Ok(());
+    };
+    if reading.topic.clock == Clock::Ingestion {
+        let configs = admin.topic(name).await?.configs;
+        if configs
+            .get("message.timestamp.type")
+            .is_none_or(|kind| kind != "LogAppendTime")
+        {
+            return Err(Error::Invalid(format!(
+                "`ingestion_time` needs message.timestamp.type=LogAppendTime on the topic {name}"
+            )));
+        }
+    }
+    let id = existing[name].0.to_string();
+    if input.id == id {
+        return Ok(());
+    }
+    if !input.id.is_empty() {
+        return Err(Error::Incompatible(format!(
+            "its input {name} was deleted and created again (the id was {} and is {id})",
+            input.id
+        )));
+    }
+    input.id = id;
+    let start = match reading.topic.start {
+        Start::Earliest => return Ok(()),
+        Start::Latest => StartOffset::Latest,
+        Start::At(time) => StartOffset::Timestamp(time.as_millis().max(0)),
+    };
+    for partition in 0..input.partitions {
+        input
+            .starts
+            .push(admin.find_offset(name, partition, start).await?.offset.0);
+    }
+    Ok(())
+}
+
+fn owned_topic(app: &str, name: &str) -> NewTopic {
+    NewTopic::new(name)
+        .config("owner", app)
+        .config("max.message.bytes", MAX_WRITE_BYTES)
+        .config("message.timestamp.after.max.ms", i64::MAX)
+}
+
+/// The late or the dead topic.
+pub(super) fn set_aside_topic(app: &str, name: &str) -> NewTopic {
+    owned_topic(app, name)
+        .partitions(1)
+        .config("retention.ms", SET_ASIDE_RETENTION.as_millis())
+}
+
+/// The topics that the app writes: name, partitions, and how to create it if the app owns it.
+fn written_topics(plan: &Plan, stored: &stored::Plan) -> Vec<(String, u32, Option<NewTopic>)> {
+    let lasting = |name: &str, segment_bytes: u64| {
+        owned_topic(&plan.app, name)
+            .config("retention.ms", -1)
+            .config("retention.bytes", -1)
+            .config("segment.bytes", segment_bytes)
+    };
+    let compacted = |name: String, partitions, segment_bytes| {
+        let topic = lasting(&name, segment_bytes)
+            .config("cleanup.policy", "compact")
+            .config("delete.retention.ms", DELETE_RETENTION.as_millis());
+        (name, partitions, Some(topic))
+    };
+    let mut written = vec![compacted(topics::plan(&plan.app), 1, PLAN_SEGMENT_BYTES)];
+    for stage in &stored.stages {
+        written.extend(
+            stage
+                .state_topic
+                .clone()
+                .map(|name| compacted(name, stage.tasks, SEGMENT_BYTES)),
+        );
+    }
+    for (name, partitions) in &plan.outputs {
+        let topic = plan.is_moved(name).then(|| lasting(name, SEGMENT_BYTES));
+        written.push((name.to_string(), *partitions, topic));
+    }
+    written
+}
+
+/// Creates what is missing, and notes the limits of each topic in the plan.
+async fn create_topics(
+    admin: &Admin,
+    plan: &mut Plan,
+    stored: &stored::Plan,
+    existing: &Catalog,
+) -> Result<Catalog> {
+    let mut created = Catalog::new();
+    for (name, partitions, owned) in written_topics(plan, stored) {
+        let is_owned = owned.is_some();
+        if !existing.contains_key(&name) {
+            admin
+                .ensure_topic(
+                    owned
+                        .unwrap_or_else(|| NewTopic::new(&name))
+                        .partitions(partitions),
+                )
+                .await?;
+        }
+        let topic = admin.topic(&name).await?;
+        if is_owned && topic.configs.get("owner") != Some(&plan.app) {
+            return Err(Error::Invalid(format!(
+                "it needs the topic {name}, which exists and is not its own. Rename the app"
+            )));
+        }
+        let found = topic.partitions.len();
+        if found != partitions as usize {
+            return Err(Error::Incompatible(format!(
+                "{name} has {found} partitions, and the app needs {partitions}"
+            )));
+        }
+        plan.limits
+            .insert(name.as_str().into(), limits(&topic.configs));
+        created.insert(name, (topic.id, partitions));
+    }
+    for name in [topics::late(&plan.app), topics::dead(&plan.app)] {
+        plan.limits
+            .entry(name.into())
+            .or_insert(limits(&BTreeMap::new()));
+    }
+    Ok(created)
+}
+
+fn limits(configs: &BTreeMap<String, String>) -> Limits {
+    let batch_bytes = configs
+        .get("max.message.bytes")
+        .and_then(|bytes| bytes.parse().ok());
+    let ahead_ms = configs
+        .get("message.timestamp.after.max.ms")
+        .and_then(|ms| ms.parse().ok());
+    Limits {
+        batch_bytes: batch_bytes.unwrap_or(MAX_WRITE_BYTES).min(MAX_WRITE_BYTES),
+        // The rest allows for a broker whose clock is behind.
+        ahead_ms: ahead_ms.unwrap_or(i64::MAX) / 10 * 9,
+    }
+}

@@ -1,0 +1,129 @@
+//! What a session does besides processing: it reports its tasks, trims moved topics, and watches
+//! for changed topics. A failure here is a warning, and the next round tries again.
+
+use std::time::{Duration, Instant};
+
+use highwater_client::{Offset, ProblemKind, TaskId};
+use highwater_streams_plan::TaskStatus;
+
+use super::plan_topic::PlanWriter;
+use super::session::Session;
+use crate::error::{Error, Result};
+
+const TICK: Duration = Duration::from_millis(500);
+const ROUND_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Housekeeping<'a> {
+    session: &'a Session,
+    writer: PlanWriter,
+    published: Vec<TaskStatus>,
+}
+
+impl<'a> Housekeeping<'a> {
+    pub(super) fn new(session: &'a Session) -> Result<Self> {
+        Ok(Self {
+            session,
+            writer: PlanWriter::new(&session.instance)?,
+            published: Vec::new(),
+        })
+    }
+
+    pub(super) async fn run_until_topics_change(&mut self) -> Result<()> {
+        let Session {
+            instance,
+            deployment,
+            ..
+        } = self.session;
+        let mut last_round = Instant::now();
+        loop {
+            tokio::time::sleep(TICK).await;
+            self.check_instance_id()?;
+            self.report_to_group();
+            if last_round.elapsed() < ROUND_INTERVAL && !self.have_tasks_changed() {
+                continue;
+            }
+            last_round = Instant::now();
+            match deployment.is_current(instance).await {
+                Ok(true) => self.round().await,
+                Ok(false) => return Ok(()),
+                Err(error) => instance.warn("brokers", format_args!("{error}. The app waits")),
+            }
+        }
+    }
+
+    pub(super) async fn round(&mut self) {
+        let instance = &self.session.instance;
+        self.published = instance.board().tasks.values().cloned().collect();
+        if let Err(error) = self.writer.write_tasks(&self.published).await {
+            instance.warn(
+                "status",
+                format_args!("cannot publish the status of tasks: {error}"),
+            );
+        }
+        let processed = std::mem::take(&mut instance.board().trimmable);
+        let admin = instance.client.admin().override_owner();
+        for (of, offset) in processed {
+            if let Err(error) = admin
+                .trim_partition(&of.topic, of.partition, Some(Offset(offset)))
+                .await
+            {
+                instance.warn("trim", format_args!("cannot trim {}: {error}", of.topic));
+            }
+        }
+    }
+
+    /// The client waits for an instance id that is in use. If that outlasts a session, the other
+    /// copy is alive.
+    fn check_instance_id(&self) -> Result<()> {
+        let instance = &self.session.instance;
+        let settings = &instance.settings;
+        let Some(id) = &settings.instance_id else {
+            return Ok(());
+        };
+        let is_taken = instance.client.health().problems.iter().any(|problem| {
+            problem.kind == ProblemKind::InstanceIdInUse
+                && problem.subject.strip_prefix("group ") == Some(&settings.name)
+                && problem.since.elapsed() > settings.session_timeout
+        });
+        if is_taken && self.published.is_empty() {
+            return Err(Error::Invalid(format!(
+                "another copy has the instance id {id:?}. Give each copy its own"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether a task has come, gone, or finished restoring since the last round.
+    fn have_tasks_changed(&self) -> bool {
+        fn phase(task: &TaskStatus) -> (&str, u32, bool) {
+            (
+                &task.stage,
+                task.partition,
+                task.restore_records_left.is_some(),
+            )
+        }
+        self.session
+            .instance
+            .board()
+            .tasks
+            .values()
+            .map(phase)
+            .ne(self.published.iter().map(phase))
+    }
+
+    fn report_to_group(&self) {
+        let behind = self.session.instance.board().behind.clone();
+        self.session
+            .member
+            .report(behind.into_iter().map(|(task, records)| {
+                let stage = self.session.plan().stages[task.stage].name.clone();
+                (
+                    TaskId {
+                        stage,
+                        partition: task.partition,
+                    },
+                    records,
+                )
+            }));
+    }
+}

@@ -1,0 +1,115 @@
+//! Checks what earlier runs left on the brokers, so that a start loses and repeats nothing.
+
+use highwater_client::{BatchEvent, Reason, StartOffset, protocol};
+use highwater_proto::batch::Record;
+use highwater_streams_plan as stored;
+
+use super::deployment::Catalog;
+use super::{Delivery, Instance};
+use crate::error::{Error, Result};
+use crate::steps::moved;
+use crate::task::read_records;
+use crate::topology::Plan;
+
+pub(super) async fn check(
+    instance: &Instance,
+    plan: &Plan,
+    old: &stored::Plan,
+    existing: &Catalog,
+) -> Result<()> {
+    for stage in &old.stages {
+        let Some(log) = &stage.state_topic else {
+            continue;
+        };
+        if !existing.contains_key(log) {
+            return Err(Error::Incompatible(format!(
+                "its state log {log} was deleted"
+            )));
+        }
+        if has_state_without_offsets(instance, log, stage.tasks).await? {
+            return Err(Error::Incompatible(
+                "the offsets of its group have expired or were deleted, so it would process its \
+                 input twice. To keep the state, set the offsets with `highwater group`"
+                    .to_owned(),
+            ));
+        }
+        for input in &stage.inputs {
+            let topic = &input.topic;
+            let is_dropped = input
+                .moved_format
+                .is_some_and(|format| !plan.can_read(topic, format));
+            if is_dropped
+                && existing.contains_key(topic)
+                && has_unread(instance, topic, input.partitions, moved::is_event).await?
+            {
+                return Err(Error::Incompatible(format!(
+                    "{topic} has unprocessed events, and this program no longer reads it or \
+                     expects another type. Convert them with `state_from`, or let the old program \
+                     process them while its input pauses"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The offsets are fetched twice, because another copy may be making its first commit.
+async fn has_state_without_offsets(
+    instance: &Instance,
+    log: &str,
+    partitions: u32,
+) -> Result<bool> {
+    Ok(instance.settings.delivery == Delivery::ExactlyOnce
+        && offsets(instance).await?.is_empty()
+        && has_unread(instance, log, partitions, |_| true).await?
+        && offsets(instance).await?.is_empty())
+}
+
+async fn offsets(instance: &Instance) -> Result<Vec<protocol::CommittedOffset>> {
+    match instance
+        .client
+        .admin()
+        .group_offsets(&instance.settings.name)
+        .await
+    {
+        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(Vec::new()),
+        offsets => Ok(offsets?),
+    }
+}
+
+/// Whether a record that `counts` lies behind the group's offsets.
+async fn has_unread(
+    instance: &Instance,
+    topic: &str,
+    partitions: u32,
+    counts: fn(&Record) -> bool,
+) -> Result<bool> {
+    let offsets = offsets(instance).await?;
+    for partition in 0..partitions {
+        let is_this =
+            |of: &protocol::TopicPartition| of.topic == topic && of.partition == partition;
+        let committed = offsets
+            .iter()
+            .find(|offset| offset.partition.as_ref().is_some_and(is_this));
+        let start = committed
+            .and_then(|committed| committed.offset)
+            .map_or(StartOffset::Earliest, StartOffset::at);
+        let mut consumer = instance
+            .client
+            .consumer()
+            .assign(topic, partition, start)
+            .build_batches()
+            .await?;
+        while let BatchEvent::Batch { from, bytes, .. } = consumer.recv_batch().await? {
+            let mut is_found = false;
+            read_records(topic, bytes, |record| {
+                is_found |= record.offset >= from && counts(&record);
+                Ok(())
+            })?;
+            if is_found {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}

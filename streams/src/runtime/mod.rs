@@ -1,0 +1,106 @@
+//! Runs the tasks of an app on brokers.
+//!
+//! A copy of an app is a series of sessions. In each it is one member of the app's group, and its
+//! worker threads read, process and commit the tasks that it is assigned. The client hides most
+//! faults. One that gets through ends the session, with everything that is not committed, and the
+//! next session continues from the committed offsets. So there is one way to recover.
+
+mod assignment;
+mod bounded;
+mod commit;
+mod deployment;
+#[cfg(feature = "disk")]
+mod disk;
+mod everywhere;
+mod housekeeping;
+mod leftovers;
+mod plan_topic;
+mod running;
+mod session;
+mod settings;
+mod status;
+mod stores;
+mod worker;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use highwater_client::{Client, ProducerBuilder, TopicPartition};
+use tokio_util::sync::CancellationToken;
+
+pub use self::running::Running;
+pub(crate) use self::running::{Until, start};
+pub(crate) use self::settings::Settings;
+pub use self::settings::{Backend, Delivery};
+use self::status::Board;
+pub use self::status::{Status, Summary};
+use crate::Time;
+use crate::time::Now;
+use crate::topology::Graph;
+
+/// The largest batch that an app writes, and so the limit of one result or state entry.
+const MAX_WRITE_BYTES: usize = 8 << 20;
+
+/// One running copy of an app.
+struct Instance {
+    client: Client,
+    settings: Settings,
+    graph: Graph,
+    until: Until,
+    started: Instant,
+    /// Asks the copy to commit and leave.
+    stop: CancellationToken,
+    board: Mutex<Board>,
+}
+
+impl Instance {
+    fn now(&self) -> Now {
+        Now {
+            wall: wall_clock(),
+            elapsed: self.started.elapsed(),
+        }
+    }
+
+    fn board(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn producer(&self) -> ProducerBuilder {
+        self.client.producer().max_batch_bytes(MAX_WRITE_BYTES)
+    }
+
+    /// Logs a warning, at most once a minute for each subject.
+    fn warn(&self, subject: &str, message: impl std::fmt::Display) {
+        if !self.board().may_warn(subject, self.started.elapsed()) {
+            return;
+        }
+        let app = &self.settings.name;
+        if tracing::dispatcher::has_been_set() {
+            tracing::warn!(app, "{message}");
+        } else {
+            // A first program has no logger, and must still hear of late and dead records.
+            eprintln!("warning: app {app}: {message}");
+        }
+    }
+}
+
+fn wall_clock() -> Time {
+    Time::from_millis(jiff::Timestamp::now().as_millisecond())
+}
+
+fn partition_of(topic: &Arc<str>, partition: u32) -> TopicPartition {
+    TopicPartition {
+        topic: Arc::clone(topic),
+        partition,
+    }
+}
+
+/// The result of a spawned task. Its panic is passed on.
+fn joined<T>(
+    result: Result<Result<T, crate::Error>, tokio::task::JoinError>,
+) -> Result<T, crate::Error> {
+    result.unwrap_or_else(|error| match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        Err(_) => Err(highwater_client::Error::Closed.into()),
+    })
+}

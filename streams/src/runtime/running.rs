@@ -1,0 +1,198 @@
+//! Starts a copy of an app, and begins a new session after each fault.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_client::{Client, Error as ClientError, Reason};
+use tokio::task::JoinHandle;
+
+use super::deployment::Deployment;
+use super::session::{self, End};
+use super::stores::Stores;
+use super::{Instance, Settings, Status, Summary, joined};
+use crate::error::{Error, Result};
+use crate::topology::{Graph, Plan};
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Until {
+    Stopped,
+    EndOfInput,
+}
+
+/// A copy of an app that runs in the background. Dropping it stops the copy without waiting.
+#[must_use = "the app stops when this is dropped"]
+pub struct Running {
+    instance: Arc<Instance>,
+    task: Option<JoinHandle<Result<()>>>,
+}
+
+impl Running {
+    /// What this copy has done and is doing.
+    pub fn status(&self) -> Status {
+        self.instance.board().status(&self.instance.settings.name)
+    }
+
+    /// Waits until the copy has ended, which it does by itself only with an error. The error is
+    /// returned once. Dropping the future changes nothing.
+    pub async fn wait(&mut self) -> Result<(), Error> {
+        let Some(task) = &mut self.task else {
+            return Ok(());
+        };
+        let result = task.await;
+        self.task = None;
+        joined(result)
+    }
+
+    /// Commits and leaves the group, so that other copies take over at once. If the brokers do not
+    /// answer within the session timeout, the next owners repeat the work since the last commit.
+    pub async fn stop(mut self) -> Result<Summary, Error> {
+        self.instance.stop.cancel();
+        self.wait().await?;
+        Ok(self.status().summary)
+    }
+
+    /// Runs until Ctrl-C or SIGTERM, and then stops.
+    pub async fn until_signal(mut self) -> Result<Summary, Error> {
+        tokio::select! {
+            ended = self.wait() => ended?,
+            Ok(()) = tokio::signal::ctrl_c() => {}
+            Some(()) = terminated() => {}
+        }
+        self.stop().await
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.instance.stop.cancel();
+    }
+}
+
+#[cfg(unix)]
+async fn terminated() -> Option<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    signal(SignalKind::terminate()).ok()?.recv().await
+}
+
+#[cfg(not(unix))]
+async fn terminated() -> Option<()> {
+    None
+}
+
+pub(crate) async fn start(
+    client: &Client,
+    graph: Graph,
+    settings: Settings,
+    until: Until,
+) -> Result<Running> {
+    settings.validate()?;
+    Plan::check(&settings.name, &graph)?;
+    let instance = Arc::new(Instance {
+        client: client.clone(),
+        settings,
+        graph,
+        until,
+        started: Instant::now(),
+        stop: Default::default(),
+        board: Default::default(),
+    });
+    let stores = Stores::open(&instance).await?;
+    let deployment = Deployment::new(&instance).await?;
+    let task = tokio::spawn(run_sessions(
+        Arc::clone(&instance),
+        Arc::new(deployment),
+        stores,
+    ));
+    Ok(Running {
+        instance,
+        task: Some(task),
+    })
+}
+
+async fn run_sessions(
+    instance: Arc<Instance>,
+    mut deployment: Arc<Deployment>,
+    stores: Stores,
+) -> Result<()> {
+    let mut has_rebuilt = false;
+    loop {
+        let ended = session::run(&instance, &deployment, &stores).await;
+        instance.board().forget_tasks();
+        match ended {
+            Ok(End::Stopped) => return Ok(()),
+            Ok(End::TopicsChanged) => {}
+            Ok(End::Removed) | Err(Error::Client(ClientError::Fenced(_))) => {
+                let timeout = instance.settings.session_timeout.as_secs_f64();
+                instance.warn(
+                    "removed",
+                    format_args!(
+                        "this copy was removed from the group, which happens after {timeout} s of \
+                     silence. It drops what it has not committed and joins again"
+                    ),
+                );
+            }
+            Err(
+                error @ Error::Store {
+                    is_damaged: true, ..
+                },
+            ) if !has_rebuilt => {
+                instance.warn(
+                    "store",
+                    format_args!("{error}. It is rebuilt from the state log"),
+                );
+                stores.discard().await?;
+                has_rebuilt = true;
+            }
+            // The checkpoint's offset is not in the state log.
+            Err(Error::Client(ClientError::Partition { topic, source, .. }))
+                if source.reason == Reason::OffsetOutOfRange
+                    && deployment.plan.reader_of(&topic).is_none() =>
+            {
+                stores.discard().await?
+            }
+            Err(error) => tolerate(&instance, error)?,
+        }
+        match instance
+            .stop
+            .run_until_cancelled(redeploy(&instance, deployment))
+            .await
+        {
+            Some(next) => deployment = next?,
+            None => return Ok(()),
+        }
+    }
+}
+
+/// Waits for the brokers, and plans again if a topic has changed.
+async fn redeploy(instance: &Instance, deployment: Arc<Deployment>) -> Result<Arc<Deployment>> {
+    loop {
+        tokio::time::sleep(RETRY_DELAY).await;
+        let next = match deployment.is_current(instance).await {
+            Ok(true) => return Ok(deployment),
+            Ok(false) => Deployment::new(instance).await,
+            Err(error) => Err(error),
+        };
+        match next {
+            Ok(next) => return Ok(Arc::new(next)),
+            Err(error) => tolerate(instance, error)?,
+        }
+    }
+}
+
+/// Warns of an error that a new session may overcome or explain, and returns any other.
+fn tolerate(instance: &Instance, error: Error) -> Result<()> {
+    let Error::Client(cause) = &error else {
+        return Err(error);
+    };
+    let is_explained_later = cause.reason() == Reason::OffsetOutOfRange;
+    if !cause.is_retriable() && !is_explained_later {
+        return Err(error);
+    }
+    instance.warn(
+        "brokers",
+        format_args!("{error}. The app tries again from its last commit"),
+    );
+    Ok(())
+}

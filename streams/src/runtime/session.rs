@@ -1,0 +1,169 @@
+//! One membership of the app's group, from joining to leaving.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use highwater_client::{GroupMember, MemberEvent, MemberHandle, Stage};
+use tokio_util::sync::CancellationToken;
+
+use super::assignment::Assignment;
+use super::deployment::Deployment;
+use super::everywhere::EverywhereReader;
+use super::housekeeping::Housekeeping;
+use super::stores::Stores;
+use super::{Instance, Until, bounded, worker};
+use crate::error::Result;
+use crate::task::TaskId;
+use crate::topology::Plan;
+
+pub(super) enum End {
+    Stopped,
+    Removed,
+    TopicsChanged,
+}
+
+/// What the workers of a session share.
+pub(super) struct Session {
+    pub(super) instance: Arc<Instance>,
+    pub(super) deployment: Arc<Deployment>,
+    pub(super) member: MemberHandle,
+    /// The client rejoins under a new id, for which this session must not act.
+    pub(super) member_id: String,
+    pub(super) workers: usize,
+    /// Asks the workers to commit and end.
+    pub(super) finish: CancellationToken,
+    /// Ends the workers at once.
+    pub(super) abort: CancellationToken,
+}
+
+impl Session {
+    pub(super) fn plan(&self) -> &Arc<Plan> {
+        &self.deployment.plan
+    }
+
+    pub(super) fn topics_of(&self, task: TaskId) -> Vec<Arc<str>> {
+        self.plan().stages[task.stage]
+            .topics_of(task.partition)
+            .cloned()
+            .collect()
+    }
+}
+
+/// No worker runs any more when this returns.
+pub(super) async fn run(
+    instance: &Arc<Instance>,
+    deployment: &Arc<Deployment>,
+    stores: &Stores,
+) -> Result<End> {
+    let loading = EverywhereReader::load(instance, deployment);
+    let Some(everywhere) = instance.stop.run_until_cancelled(loading).await else {
+        return Ok(End::Stopped);
+    };
+    let mut everywhere = everywhere?;
+    stores.remove_unused(deployment).await?;
+    let mut member = join(instance, deployment)?;
+    let session = Arc::new(Session {
+        instance: Arc::clone(instance),
+        deployment: Arc::clone(deployment),
+        member: member.handle(),
+        member_id: member.handle().member_id(),
+        workers: instance
+            .settings
+            .workers
+            .min(deployment.plan.tasks().count()),
+        finish: CancellationToken::new(),
+        abort: CancellationToken::new(),
+    });
+    let abort = session.abort.drop_guard_ref();
+    let mut housekeeping = Housekeeping::new(&session)?;
+    let lanes = (0..).take(session.workers);
+    let (commands, mut workers): (Vec<_>, FuturesUnordered<_>) = lanes
+        .map(|lane| worker::spawn(&session, stores.clone(), lane))
+        .unzip();
+    let mut assignment = Assignment::new(&session, commands);
+
+    let mut end = tokio::select! {
+        () = instance.stop.cancelled() => Ok(End::Stopped),
+        end = follow_group(&session, &mut member, &mut assignment) => end,
+        changed = housekeeping.run_until_topics_change() => changed.map(|()| End::TopicsChanged),
+        Err(error) = everywhere.follow() => Err(error),
+        Some(Err(error)) = workers.next() => Err(error),
+    };
+    if matches!(end, Ok(End::Stopped | End::TopicsChanged)) {
+        session.finish.cancel();
+        let finishing = async {
+            while workers.next().await.transpose()?.is_some() {}
+            housekeeping.round().await;
+            Ok(())
+        };
+        match tokio::time::timeout(instance.settings.session_timeout, finishing).await {
+            Ok(finished) => end = finished.and(end),
+            Err(_) => instance.warn("stop", "the last commit took too long, and may be repeated"),
+        }
+    }
+    drop(abort);
+    while workers.next().await.is_some() {}
+    member.close().await;
+    end
+}
+
+fn join(instance: &Instance, deployment: &Deployment) -> Result<GroupMember> {
+    let settings = &instance.settings;
+    let stages = deployment.stored.stages.iter().map(|stage| Stage {
+        name: stage.name.clone(),
+        topics: stage
+            .inputs
+            .iter()
+            .map(|input| input.topic.clone())
+            .collect(),
+        format: stage.format,
+        keeps_state: stage.state_topic.is_some(),
+    });
+    let mut group = instance
+        .client
+        .consumer()
+        .group(&settings.name)
+        .client_id("highwater-streams")
+        .stages(stages)
+        .standbys(settings.standbys)
+        .session_timeout(settings.session_timeout);
+    if let Some(id) = &settings.instance_id {
+        group = group.instance_id(id);
+    }
+    Ok(group.join()?)
+}
+
+async fn follow_group(
+    session: &Session,
+    member: &mut GroupMember,
+    assignment: &mut Assignment<'_>,
+) -> Result<End> {
+    if session.instance.until == Until::EndOfInput {
+        return bounded::run(session, member, assignment).await;
+    }
+    loop {
+        if let Some(end) = next_change(member, assignment).await? {
+            return Ok(end);
+        }
+        assignment.start_tasks().await;
+    }
+}
+
+/// Applies the group's next decision, unless that ends the session.
+pub(super) async fn next_change(
+    member: &mut GroupMember,
+    assignment: &mut Assignment<'_>,
+) -> Result<Option<End>> {
+    match member.next().await? {
+        MemberEvent::Assigned(partitions) => {
+            if !assignment.add(partitions) {
+                return Ok(Some(End::TopicsChanged));
+            }
+        }
+        MemberEvent::Revoked(partitions) => assignment.revoke(partitions).await,
+        MemberEvent::Standbys(tasks) => assignment.set_standbys(&tasks).await,
+        MemberEvent::Lost(_) => return Ok(Some(End::Removed)),
+    }
+    Ok(None)
+}

@@ -1,0 +1,75 @@
+//! How one copy of an app runs.
+
+use std::time::Duration;
+
+use crate::OnUnreadable;
+use crate::error::{Error, Result};
+
+const MAX_WORKERS: usize = 256;
+
+/// Where a copy keeps the state of its tasks. The state log on the brokers always has all of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Backend {
+    /// In a folder with the app's name inside this one, which only one copy can use at a time.
+    /// State may be larger than memory, and a restart reads only the end of the state log.
+    #[cfg(feature = "disk")]
+    Disk(std::path::PathBuf),
+    /// In memory. Each start reads the whole state log.
+    Memory,
+}
+
+/// What a failure can do to results and state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// Results, state and input offsets are committed in one transaction.
+    ExactlyOnce,
+    /// No transactions. After a failure results may repeat, and state may hold an event twice.
+    AtLeastOnce,
+}
+
+pub(crate) struct Settings {
+    pub(crate) name: String,
+    pub(crate) workers: usize,
+    pub(crate) backend: Option<Backend>,
+    pub(crate) cache_bytes: usize,
+    pub(crate) standbys: u32,
+    pub(crate) commit_interval: Duration,
+    pub(crate) session_timeout: Duration,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) delivery: Delivery,
+    pub(crate) on_unreadable: OnUnreadable,
+}
+
+impl Settings {
+    pub(crate) fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            workers: std::thread::available_parallelism()
+                .map_or(1, usize::from)
+                .min(MAX_WORKERS),
+            backend: None,
+            cache_bytes: 256 << 20,
+            standbys: 0,
+            commit_interval: Duration::from_millis(100),
+            session_timeout: Duration::from_secs(10),
+            instance_id: None,
+            delivery: Delivery::ExactlyOnce,
+            on_unreadable: OnUnreadable::Dead,
+        }
+    }
+
+    pub(super) fn validate(&self) -> Result<()> {
+        if !(1..=MAX_WORKERS).contains(&self.workers) {
+            return Err(Error::Invalid(format!(
+                "`workers` must be 1 to {MAX_WORKERS}"
+            )));
+        }
+        if !(Duration::from_millis(1)..=Duration::from_hours(1)).contains(&self.commit_interval) {
+            return Err(Error::Invalid(
+                "`commit_every` must be 1 ms to 1 hour".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+}

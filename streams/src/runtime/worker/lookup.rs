@@ -1,0 +1,90 @@
+//! What a task asks the brokers. The requests run in the background, so other tasks go on.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use highwater_client::StartOffset;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::error::{Error, Result};
+use crate::runtime::session::Session;
+use crate::runtime::{joined, partition_of};
+use crate::task::{Progress, TaskId};
+use crate::time::Now;
+
+pub(super) struct Lookup<T>(AbortOnDropHandle<Result<T>>);
+
+impl<T: Send + 'static> Lookup<T> {
+    pub(super) fn spawn(request: impl Future<Output = Result<T>> + Send + 'static) -> Self {
+        Self(AbortOnDropHandle::new(tokio::spawn(request)))
+    }
+
+    /// The answer if it has come. The lookup must then be dropped.
+    pub(super) fn answer(&mut self) -> Option<Result<T>> {
+        (&mut self.0).now_or_never().map(joined)
+    }
+}
+
+/// Where the previous owner left a task.
+pub(super) struct Handover {
+    pub(super) progress: Vec<Progress>,
+    /// The high watermark of the state log, and not its last stable offset: the last transaction
+    /// may be committed without the log knowing it yet.
+    pub(super) state_end: u64,
+}
+
+pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Handover> {
+    let (admin, partition) = (session.instance.client.admin(), task.partition);
+    let inputs = Vec::from_iter(
+        session
+            .topics_of(task)
+            .iter()
+            .map(|topic| partition_of(topic, partition)),
+    );
+    let committed = session.member.committed(&inputs).await?;
+    let mut progress = Vec::new();
+    for input in &inputs {
+        let topic = input.topic.to_string();
+        let earliest = admin
+            .find_offset(&topic, partition, StartOffset::Earliest)
+            .await?
+            .offset
+            .0;
+        let stored = session.deployment.stored.input(&topic);
+        let start = stored.and_then(|stored| stored.starts.get(partition as usize).copied());
+        let at = match committed.iter().find(|commit| commit.partition == *input) {
+            Some(commit) => Progress::parse(commit.offset.0, &commit.metadata),
+            None => Progress::start(start.unwrap_or(earliest)),
+        };
+        if at.offset < earliest {
+            return Err(Error::Gap {
+                topic,
+                partition,
+                missing: earliest - at.offset,
+            });
+        }
+        progress.push(at);
+    }
+    let state_end = match session.plan().state_topic(task.stage) {
+        Some(topic) => admin.high_watermark(&topic, partition).await?.0,
+        None => 0,
+    };
+    Ok(Handover {
+        progress,
+        state_end,
+    })
+}
+
+/// The high watermarks of one partition of each topic, and when their leaders were asked.
+pub(super) async fn ends(
+    session: Arc<Session>,
+    topics: Vec<Arc<str>>,
+    partition: u32,
+) -> Result<(Vec<u64>, Now)> {
+    let (admin, asked) = (session.instance.client.admin(), session.instance.now());
+    let mut ends = Vec::new();
+    for topic in topics {
+        ends.push(admin.high_watermark(&topic, partition).await?.0);
+    }
+    Ok((ends, asked))
+}

@@ -1,0 +1,175 @@
+//! Compares a plan with the one that the app has stored, and makes the next one to store.
+
+use std::collections::BTreeSet;
+
+use highwater_streams_plan as stored;
+
+use super::{Node, Plan, PlannedStep, Work, duplicate};
+use crate::error::{Error, Result};
+use crate::state::Store;
+use crate::task::Setup;
+
+impl Plan {
+    /// Gives each stage the name that its state is stored under, and checks that the state fits.
+    /// Inputs that are new have no id and no starts in the result.
+    pub(crate) fn succeed(&mut self, old: &stored::Plan) -> Result<stored::Plan> {
+        if old.version > stored::VERSION {
+            return Err(Error::Incompatible(
+                "a newer version of highwater-streams wrote it".into(),
+            ));
+        }
+        for stage in &mut self.stages {
+            let mut keyed = stage.steps.iter().filter(|step| step.node.is_keyed);
+            if let Some(state) = keyed.find_map(|step| old.state.get(&step.node.name)) {
+                stage.name.clone_from(&state.stage);
+            }
+        }
+        if let Some(name) = duplicate(self.stages.iter().map(|stage| &*stage.name)) {
+            return Err(Error::Incompatible(format!(
+                "the steps of stage `{name}` no longer run together, but share a state log"
+            )));
+        }
+        let mut new = stored::Plan {
+            version: stored::VERSION,
+            stages: Vec::new(),
+            state: old.state.clone(),
+        };
+        new.state
+            .values_mut()
+            .for_each(|state| state.is_used = false);
+        for (index, stage) in self.stages.iter().enumerate() {
+            let mut has_new_state = false;
+            for step in stage.steps.iter().filter(|step| step.node.is_keyed) {
+                let before = old.state.get(&step.node.name);
+                let state = step_state(&stage.name, step, before)?;
+                has_new_state |= before != Some(&state);
+                new.state.insert(step.node.name.clone(), state);
+            }
+            new.stages.push(self.describe(index, old, has_new_state));
+        }
+        Ok(new)
+    }
+
+    fn describe(&self, index: usize, old: &stored::Plan, has_new_state: bool) -> stored::Stage {
+        let stage = &self.stages[index];
+        let inputs = stage.inputs().map(|(reading, partitions)| stored::Input {
+            topic: reading.topic.name.to_string(),
+            partitions,
+            moved_format: reading.moved_format,
+            ..old.input(&reading.topic.name).cloned().unwrap_or_default()
+        });
+        let inputs: Vec<_> = inputs.collect();
+        let outputs: Vec<_> = stage.outputs().map(ToString::to_string).collect();
+        let unchanged = old.stages.iter().find(|old| {
+            !has_new_state
+                && old.name == stage.name
+                && old.inputs == inputs
+                && old.outputs == outputs
+        });
+        let newest = old
+            .stages
+            .iter()
+            .map(|stage| stage.format)
+            .max()
+            .unwrap_or(0);
+        stored::Stage {
+            name: stage.name.clone(),
+            tasks: stage.tasks,
+            format: unchanged.map_or(newest + 1, |old| old.format),
+            inputs,
+            steps: stage
+                .steps
+                .iter()
+                .map(|step| step.node.name.clone())
+                .collect(),
+            outputs,
+            state_topic: self.state_topic(index).map(|topic| topic.to_string()),
+        }
+    }
+
+    /// Whether this plan can process what an earlier one left in a moved topic.
+    pub(crate) fn can_read(&self, topic: &str, format: u32) -> bool {
+        self.stages
+            .iter()
+            .flat_map(|stage| &stage.steps)
+            .any(|step| {
+                let reading = step
+                    .node
+                    .reading()
+                    .filter(|reading| *reading.topic.name == *topic);
+                reading
+                    .and_then(|reading| reading.moved_format)
+                    .is_some_and(|own| converts(&step.node, format, own))
+            })
+    }
+}
+
+fn converts(node: &Node, from: u32, to: u32) -> bool {
+    from == to
+        || node
+            .upgrades
+            .iter()
+            .any(|upgrade| (upgrade.from, upgrade.to) == (from, to))
+}
+
+fn step_state(
+    stage: &str,
+    step: &PlannedStep,
+    before: Option<&stored::StepState>,
+) -> Result<stored::StepState> {
+    let mut formats = Vec::new();
+    if let Work::Step(build) = &step.node.work {
+        let mut empty = build(&Setup::new(step, &Store::default()))?;
+        formats.extend(empty.caches().iter().map(|cache| cache.format()));
+    }
+    let mut state = before.cloned().unwrap_or_else(|| stored::StepState {
+        stage: stage.to_owned(),
+        partitions: step.partitions,
+        definition: step.node.definition.clone(),
+        formats: vec![BTreeSet::new(); formats.len()],
+        is_used: true,
+    });
+    if let Some(conflict) = conflict(stage, step, &formats, &state) {
+        let name = &step.node.name;
+        return Err(Error::Incompatible(format!(
+            "step `{name}` {conflict}. Under another name the step begins with empty state"
+        )));
+    }
+    for (known, format) in state.formats.iter_mut().zip(formats) {
+        known.insert(format);
+    }
+    Ok(stored::StepState {
+        is_used: true,
+        ..state
+    })
+}
+
+fn conflict(
+    stage: &str,
+    step: &PlannedStep,
+    formats: &[u32],
+    old: &stored::StepState,
+) -> Option<String> {
+    let node = &step.node;
+    let mut stores = old.formats.iter().zip(formats);
+    if old.definition != node.definition {
+        Some(format!(
+            "was \"{}\" and is \"{}\"",
+            old.definition, node.definition
+        ))
+    } else if old.stage != stage {
+        Some(format!(
+            "has its state in stage `{}` and would run in `{stage}`",
+            old.stage
+        ))
+    } else if old.partitions != step.partitions {
+        Some(format!(
+            "has state for {} partitions, and its input has {}",
+            old.partitions, step.partitions
+        ))
+    } else if !stores.all(|(known, own)| known.iter().all(|old| converts(node, *old, *own))) {
+        Some("has stored another type. Convert it with `.state_from(|old: Old| ..)`".to_owned())
+    } else {
+        None
+    }
+}

@@ -1,0 +1,185 @@
+//! Bad records, lost input and lost brokers.
+
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use highwater_broker::Broker;
+use highwater_client::Record;
+use highwater_streams::{Client, Topic, at};
+use highwater_streams_plan::headers;
+
+use super::{Cluster, app, in_time, runs, until, word_count};
+use crate::fixture::{minutes, seconds, text};
+
+#[tokio::test]
+async fn poison_records_and_results_that_are_too_large_are_dead() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    cluster.send(&["1", "x", "2", "2000000", "y", "3"]).await;
+    let numbers = app.stream(&text("in"));
+    numbers
+        .map(|count| "*".repeat(count.parse().unwrap()))
+        .to(&text("out"));
+    let summary = cluster.run(app).await;
+    assert_eq!((summary.records, summary.dead), (6, 3));
+    assert_eq!(cluster.records("out").await.len(), 3);
+    assert_eq!(cluster.shown("app-dead").await, "2000000=2000000 x=x y=y");
+    let first = &cluster.records("app-dead").await[0];
+    let offset = first
+        .headers
+        .iter()
+        .find(|header| header.key == headers::OFFSET);
+    assert_eq!(offset.unwrap().value.unwrap(), "1");
+}
+
+#[tokio::test]
+async fn lost_records_offsets_and_topics_end_the_app_with_the_reason() {
+    let cluster = Cluster::new(1).await;
+    let admin = cluster.client.admin();
+    cluster.send(&["a"]).await;
+    cluster.run(word_count(app())).await;
+    cluster.send(&["b", "c"]).await;
+    admin.trim_partition("in", 0, None).await.unwrap();
+    cluster
+        .assert_refused(word_count(app()), "2 records of in/0 were deleted")
+        .await;
+    admin.delete_topic("in", None).await.unwrap();
+    cluster
+        .assert_refused(word_count(app()), "its input topic in does not exist")
+        .await;
+    cluster.create("in", 1).await;
+    cluster
+        .assert_refused(word_count(app()), "was deleted and created again")
+        .await;
+    admin.delete_group("app").await.unwrap();
+    cluster
+        .assert_refused(word_count(app()), "the offsets of its group have expired")
+        .await;
+}
+
+#[tokio::test]
+async fn a_running_app_ends_when_its_input_is_deleted() {
+    let cluster = Cluster::new(1).await;
+    let mut copy = cluster.start(word_count(app())).await;
+    until(&mut copy, runs(2)).await;
+    cluster
+        .client
+        .admin()
+        .delete_topic("in", None)
+        .await
+        .unwrap();
+    let error = in_time(copy.wait()).await.unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("its input topic in does not exist"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_second_copy_with_the_same_instance_id_ends() {
+    let cluster = Cluster::new(1).await;
+    let mut first = cluster.start(word_count(app().instance_id("host-7"))).await;
+    until(&mut first, runs(2)).await;
+    let second = word_count(app().instance_id("host-7").session_timeout(seconds(1)));
+    let client = Client::connect(cluster.brokers[0].address()).await.unwrap();
+    let mut second = second.start(&client).await.unwrap();
+    let error = in_time(second.wait()).await.unwrap_err();
+    assert!(error.to_string().contains("host-7"), "{error}");
+    first.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn counts_are_right_after_one_of_three_brokers_is_lost() {
+    let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
+    let seeds = listeners
+        .each_ref()
+        .map(|(id, at)| format!("{id}@{}", at.local_addr().unwrap()))
+        .join(",");
+    let brokers = listeners.map(|(id, listener)| {
+        Broker::builder()
+            .in_memory()
+            .broker_id(id)
+            .peer_listener(listener)
+            .seeds(&seeds)
+            .start()
+    });
+    let mut cluster = Cluster::of(futures::future::try_join_all(brokers).await.unwrap(), 3).await;
+    let (first, mut second) = tokio::join!(
+        cluster.start(word_count(app())),
+        cluster.start(word_count(app()))
+    );
+    until(&mut second, runs(3)).await;
+    cluster.send(&["a b", "c a", "b", "a"]).await;
+    cluster.brokers.remove(0).shutdown().await;
+    cluster.send(&["a b", "c a", "b", "a"]).await;
+    cluster.await_output("a=6 b=4 c=2").await;
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+    cluster.run(word_count(app())).await;
+    assert_eq!(cluster.shown("out").await, "a=6 b=4 c=2");
+}
+
+#[tokio::test]
+async fn processing_stays_at_most_two_full_commits_ahead_of_the_output() {
+    const RECORDS: u64 = 6000;
+    let (cluster, app) = (Cluster::new(1).await, app().commit_every(minutes(60)));
+    for _ in 0..RECORDS {
+        drop(
+            cluster
+                .producer
+                .send(Record::to("in").value("x"))
+                .await
+                .unwrap(),
+        );
+    }
+    cluster.producer.flush().await.unwrap();
+    let processed = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&processed);
+    let large = app.stream(&Topic::<(), _>::text("in")).map(move |text| {
+        counter.fetch_add(1, Ordering::SeqCst);
+        text.repeat(16 << 10)
+    });
+    large.to(&Topic::text("out"));
+    let mut copy = cluster.start(app).await;
+    // A commit is full with 1,024 of these results, and can be overfilled by one chunk of as many.
+    let seen = AtomicU64::new(0);
+    until(&mut copy, |status| {
+        let before_status = seen.swap(processed.load(Ordering::SeqCst), Ordering::SeqCst);
+        assert!(before_status <= status.summary.records + 4096);
+        before_status == RECORDS
+    })
+    .await;
+    assert_eq!(copy.stop().await.unwrap().records, RECORDS);
+}
+
+#[tokio::test]
+async fn keys_that_are_too_long_for_state_or_for_the_broker_are_dead() {
+    let cluster = Cluster::new(1).await;
+    let line = format!("a {} {}", "y".repeat(65_535), "z".repeat(70_000));
+    cluster.send_to("in", "k", &line, at("10:00")).await;
+    assert_eq!(cluster.run(word_count(app())).await.dead, 2);
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn the_app_waits_while_there_is_no_broker() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = || Broker::builder().data_dir(folder.path());
+    let mut cluster = Cluster::of(vec![broker().start().await.unwrap()], 1).await;
+    let address = cluster.brokers[0].address().to_owned();
+    let mut copy = cluster
+        .start(word_count(app().session_timeout(seconds(2))))
+        .await;
+    until(&mut copy, runs(2)).await;
+    cluster.send(&["a b"]).await;
+    cluster.brokers.remove(0).shutdown().await;
+    until(&mut copy, runs(0)).await;
+    cluster
+        .brokers
+        .push(broker().address(address).start().await.unwrap());
+    cluster.send(&["a"]).await;
+    cluster.await_output("a=2 b=1").await;
+    copy.stop().await.unwrap();
+}

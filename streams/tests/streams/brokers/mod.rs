@@ -1,0 +1,195 @@
+//! Apps on real brokers.
+
+mod copies;
+#[cfg(feature = "disk")]
+mod disk;
+mod failures;
+mod kills;
+mod stored_format;
+mod time;
+mod upgrades;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_broker::Broker;
+use highwater_client::{Client, ConsumedRecord, Consumer, NewTopic, Producer, Record, StartOffset};
+use highwater_streams::{App, Backend, Running, Status, Stream, Summary, Time, Topic, at};
+
+/// Only a test that hangs takes this long.
+const PATIENCE: Duration = Duration::from_mins(2);
+
+async fn in_time<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future)
+        .await
+        .expect("the test hangs")
+}
+
+async fn until(copy: &mut Running, holds: impl Fn(&Status) -> bool) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while !holds(&copy.status()) {
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "{:#?}",
+            copy.status()
+        );
+        if let Ok(ended) = tokio::time::timeout(Duration::from_millis(20), copy.wait()).await {
+            panic!("the app ended: {ended:?}");
+        }
+    }
+}
+
+fn runs(tasks: usize) -> impl Fn(&Status) -> bool {
+    move |status| {
+        status.tasks.len() == tasks
+            && status
+                .tasks
+                .iter()
+                .all(|task| task.restore_records_left.is_none())
+    }
+}
+
+fn app() -> App {
+    App::new("app")
+        .workers(2)
+        .state(Backend::Memory)
+        .commit_every(Duration::from_millis(30))
+}
+
+fn words(app: &App) -> Stream<String, String> {
+    let lines = app.stream(&Topic::<(), _>::text("in"));
+    lines
+        .flat_map(|line| Vec::from_iter(line.split(' ').map(String::from)))
+        .key_by(String::clone)
+}
+
+fn word_count(app: App) -> App {
+    words(&app).count().to(&Topic::json("out"));
+    app
+}
+
+fn pair(record: &ConsumedRecord) -> (String, String) {
+    [&record.key, &record.value]
+        .map(|bytes| String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned())
+        .into()
+}
+
+/// Brokers with the topic `in`.
+struct Cluster {
+    brokers: Vec<Broker>,
+    client: Client,
+    producer: Producer,
+}
+
+impl Cluster {
+    async fn new(partitions: u32) -> Self {
+        let broker = Broker::builder().in_memory().start().await.unwrap();
+        Self::of(vec![broker], partitions).await
+    }
+
+    async fn of(brokers: Vec<Broker>, partitions: u32) -> Self {
+        let addresses = Vec::from_iter(brokers.iter().map(Broker::address));
+        let client = Client::connect(&addresses.join(",")).await.unwrap();
+        let cluster = Self {
+            producer: client.producer().build().unwrap(),
+            brokers,
+            client,
+        };
+        cluster.create("in", partitions).await;
+        cluster
+    }
+
+    async fn create(&self, topic: &str, partitions: u32) {
+        self.client
+            .admin()
+            .create_topic(NewTopic::new(topic).partitions(partitions))
+            .await
+            .unwrap();
+    }
+
+    async fn send(&self, values: &[&str]) {
+        for value in values {
+            self.send_to("in", value, value, at("10:00")).await;
+        }
+    }
+
+    async fn send_to(&self, topic: &str, key: &str, value: &str, time: Time) {
+        let record = Record::to(topic)
+            .key(key)
+            .value(value)
+            .timestamp_ms(time.as_millis());
+        self.producer.send(record).await.unwrap().await.unwrap();
+    }
+
+    async fn start(&self, app: App) -> Running {
+        in_time(app.start(&self.client)).await.unwrap()
+    }
+
+    async fn run(&self, app: App) -> Summary {
+        in_time(app.run_to_end(self.brokers[0].address()))
+            .await
+            .unwrap()
+    }
+
+    async fn assert_refused(&self, app: App, expected: &str) {
+        let error = in_time(app.run_to_end_on(&self.client))
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+
+    async fn follow(&self, topic: &str) -> Consumer {
+        self.client
+            .consumer()
+            .topic(topic, StartOffset::Earliest)
+            .build()
+            .await
+            .unwrap()
+    }
+
+    /// All committed records, once the transactions that are open have ended.
+    async fn records(&self, topic: &str) -> Vec<ConsumedRecord> {
+        let admin = self.client.admin();
+        for of in admin.topic(topic).await.unwrap().partitions {
+            let stable = async || {
+                admin
+                    .find_offset(topic, of.partition, StartOffset::Latest)
+                    .await
+                    .unwrap()
+                    .offset
+            };
+            in_time(async { while stable().await < of.end {} }).await;
+        }
+        let (mut consumer, mut records) = (self.follow(topic).await, Vec::new());
+        while let Some(record) = in_time(consumer.next_until_end()).await.unwrap() {
+            records.push(record);
+        }
+        records
+    }
+
+    async fn table(&self, topic: &str) -> BTreeMap<String, String> {
+        let mut table = BTreeMap::from_iter(self.records(topic).await.iter().map(pair));
+        table.retain(|_, value| !value.is_empty());
+        table
+    }
+
+    /// Such as `a=2 b=1`.
+    async fn shown(&self, topic: &str) -> String {
+        show(&self.table(topic).await)
+    }
+
+    async fn await_output(&self, expected: &str) {
+        let (mut consumer, mut table) = (self.follow("out").await, BTreeMap::new());
+        while show(&table) != expected {
+            let Ok(record) = tokio::time::timeout(PATIENCE, consumer.recv()).await else {
+                panic!("expected {expected}, and have {table:?}");
+            };
+            table.extend([pair(&record.unwrap())]);
+        }
+    }
+}
+
+fn show(table: &BTreeMap<String, String>) -> String {
+    Vec::from_iter(table.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
+}

@@ -1,0 +1,123 @@
+//! An app continues from the plan and the state logs that version 1 of the format wrote.
+
+use std::collections::BTreeMap;
+
+use highwater_client::{NewTopic, Offset, Record};
+use highwater_streams::{App, Pattern, Session, Topic, Tumbling, Within, at};
+use highwater_streams_plan::{PLAN_KEY, Plan};
+
+use super::{Cluster, app, until};
+use crate::fixture::{minutes, text};
+
+const FILE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/streams/brokers/version_1.jsonl"
+);
+
+/// A line after the plan: topic, key and value.
+type Entry = (String, String, Vec<u8>);
+
+fn every_kind_of_state() -> App {
+    let app = app();
+    let events = app.stream(&text("in"));
+    let report = |name: &'static str, results: highwater_streams::Stream<String, u64>| {
+        results
+            .key_by(move |_| name.to_owned())
+            .to(&Topic::json("out"));
+    };
+    for (name, windows) in [
+        ("tumbling", Tumbling::of(minutes(9))),
+        ("session", Session::with_gap(minutes(9))),
+    ] {
+        report(
+            name,
+            events
+                .window(windows)
+                .count()
+                .named(name)
+                .map(|window| window.value),
+        );
+    }
+    let pairs = events
+        .join(&events, Within::after(minutes(9)))
+        .inner(|_, _| ());
+    report("pairs", pairs.count().changes().flat_map(|count| count));
+    let found = events.find(Pattern::first("any", |_| true).times(3..));
+    report(
+        "pattern",
+        found.map(|_, found| found.events().count() as u64),
+    );
+    app
+}
+
+#[tokio::test]
+async fn state_of_version_1_is_read() {
+    let (cluster, file) = (
+        Cluster::new(1).await,
+        std::fs::read_to_string(FILE).unwrap(),
+    );
+    let (admin, mut lines) = (cluster.client.admin(), file.lines());
+    let mut plan: Plan = serde_json::from_str(lines.next().unwrap()).unwrap();
+    plan.stages[0].inputs[0].id = admin.topic("in").await.unwrap().id.to_string();
+    let plan: Entry = (
+        "app-plan".into(),
+        PLAN_KEY.into(),
+        serde_json::to_vec(&plan).unwrap(),
+    );
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    for (topic, key, value) in lines
+        .map(|line| serde_json::from_str(line).unwrap())
+        .chain([plan])
+    {
+        admin
+            .ensure_topic(NewTopic::new(&topic).partitions(1).config("owner", "app"))
+            .await
+            .unwrap();
+        producer
+            .send(Record::to(&topic).key(&key).value(&value))
+            .await
+            .unwrap()
+            .await
+            .unwrap();
+    }
+    admin
+        .set_group_offsets("app", &[("in".into(), 0, Offset(0))])
+        .await
+        .unwrap();
+
+    cluster.send_to("in", "k", "c", at("10:02")).await;
+    cluster.run(every_kind_of_state()).await;
+    assert_eq!(
+        cluster.shown("out").await,
+        "pairs=6 pattern=3 session=3 tumbling=3"
+    );
+}
+
+#[tokio::test]
+#[ignore = "writes the file for a new version of the format, unless it exists"]
+async fn record() {
+    let Ok(mut file) = std::fs::File::create_new(FILE) else {
+        return;
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send_to("in", "k", "a", at("10:00")).await;
+    cluster.send_to("in", "k", "b", at("10:01")).await;
+    let mut copy = cluster.start(every_kind_of_state()).await;
+    until(&mut copy, |status| status.summary.records == 2).await;
+    copy.stop().await.unwrap();
+
+    let mut lines = cluster.table("app-plan").await[PLAN_KEY].clone() + "\n";
+    let log = "app-tumbling-state";
+    let records = cluster.records(log).await;
+    for (key, value) in BTreeMap::from_iter(
+        records
+            .iter()
+            .map(|record| (super::pair(record).0, &record.value)),
+    ) {
+        let entry: Option<Entry> = value
+            .as_ref()
+            .map(|value| (log.into(), key, value.to_vec()));
+        lines.extend(entry.map(|entry| serde_json::to_string(&entry).unwrap() + "\n"));
+    }
+    std::io::Write::write_all(&mut file, lines.as_bytes()).unwrap();
+}
