@@ -236,5 +236,8 @@ fn limits(configs: &BTreeMap<String, String>) -> Limits {
         batch_bytes: batch_bytes.unwrap_or(MAX_WRITE_BYTES).min(MAX_WRITE_BYTES),
         // The rest allows for a broker whose clock is behind.
         ahead_ms: ahead_ms.unwrap_or(i64::MAX) / 10 * 9,
+        needs_key: configs
+            .get("cleanup.policy")
+            .is_some_and(|policy| policy.contains("compact")),
     }
 }

@@ -99,11 +99,15 @@ impl Checkpoints for Disk {
                 database.delete_keyspace(keyspace)?;
                 keyspace = database.keyspace(&name, KeyspaceCreateOptions::default)?;
             }
-            let offset = header.map_or(0, |header| header.offset);
+            let Header { offset, written_at } = header.unwrap_or(Header {
+                offset: 0,
+                written_at: wall_clock(),
+            });
             Ok(Store::new(
                 Some(Box::new(Saved {
                     folder: self.folder.clone(),
                     keyspace,
+                    written_at,
                 })),
                 offset,
             ))
@@ -139,6 +143,7 @@ struct Header {
 struct Saved {
     folder: PathBuf,
     keyspace: Keyspace,
+    written_at: Time,
 }
 
 impl Checkpoint for Saved {
@@ -161,9 +166,10 @@ impl Checkpoint for Saved {
     }
 
     fn write(&mut self, changes: &[(&[u8], Option<&[u8]>)], offset: u64) -> Result<()> {
+        self.written_at = wall_clock();
         let header = Header {
             offset,
-            written_at: wall_clock(),
+            written_at: self.written_at,
         };
         guarded(&self.folder, || {
             let mut ingestion = self.keyspace.start_ingestion()?;
@@ -179,6 +185,10 @@ impl Checkpoint for Saved {
             )?;
             ingestion.finish()
         })
+    }
+
+    fn needs_renewal(&self) -> bool {
+        wall_clock() > self.written_at + DELETE_RETENTION / 24
     }
 
     fn bytes(&self) -> u64 {

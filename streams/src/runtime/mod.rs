@@ -38,7 +38,7 @@ use crate::Time;
 use crate::time::Now;
 use crate::topology::Graph;
 
-/// The largest batch that an app writes, and so the limit of one result or state entry.
+/// The largest batch that an app writes, and so the limit of one result.
 const MAX_WRITE_BYTES: usize = 8 << 20;
 
 /// One running copy of an app.

@@ -7,7 +7,7 @@
 //! value: M in postcard | V as `Format` writes it
 //! ```
 
-use super::{Format, HashMap, Store, Stored};
+use super::{Format, HashMap, Store, Stored, parts};
 use crate::error::{Error, Result, catch_panic};
 use crate::task::{Setup, StateLog};
 use crate::{BoxError, Key};
@@ -67,11 +67,12 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
     /// Visits the keys and bookkeeping of all committed entries, in any order.
     pub(crate) fn scan(&self, store: &Store, mut visit: impl FnMut(K, M)) -> Result<()> {
         store.scan(&self.prefix, &mut |key, value| {
+            let value = parts::complete(store, key, value)?;
             let key = K::read(key.get(self.prefix.len() + 1..));
             let key = key.map_err(|error| self.unreadable(error))?;
             visit(
                 key,
-                postcard::from_bytes(value).map_err(|error| self.unreadable(error))?,
+                postcard::from_bytes(&value).map_err(|error| self.unreadable(error))?,
             );
             Ok(())
         })
@@ -139,6 +140,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
         let mut stored_key = Vec::with_capacity(64);
         write_key(&self.prefix, key, &mut stored_key);
         if let Some(bytes) = store.get(&stored_key)? {
+            let bytes = parts::complete(store, &stored_key, &bytes)?;
             // A panic of `state_from` is not the fault of the record that is being processed.
             let entry =
                 catch_panic(|| self.decode(&bytes)).unwrap_or_else(|panic| Err(panic.into()));
@@ -177,14 +179,14 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             }
             write_key(&self.prefix, &key, &mut stored_key);
             let Some((meta, value)) = &slot.entry else {
-                log.write(&stored_key, None)?;
+                parts::write(log, &stored_key, None, old_bytes)?;
                 self.deleted.push(key);
                 continue;
             };
             bytes.clear();
             postcard::to_io(meta, &mut bytes)?;
             self.format.write(value, &mut bytes)?;
-            log.write(&stored_key, Some(&bytes))?;
+            parts::write(log, &stored_key, Some(&bytes), old_bytes)?;
             slot.stored_bytes = stored_key.len() + bytes.len();
             self.stored_bytes += slot.stored_bytes;
         }

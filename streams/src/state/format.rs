@@ -1,7 +1,7 @@
 //! The bytes of a user's value in state logs and moved topics.
 //!
 //! ```text
-//! format id: u32, big-endian | the value in postcard, or in JSON if postcard cannot read it back
+//! format id: u32, big-endian | the value in postcard, or in MessagePack if its type needs that
 //! ```
 
 use std::marker::PhantomData;
@@ -45,7 +45,8 @@ impl<T: Stored> Format<T> {
         if self.is_postcard {
             postcard::to_io(value, out)?;
         } else {
-            serde_json::to_writer(out, value)?;
+            let serializer = rmp_serde::Serializer::new(out);
+            value.serialize(&mut serializer.with_struct_map().with_human_readable())?;
         }
         Ok(())
     }
@@ -61,7 +62,8 @@ impl<T: Stored> Format<T> {
         } else if self.is_postcard {
             Ok(postcard::from_bytes(value)?)
         } else {
-            Ok(serde_json::from_slice(value)?)
+            let deserializer = rmp_serde::Deserializer::from_read_ref(value);
+            Ok(T::deserialize(&mut deserializer.with_human_readable())?)
         }
     }
 }
@@ -139,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn types_that_postcard_cannot_read_back_are_stored_as_json() {
+    fn types_that_postcard_cannot_read_back_are_recognized() {
         #[derive(Serialize, Deserialize)]
         struct Sparse {
             #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,6 +155,31 @@ mod tests {
         assert!(!format::<Vec<Sparse>>().is_postcard);
         assert!(!format::<Tagged>().is_postcard);
         assert!(!format::<Tree<serde_json::Value>>().is_postcard);
+    }
+
+    #[test]
+    fn skipped_fields_and_infinite_numbers_are_read_back() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Server {
+            #[serde(default = "http", skip_serializing_if = "is_http")]
+            port: u16,
+            load: f64,
+        }
+        fn http() -> u16 {
+            80
+        }
+        fn is_http(port: &u16) -> bool {
+            *port == http()
+        }
+        let (servers, mut bytes) = (
+            vec![Server {
+                port: 80,
+                load: f64::INFINITY,
+            }],
+            Vec::new(),
+        );
+        format().write(&servers, &mut bytes).unwrap();
+        assert_eq!(format::<Vec<Server>>().read(&bytes).unwrap(), servers);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod cache;
 mod format;
+mod parts;
 mod shape;
 mod store;
 

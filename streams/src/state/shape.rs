@@ -14,6 +14,9 @@ const MAX_FILLED: u32 = 5;
 /// Ends recursion through enums.
 const MAX_ENUM_DEPTH: u32 = 16;
 
+/// Types with more fields are not searched, and do not use postcard.
+const MAX_FIELDS: u32 = 256;
+
 /// The shape of `T`, and whether postcard reads back all samples of it.
 pub(super) fn trace<T: Stored>() -> (String, bool) {
     let mut tracer = Tracer {
@@ -26,9 +29,26 @@ pub(super) fn trace<T: Stored>() -> (String, bool) {
             (tracer.filled, tracer.enum_depth, tracer.choice) = (filled, 0, tracer.round);
             fits_postcard &= T::deserialize(&mut tracer).is_ok_and(|sample| round_trips(&sample));
         }
+        fits_postcard = fits_postcard && !has_optional_field::<T>(tracer.round);
         tracer.round += 1;
     }
     (tracer.shape, fits_postcard)
+}
+
+/// Whether some field has a default. It may then be skipped for values that no sample has.
+fn has_optional_field<T: Stored>(choice: u32) -> bool {
+    for omitted in 1..=MAX_FIELDS {
+        let mut tracer = Tracer {
+            filled: MAX_FILLED,
+            choice,
+            omitted,
+            ..Tracer::default()
+        };
+        if T::deserialize(&mut tracer).is_ok() {
+            return tracer.fields >= omitted;
+        }
+    }
+    true
 }
 
 fn round_trips<T: Stored>(sample: &T) -> bool {
@@ -42,6 +62,9 @@ struct Tracer {
     shape: String,
     /// How many more levels of options and collections get an element.
     filled: u32,
+    /// The number of struct fields visited, and which of them to leave out, counted from 1.
+    fields: u32,
+    omitted: u32,
     enum_depth: u32,
     round: u32,
     /// Enough rounds to visit each variant of each enum seen so far.
@@ -57,7 +80,11 @@ impl Tracer {
 
     fn nested<T>(&mut self, label: &str, left: usize, visit: impl FnOnce(Items<'_>) -> T) -> T {
         self.shape.extend([label, "("]);
-        let value = visit(Items { tracer: self, left });
+        let value = visit(Items {
+            tracer: self,
+            left,
+            are_fields: false,
+        });
         self.shape.push(')');
         value
     }
@@ -165,7 +192,10 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         visitor: V,
     ) -> Result<V::Value, Error> {
         self.nested(&fields.join(","), fields.len(), |items| {
-            visitor.visit_seq(items)
+            visitor.visit_seq(Items {
+                are_fields: true,
+                ..items
+            })
         })
     }
 
@@ -199,6 +229,7 @@ impl<'de> Deserializer<'de> for &mut Tracer {
 struct Items<'a> {
     tracer: &'a mut Tracer,
     left: usize,
+    are_fields: bool,
 }
 
 impl<'de> de::SeqAccess<'de> for Items<'_> {
@@ -212,6 +243,10 @@ impl<'de> de::SeqAccess<'de> for Items<'_> {
             return Ok(None);
         }
         self.left -= 1;
+        self.tracer.fields += u32::from(self.are_fields);
+        if self.are_fields && self.tracer.fields == self.tracer.omitted {
+            return Ok(None);
+        }
         seed.deserialize(&mut *self.tracer).map(Some)
     }
 }

@@ -23,6 +23,8 @@ pub(crate) trait Checkpoint: Send {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<()>;
     /// Atomically adds changes, sorted by key, that bring it up to `offset`.
     fn write(&mut self, changes: &[(&[u8], Option<&[u8]>)], offset: u64) -> Result<()>;
+    /// Whether it must be written even without changes, to show that it is still current.
+    fn needs_renewal(&self) -> bool;
     fn bytes(&self) -> u64;
 }
 
@@ -124,7 +126,7 @@ impl Store {
 
     pub(crate) fn write_checkpoint(&mut self) -> Result<()> {
         if let Some(checkpoint) = &mut self.checkpoint
-            && !self.recent.is_empty()
+            && (!self.recent.is_empty() || checkpoint.needs_renewal())
         {
             let changes = self
                 .recent

@@ -69,7 +69,15 @@ fn decode<K: Key, V: Stored>(
     match envelope {
         Envelope::Mark { sender, mark } => Ok(Decoded::Mark { sender, mark }),
         Envelope::Event(time) => {
-            *head = Some((K::read(record.key.as_deref())?, format.read(value)?));
+            let key = K::read(record.key.as_deref())?;
+            match format.read(value) {
+                Ok(value) => *head = Some((key, value)),
+                // The type is right, so only this value is at fault.
+                Err(error) if value.starts_with(&format.id.to_be_bytes()) => {
+                    return Ok(Decoded::Unreadable(error.to_string()));
+                }
+                Err(error) => return Err(error),
+            }
             Ok(Decoded::Event(time))
         }
     }

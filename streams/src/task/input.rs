@@ -156,6 +156,12 @@ impl Input {
         }
     }
 
+    pub(crate) fn leader_was_away(&mut self, now: Now) {
+        if let Timing::Partition(time) = &mut self.timing {
+            time.leader_was_away(now);
+        }
+    }
+
     pub(crate) fn raise_watermark(&mut self, watermark: Time) {
         if let Timing::Partition(time) = &mut self.timing {
             time.watermark = time.watermark.max(watermark);

@@ -22,6 +22,8 @@ pub(crate) struct Limits {
     pub(crate) batch_bytes: usize,
     /// How far a timestamp may be ahead of the clock.
     pub(crate) ahead_ms: i64,
+    /// The topic is compacted.
+    pub(crate) needs_key: bool,
 }
 
 pub(crate) struct Batch {
@@ -43,6 +45,7 @@ impl TopicWriter {
         let unlimited = Limits {
             batch_bytes: super::MAX_BATCH_BYTES,
             ahead_ms: i64::MAX,
+            needs_key: false,
         };
         let limits = plan.limits.get(topic).copied().unwrap_or(unlimited);
         Self {
@@ -83,6 +86,9 @@ impl TopicWriter {
         record: &NewRecord<'_>,
     ) -> Result<(), BoxError> {
         check_parts(record)?;
+        if self.limits.needs_key && record.key.is_none() {
+            return Err(format!("it has no key, and {} is compacted", self.topic).into());
+        }
         let (index, most) = (partition as usize, self.limits.batch_bytes);
         if self.open.len() <= index {
             self.open.resize_with(index + 1, BatchBuilder::new);

@@ -11,6 +11,8 @@ use super::{Now, Time};
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// How long a leader's confirmation that there is nothing to read stays valid.
 const CONFIRMATION_LASTS: Duration = Duration::from_secs(3);
+/// How long producers get to deliver what they buffered while a leader was away.
+const RECOVERY: Duration = Duration::from_secs(3);
 /// A partition is live if its newest event was less than this behind the clock when it was read.
 const LIVE_WITHIN: Duration = Duration::from_mins(1);
 /// Events further ahead of the clock do not move the watermark.
@@ -63,6 +65,7 @@ pub(crate) struct PartitionTime {
     pub(crate) is_live: bool,
     disorder: Duration,
     active_at: Duration,
+    recovered_at: Duration,
     quiet_at: Option<Now>,
 }
 
@@ -73,6 +76,7 @@ impl PartitionTime {
             is_live,
             disorder,
             active_at: now.elapsed,
+            recovered_at: Duration::ZERO,
             quiet_at: None,
         }
     }
@@ -90,9 +94,15 @@ impl PartitionTime {
         }
     }
 
+    /// The leader may have been away until now. That time was no silence of the producers.
+    pub(crate) fn leader_was_away(&mut self, now: Now) {
+        self.recovered_at = now.elapsed + RECOVERY;
+        self.quiet_at = None;
+    }
+
     /// The leader, asked at `asked`, had nothing that is not processed.
     pub(crate) fn confirm_end(&mut self, asked: Now) {
-        if asked.elapsed >= self.active_at + QUIET_AFTER {
+        if asked.elapsed >= self.recovered_at.max(self.active_at + QUIET_AFTER) {
             self.quiet_at = Some(asked);
         }
     }
@@ -205,6 +215,16 @@ mod tests {
         assert!(partition.bounds(second(2)).is_idle());
         assert!(!partition.bounds(second(9)).is_idle());
         assert_eq!(partition.hold_reason(second(9)), HoldReason::Unconfirmed);
+    }
+
+    #[test]
+    fn an_outage_does_not_count_as_silence() {
+        let mut partition = PartitionTime::new(second(0).wall, true, Duration::ZERO, second(0));
+        partition.leader_was_away(second(8));
+        partition.confirm_end(second(9));
+        assert_eq!(partition.bounds(second(9)).watermark(), second(0).wall);
+        partition.confirm_end(second(11));
+        assert_eq!(partition.bounds(second(11)).watermark(), second(10).wall);
     }
 
     #[test]

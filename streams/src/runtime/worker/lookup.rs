@@ -75,16 +75,26 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
     })
 }
 
-/// The high watermarks of one partition of each topic, and when their leaders were asked.
+pub(super) struct Ends {
+    pub(super) high_watermarks: Vec<u64>,
+    pub(super) asked: Now,
+    pub(super) answered: Now,
+}
+
+/// Asks the leaders of one partition of each topic.
 pub(super) async fn ends(
     session: Arc<Session>,
     topics: Vec<Arc<str>>,
     partition: u32,
-) -> Result<(Vec<u64>, Now)> {
+) -> Result<Ends> {
     let (admin, asked) = (session.instance.client.admin(), session.instance.now());
     let mut ends = Vec::new();
     for topic in topics {
         ends.push(admin.high_watermark(&topic, partition).await?.0);
     }
-    Ok((ends, asked))
+    Ok(Ends {
+        high_watermarks: ends,
+        asked,
+        answered: session.instance.now(),
+    })
 }

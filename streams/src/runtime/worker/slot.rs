@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
 use highwater_streams_plan::TaskStatus;
 
-use super::lookup::{self, Handover, Lookup};
+use super::lookup::{self, Ends, Handover, Lookup};
 use crate::error::Result;
 use crate::runtime::session::Session;
 use crate::runtime::stores::Stores;
@@ -18,6 +18,8 @@ use crate::time::Now;
 /// How often leaders are asked for their ends where a watermark depends on it, and otherwise.
 const TIME_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const LAG_PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// The client retries by itself, so an answer that took this long stands for an outage.
+const SLOW_PROBE: Duration = Duration::from_secs(1);
 /// How long state is followed without being asked for. The group ends a standby some time before it
 /// hands over the task.
 const LINGER: Duration = Duration::from_secs(30);
@@ -41,7 +43,7 @@ pub(super) struct Slot {
     needed_at: Duration,
     /// The high watermarks of the partitions that are being read. Empty while unknown.
     ends: Vec<u64>,
-    probe: Option<Lookup<(Vec<u64>, Now)>>,
+    probe: Option<Lookup<Ends>>,
     next_probe: Duration,
 }
 
@@ -244,17 +246,12 @@ impl Slot {
         if let Some(answer) = self.probe.as_mut().and_then(Lookup::answer) {
             self.probe = None;
             match answer {
-                Ok((ends, asked)) => {
-                    if let Phase::Running(task) = &mut self.phase
-                        && moves_time
-                    {
-                        for (input, end) in task.inputs.iter_mut().zip(&ends) {
-                            input.confirm_end(*end, asked);
-                        }
-                    }
-                    self.ends = ends;
+                Ok(ends) if moves_time => self.confirm(ends),
+                Ok(ends) => self.ends = ends.high_watermarks,
+                Err(error) => {
+                    self.ends.clear();
+                    instance.warn("brokers", format_args!("{error}. The app waits"));
                 }
-                Err(error) => instance.warn("brokers", format_args!("{error}. The app waits")),
             }
         }
         if self.probe.is_none() && now.elapsed >= self.next_probe {
@@ -274,6 +271,21 @@ impl Slot {
                 self.id.partition,
             )));
         }
+    }
+
+    /// Tells the inputs where their partitions end. Any first answer may follow an outage.
+    fn confirm(&mut self, ends: Ends) {
+        let was_away =
+            self.ends.is_empty() || ends.answered.elapsed > ends.asked.elapsed + SLOW_PROBE;
+        if let Phase::Running(task) = &mut self.phase {
+            for (input, end) in task.inputs.iter_mut().zip(&ends.high_watermarks) {
+                if was_away {
+                    input.leader_was_away(ends.answered);
+                }
+                input.confirm_end(*end, ends.asked);
+            }
+        }
+        self.ends = ends.high_watermarks;
     }
 
     pub(super) fn report(&self, now: Now) {

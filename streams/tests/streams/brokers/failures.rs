@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_broker::Broker;
-use highwater_client::Record;
+use highwater_client::{NewTopic, Record};
+use highwater_streams::aggregate::max;
 use highwater_streams::{Client, Topic, at};
 use highwater_streams_plan::headers;
 
@@ -182,4 +183,40 @@ async fn the_app_waits_while_there_is_no_broker() {
     cluster.send(&["a"]).await;
     cluster.await_output("a=2 b=1").await;
     copy.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_result_without_a_key_for_a_compacted_topic_is_dead() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    let compacted = NewTopic::new("out").config("cleanup.policy", "compact");
+    cluster
+        .client
+        .admin()
+        .create_topic(compacted)
+        .await
+        .unwrap();
+    cluster.send(&["x", "7"]).await;
+    app.stream(&text("in"))
+        .key_by(|text| text.parse::<u8>().ok())
+        .to(&Topic::text("out"));
+    assert_eq!(cluster.run(app).await.dead, 1);
+    assert_eq!(cluster.shown("out").await, "7=7");
+}
+
+#[tokio::test]
+async fn the_state_of_a_key_may_be_larger_than_a_record() {
+    let cluster = Cluster::new(1).await;
+    for (letter, expected) in [("b", "k=9000000"), ("a", "k=9000000"), ("c", "k=1")] {
+        cluster.send_to("in", "k", letter, at("10:00")).await;
+        let app = app();
+        let greatest =
+            max(|letter: &String| letter.repeat(if letter == "b" { 9_000_000 } else { 1 }));
+        app.stream(&text("in"))
+            .aggregate(greatest)
+            .map(|_, text| text.len())
+            .to(&Topic::json("out"));
+        cluster.run(app).await;
+        assert_eq!(cluster.shown("out").await, expected);
+    }
+    assert_eq!(cluster.table("app-aggregate-state").await.len(), 1);
 }

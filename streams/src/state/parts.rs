@@ -1,0 +1,48 @@
+//! Splits a state entry that is too large for one record.
+//!
+//! A value of exactly `PART_BYTES` continues under the key `/part/<number>/<key>`, from number 1.
+
+use std::borrow::Cow;
+
+use super::Store;
+use crate::BoxError;
+use crate::error::Result;
+use crate::task::StateLog;
+
+const PART_BYTES: usize = 4 << 20;
+
+/// Replaces or deletes a value that had `old_bytes`.
+pub(super) fn write(
+    log: &mut StateLog,
+    key: &[u8],
+    value: Option<&[u8]>,
+    old_bytes: usize,
+) -> Result<(), BoxError> {
+    for number in 0..=old_bytes.max(value.map_or(0, <[u8]>::len)) / PART_BYTES {
+        let rest = value.and_then(|value| value.get(number * PART_BYTES..));
+        log.write(
+            &part_key(key, number),
+            rest.map(|rest| &rest[..rest.len().min(PART_BYTES)]),
+        )?;
+    }
+    Ok(())
+}
+
+/// The whole value, given what is stored under its own key.
+pub(super) fn complete<'a>(store: &Store, key: &[u8], first: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+    let (mut value, mut parts) = (Cow::Borrowed(first), 1);
+    while value.len() == parts * PART_BYTES {
+        value
+            .to_mut()
+            .extend_from_slice(&store.get(&part_key(key, parts))?.unwrap_or_default());
+        parts += 1;
+    }
+    Ok(value)
+}
+
+fn part_key(key: &[u8], number: usize) -> Cow<'_, [u8]> {
+    match number {
+        0 => key.into(),
+        _ => [format!("/part/{number}/").as_bytes(), key].concat().into(),
+    }
+}
