@@ -98,7 +98,7 @@ impl Cluster for HighwaterCluster {
                 _ => Vec::new(),
             },
             next_offset: fetched.next_offset,
-            stable_end: fetched.high_watermark,
+            stable_end: fetched.last_stable_offset.unwrap_or(fetched.high_watermark),
         })
     }
 

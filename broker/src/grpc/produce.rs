@@ -21,8 +21,8 @@ use crate::config::ProduceConfig;
 use crate::net::MessageCharges;
 use crate::ops::transaction::Protocol;
 use crate::ops::{
-    Acks, Appended, Appender, Lanes, NewProducer, Outcome, OwnerName, Transactions, Writable,
-    within,
+    Acks, Appended, Appender, Lanes, NewProducer, Outcome, OwnerName, Ownership, Transactions,
+    Writable, within,
 };
 
 /// The produce service.
@@ -78,6 +78,7 @@ impl ProduceService for Produce {
             let sent = open(&self.0, &caller, Some(&item)).and_then(|to| {
                 let batch = self.0.check(batch_of(item.payload, self.0.now_ms())?)?;
                 let batch = batch.owned_by(&caller, owner, Protocol::V2)?;
+                to.check_owner(&batch, Ownership::overridden_if(request.override_owner))?;
                 Ok(self.0.append(&lanes, to, batch, acks, charge.clone()))
             });
             waiting.push(sent);

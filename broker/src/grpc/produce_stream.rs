@@ -30,7 +30,8 @@ use crate::budget::Charge;
 use crate::net::{MessageCharges, explain};
 use crate::ops::transaction::Protocol;
 use crate::ops::{
-    Acks, Appender, Lanes, Outcome, OutcomeQueue, OwnerName, Writable, Written, not_in_time,
+    Acks, Appender, Lanes, Outcome, OutcomeQueue, OwnerName, Ownership, Writable, Written,
+    not_in_time,
 };
 use crate::raft::GroupId;
 
@@ -179,8 +180,9 @@ impl ProduceStream {
         produce::check_item_count(&self.appender.config.produce, message.items.len())?;
         let deadline = Instant::now() + terms.timeout;
         let owner = transactions::owner(message.transaction.as_ref());
+        let ownership = Ownership::overridden_if(message.override_owner);
         for item in message.items {
-            self.append(item, owner, terms.acks, deadline, charge);
+            self.append(item, owner, ownership, terms.acks, deadline, charge);
         }
         self.pause = self.caller.pause(QuotaKind::Produce);
         Ok(())
@@ -190,6 +192,7 @@ impl ProduceStream {
         &mut self,
         item: v1::ProduceStreamItem,
         owner: Option<OwnerName<'_>>,
+        ownership: Ownership,
         acks: Acks,
         deadline: Instant,
         charge: Option<&Arc<Charge>>,
@@ -218,6 +221,7 @@ impl ProduceStream {
             let batch = produce::batch_of(payload, self.appender.now_ms())?;
             let batch = self.appender.check(batch)?;
             let batch = batch.owned_by(&self.caller, owner, Protocol::V2)?;
+            to.check_owner(&batch, ownership)?;
             let queue = (&self.outcomes, tag);
             self.appender
                 .append_tagged(&self.lanes, &to, batch, acks, charge.cloned(), queue);

@@ -43,9 +43,10 @@ struct Reading {
     reader: PartitionReader,
     /// Since when it waits for a leader or a commit.
     waits_since: Option<Instant>,
-    /// Whether the client wants to hear of the end and has had no item yet. Any later item shows
-    /// by itself whether it reaches the end.
-    owes_report: bool,
+    /// Whether the client wants to hear of the end.
+    reports_end: bool,
+    /// Whether the last item showed records that an open transaction holds back.
+    was_held_back: Option<bool>,
 }
 
 /// One subscription.
@@ -205,7 +206,8 @@ impl Subscription {
                 Ok(reader) => reads.push(Reading {
                     reader,
                     waits_since: None,
-                    owes_report: assign.report_end,
+                    reports_end: assign.report_end,
+                    was_held_back: None,
                 }),
                 Err(error) => refused.push(v1::FetchedPartition {
                     partition: wanted.partition,
@@ -329,11 +331,14 @@ async fn push(
         };
     }
     reading.waits_since = None;
-    let reports = reading.owes_report && read.next_offset >= reading.reader.end(read.marks);
+    let end = reading.reader.end(read.marks);
+    let is_held_back = Some(end < read.marks.high_watermark);
+    let reports =
+        reading.reports_end && read.next_offset >= end && is_held_back != reading.was_held_back;
     if read.next_offset == reading.reader.offset() && !reports {
         return Ok(None);
     }
-    reading.owes_report = false;
+    reading.was_held_back = is_held_back;
     reading.reader.seek(read.next_offset);
     let fetched = v1::FetchedPartition {
         partition: Some(name(&reading.reader)),

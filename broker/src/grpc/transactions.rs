@@ -16,7 +16,9 @@ use super::produce;
 use crate::access::Caller;
 use crate::net::MessageCharges;
 use crate::ops::transaction::{Owner, Phase, Protocol, Transaction};
-use crate::ops::{self, Asker, LastBatches, OffsetsToCommit, OwnerName, TransactionName};
+use crate::ops::{
+    self, Asker, LastBatches, OffsetsToCommit, OwnerName, Ownership, TransactionName,
+};
 
 /// The transactions service.
 pub(crate) struct Transactions(pub(crate) ops::Transactions);
@@ -69,6 +71,7 @@ impl TransactionsService for Transactions {
                 .map(last_batch)
                 .collect::<Result<_, _>>()?,
             charge: charge.map(Arc::new),
+            ownership: Ownership::overridden_if(request.override_owner),
         };
         let committed = self
             .0

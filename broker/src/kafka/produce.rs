@@ -21,7 +21,7 @@ use super::{ids, metadata, transactions};
 use crate::access::QuotaKind;
 use crate::budget::Charge;
 use crate::ops::{
-    Acks, Appender, FirstSequence, Lanes, Outcome, OwnerName, PartitionName, Pending,
+    Acks, Appender, FirstSequence, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending,
 };
 
 /// Memory that a topic or a batch of a request takes until it is answered, beside its frame.
@@ -134,6 +134,9 @@ impl Pipeline {
             Err(error) => return Err(partition.err().unwrap_or(error)),
         };
         batch = batch.owned_by(&call.caller, owner, transactions::protocol(call))?;
+        if let Ok(partition) = &partition {
+            partition.check_owner(&batch, Ownership::Respect)?;
+        }
         // Noted also where the partition is not here yet: it may be for the next batch.
         let key = batch.header.producer.map(|stamp| {
             let mut open = self.oldest_open();

@@ -6,8 +6,9 @@ use highwater_proto::{ApiError, Reason};
 use crate::topic::TopicConfig;
 
 /// Whether a request respects the owners of topics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Ownership {
+    #[default]
     Respect,
     Override,
 }

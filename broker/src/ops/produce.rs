@@ -16,12 +16,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::batch_intake::{self, CheckedBatch};
 use super::named;
+use super::ownership::Ownership;
 use super::screening::{Lanes, Screening, Sending};
 use crate::access::{Caller, Permission};
 use crate::api_error;
 use crate::budget::Charge;
 use crate::cluster::{Partitions, ProducerIds, TransactionSteps};
 use crate::config::Config;
+use crate::coordinator::transaction::Owner;
 use crate::metrics::Metrics;
 use crate::partition;
 use crate::peer::Peers;
@@ -48,6 +50,19 @@ pub(crate) struct Appender {
 pub(crate) struct Writable(Arc<HostedPartition>);
 
 impl Writable {
+    /// Refuses a batch if the topic has an owner and the batch is not in one of its transactions.
+    pub(crate) fn check_owner(
+        &self,
+        batch: &CheckedBatch,
+        ownership: Ownership,
+    ) -> Result<(), ApiError> {
+        let group = match batch.transaction.as_ref().map(|of| &of.owner) {
+            Some(Owner::Member { group, .. }) => Some(&**group),
+            _ => None,
+        };
+        ownership.check(&self.0.topic.name, &self.0.shared.config(), group)
+    }
+
     pub(super) fn id(&self) -> TopicIdPartition {
         self.0.id()
     }

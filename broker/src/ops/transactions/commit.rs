@@ -16,7 +16,8 @@ use crate::coordinator::transaction::{self, Action, Answer, End, Owner, Particip
 use crate::ops::batch_intake::CheckedBatch;
 use crate::ops::coordinators::LocalCoordinator;
 use crate::ops::{
-    Acks, Appended, Asker, Lanes, OffsetToCommit, PartitionName, Pending, Writable, not_in_time,
+    Acks, Appended, Asker, Lanes, OffsetToCommit, Ownership, PartitionName, Pending, Writable,
+    not_in_time,
 };
 
 /// Offsets that are committed with a transaction.
@@ -28,6 +29,7 @@ pub(crate) struct LastBatches<'a> {
     pub(crate) batches: Vec<(PartitionName<'a>, Bytes)>,
     /// The memory of their message.
     pub(crate) charge: Option<Arc<Charge>>,
+    pub(crate) ownership: Ownership,
 }
 
 /// A transaction that is committed.
@@ -62,7 +64,7 @@ impl Transactions {
         let mut end = self.new_end(name, Outcome::Commit).await?;
         let writes = async {
             let staged = self.add_offsets(caller, &owner, offsets, &mut end).await?;
-            let batches = self.add_batches(caller, name, last.batches, &mut end)?;
+            let batches = self.add_batches(caller, name, last.batches, last.ownership, &mut end)?;
             Ok::<_, ApiError>(batches.map(|batches| Writes { staged, batches }))
         }
         .await;
@@ -155,6 +157,7 @@ impl Transactions {
         caller: &Caller,
         name: TransactionName<'_>,
         batches: Vec<(PartitionName<'_>, Bytes)>,
+        ownership: Ownership,
         end: &mut End,
     ) -> Result<Option<Vec<(Writable, CheckedBatch)>>, ApiError> {
         let (partitions, mut checked) = (&self.steps.partitions, Vec::new());
@@ -170,6 +173,7 @@ impl Transactions {
                 self.appender
                     .check(batch)?
                     .owned_by(caller, Some(name.owner), name.protocol)?;
+            to.check_owner(&batch, ownership)?;
             let stamp = batch
                 .header
                 .producer
