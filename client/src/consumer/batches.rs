@@ -26,7 +26,7 @@ pub enum BatchEvent {
         bytes: Bytes,
     },
     /// The broker had nothing more to read after the batches received so far. Comes each time
-    /// reading reaches the end, or starts there, and may be repeated.
+    /// reading reaches the end, starts there, or a transaction opens there. May be repeated.
     AtEnd {
         /// Topic.
         topic: Arc<str>,

@@ -309,6 +309,9 @@ impl GroupConsumerBuilder {
 
     /// Starts the heartbeats.
     fn start(&self) -> Result<GroupMember, Error> {
+        if self.settings.is_transactional && self.auto_commit.is_some() {
+            return Err(Error::config("auto_commit", "contradicts `exactly_once`"));
+        }
         if self.settings.topics.is_empty() && self.settings.topic_regex.is_empty() {
             return Err(Error::config(
                 "topics",

@@ -46,15 +46,15 @@ impl GroupConsumer {
     ///
     /// # Errors
     /// A record cannot be produced. Nothing is committed, and the call can be repeated with other
-    /// records. If the future is dropped before it completes, all later calls fail, because the
-    /// consumer cannot tell which input is committed: close it.
+    /// records. After [`Error::Fenced`], or if the future is dropped before it completes, all later
+    /// calls fail, because the consumer cannot tell which input is committed: close it.
     pub async fn commit_and_produce<'a>(
         &mut self,
         records: impl IntoIterator<Item = Record<'a>>,
     ) -> Result<bool, Error> {
         let state = self.exactly_once()?;
         if state.is_in_doubt {
-            let problem = "an earlier call was cancelled; close the consumer and build a new one";
+            let problem = "the outcome of an earlier call is unknown; build a new consumer";
             return Err(Error::config("commit_and_produce", problem));
         }
         if std::mem::take(&mut state.is_stale) {
@@ -63,7 +63,9 @@ impl GroupConsumer {
         state.is_in_doubt = true;
         let offsets = self.received();
         let committed = self.transact(records.into_iter().collect(), &offsets).await;
-        self.exactly_once()?.is_in_doubt = false;
+        // After a removal, the next owners of the partitions find the outcome in the offsets.
+        self.exactly_once()?.is_in_doubt =
+            matches!(&committed, Err(Error::Fenced(cause)) if !is_removal(cause.reason()));
         match committed {
             Ok(()) => {
                 self.note_committed(&offsets);

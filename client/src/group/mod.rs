@@ -239,7 +239,10 @@ impl GroupConsumer {
     /// The call has no effect if the member no longer owns the partition. The new owner reads the
     /// record again.
     pub fn done(&mut self, record: &ConsumedRecord) {
-        self.processed.name(record);
+        // With `exactly_once`, only a commit marks records.
+        if self.exactly_once.is_none() {
+            self.processed.name(record);
+        }
     }
 
     /// Commits all records received so far, or with [`GroupConsumerBuilder::commit_done`] those
@@ -298,8 +301,17 @@ impl GroupConsumer {
     /// Continues reading a partition from another position. The next commit stores that position.
     ///
     /// # Errors
-    /// [`Error::NotAssigned`].
+    /// [`Error::NotAssigned`]. With [`GroupConsumerBuilder::exactly_once`], [`Error::Config`] while
+    /// records received from the partition are not committed.
     pub fn seek(&mut self, topic: &str, partition: u32, start: StartOffset) -> Result<(), Error> {
+        if self.exactly_once.is_some()
+            && self
+                .processed
+                .first_unprocessed(&topic.into(), partition)
+                .is_some()
+        {
+            return Err(Error::config("seek", "call `commit_and_produce` first"));
+        }
         self.processed.forget(topic, partition);
         self.go_on(topic, partition, start)
     }

@@ -1,6 +1,7 @@
 //! Transactions: records and offsets that are committed together or not at all.
 
 mod session;
+mod state;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -319,8 +320,11 @@ impl Drop for Transaction {
 pub(crate) fn aborted(cause: Error) -> Error {
     match cause {
         Error::Aborted(_) | Error::Fenced(_) => cause,
+        _ if cause.reason() == Reason::UnknownMemberId => Error::Fenced(Arc::new(cause)),
         // If another producer has taken over, the abort reports that.
-        _ if is_epoch_over(cause.reason()) => interrupted("it timed out, or an operator ended it"),
+        _ if is_epoch_over(cause.reason()) => {
+            interrupted("it timed out, an operator ended it, or its member left the group")
+        }
         _ => Error::Aborted(Arc::new(cause)),
     }
 }

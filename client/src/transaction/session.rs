@@ -4,32 +4,20 @@
 //! may be dropped: [`Session::finish`] continues from the same point.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_proto::{ApiError, Reason, v1};
 use v1::produce_service_client::ProduceServiceClient;
 use v1::transactions_service_client::TransactionsServiceClient;
 
-use super::{Settings, TransactionOwner, aborted, interrupted, is_epoch_over};
+use super::state::State;
+use super::{Settings, TransactionOwner, aborted, interrupted};
 use crate::cluster::{Cluster, Repeat};
 use crate::coordinator::is_passing;
 use crate::line::Line;
 use crate::producer::Identity;
 use crate::{Error, Producer};
-
-#[derive(Debug)]
-enum State {
-    /// No transaction is open.
-    Idle,
-    /// A transaction is open, and no commit of it can succeed unless a new one is sent.
-    Open,
-    /// This request may have reached the coordinator.
-    Committing(Box<v1::CommitAndProduceRequest>),
-    /// The coordinator has ended the epoch, and is being asked for a new one.
-    Recovering,
-    /// The producer cannot continue, for this reason.
-    Fenced(Arc<Error>),
-}
 
 /// A producer, its identity, and the state of its current transaction.
 pub(super) struct Session {
@@ -38,6 +26,10 @@ pub(super) struct Session {
     settings: Settings,
     identity: v1::ProducerIdentity,
     state: State,
+    /// The latest commit.
+    commit: v1::CommitAndProduceRequest,
+    /// Requests sent since it started.
+    attempts: AtomicU64,
 }
 
 impl std::fmt::Debug for Session {
@@ -70,6 +62,8 @@ impl Session {
             settings,
             identity,
             state: State::Idle,
+            commit: v1::CommitAndProduceRequest::default(),
+            attempts: AtomicU64::new(0),
         })
     }
 
@@ -86,7 +80,10 @@ impl Session {
     }
 
     pub(super) fn is_open(&self) -> bool {
-        !matches!(self.state, State::Idle | State::Fenced(_))
+        !matches!(
+            self.state,
+            State::Idle | State::Committed | State::Fenced(_)
+        )
     }
 
     pub(super) async fn begin(&mut self) -> Result<(), Error> {
@@ -115,16 +112,21 @@ impl Session {
         offsets: Option<v1::CommitOffsetsRequest>,
         items: Vec<v1::ProduceItem>,
     ) -> Result<(), Error> {
-        self.state = State::Committing(Box::new(v1::CommitAndProduceRequest {
+        self.state = State::Committing;
+        self.attempts = AtomicU64::new(0);
+        self.commit = v1::CommitAndProduceRequest {
             owner: Some(self.owner().message()),
             producer: Some(self.identity),
             offsets,
             items,
             override_owner: self.settings.override_owner,
-        }));
+        };
         let committed = self.step().await;
         self.finish().await?;
-        committed.map_err(aborted)
+        match self.state {
+            State::Committed => Ok(()),
+            _ => committed.map_err(aborted),
+        }
     }
 
     /// Completes a commit that was sent, and aborts anything else.
@@ -143,12 +145,12 @@ impl Session {
     /// Makes the request that the state calls for, and moves to the next state.
     async fn step(&mut self) -> Result<(), Error> {
         let answer = match &self.state {
-            State::Idle | State::Fenced(_) => return Ok(()),
-            State::Committing(request) if request.items.is_empty() => {
-                self.end(true, request.offsets.clone()).await
-            }
-            State::Committing(request) => self.ask(&**request, commit_and_produce).await,
-            State::Open => {
+            State::Idle | State::Committed | State::Fenced(_) => return Ok(()),
+            State::Committing | State::Confirming => match self.commit.items.is_empty() {
+                true => self.end(true, self.commit.offsets.clone()).await,
+                false => self.ask(&self.commit, commit_and_produce).await,
+            },
+            State::Open | State::CommitRefused => {
                 self.producer
                     .abandon_transaction(interrupted("it was not committed"));
                 self.end(false, None).await
@@ -158,12 +160,8 @@ impl Session {
                     .await
             }
         };
-        self.state = match (&answer, &self.state) {
-            (Ok(_), _) => State::Idle,
-            (Err(_), State::Committing(_)) => State::Open,
-            (Err(error), State::Open) if is_epoch_over(error.reason()) => State::Recovering,
-            (Err(error), _) => State::Fenced(Arc::new(error.clone())),
-        };
+        let was_repeated = *self.attempts.get_mut() > 1;
+        self.state = self.state.after(answer.as_ref().err(), was_repeated);
         self.identity = answer?;
         Ok(())
     }
@@ -192,7 +190,10 @@ impl Session {
         let (key, time) = (owner.coordinator_key(), self.request_timeout());
         let mut failures = 0_u32;
         loop {
-            let call = |line| call(line, cluster.request(request.clone()));
+            let call = |line| {
+                self.attempts.fetch_add(1, Ordering::Relaxed);
+                call(line, cluster.request(request.clone()))
+            };
             match cluster.ask_coordinator(key, Repeat::Safe, time, call).await {
                 Err(Error::Api(error)) if !is_passing(&error) => return Err(error.into()),
                 Err(error) if error.is_retriable() => {
