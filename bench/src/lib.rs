@@ -30,6 +30,7 @@ mod target;
 mod timeline;
 mod timer;
 mod topic;
+mod transactions;
 mod usage;
 mod window;
 mod workload;

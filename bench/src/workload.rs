@@ -6,7 +6,7 @@ use crate::answer::Answer;
 use crate::error::Error;
 use crate::target::{self, Target};
 use crate::topic::Topic;
-use crate::{consume, latency, produce};
+use crate::{consume, latency, produce, transactions};
 
 /// The benchmarks of a broker, with their options.
 #[derive(Debug, Subcommand)]
@@ -17,6 +17,8 @@ pub enum Workload {
     Consume(consume::Options),
     /// Measure how long a record takes alone, and from producer to consumer at a steady rate
     Latency(latency::Options),
+    /// Measure how fast transactions are committed
+    Transactions(transactions::Options),
 }
 
 impl Workload {
@@ -35,6 +37,7 @@ impl Workload {
             Self::Produce(options) => &options.topic,
             Self::Consume(options) => &options.topic,
             Self::Latency(options) => &options.topic,
+            Self::Transactions(options) => &options.topic,
         };
         Topic::new(&target.client, options).await
     }
@@ -48,6 +51,7 @@ impl Workload {
             Self::Produce(options) => produce::run(options, target, topic).await,
             Self::Consume(options) => consume::run(options, target, topic).await,
             Self::Latency(options) => latency::run(options, target, topic).await,
+            Self::Transactions(options) => transactions::run(options, target, topic).await,
         }
     }
 
@@ -56,6 +60,7 @@ impl Workload {
             Self::Produce(options) => &options.target,
             Self::Consume(options) => &options.target,
             Self::Latency(options) => &options.target,
+            Self::Transactions(options) => &options.target,
         }
     }
 }

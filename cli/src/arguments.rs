@@ -9,7 +9,7 @@ use crate::broker_address::{self, Addresses};
 use crate::command::declared::{apply, diff};
 use crate::command::{
     access, bench, cluster, completion, consume, dev, group, man, mirror, produce,
-    profile as profiles, tls, top, topic,
+    profile as profiles, tls, top, topic, transaction,
 };
 use crate::failure::Failure;
 use crate::login_options::LoginOptions;
@@ -169,6 +169,9 @@ pub(crate) enum Command {
     /// List, describe, seek and delete consumer groups
     #[command(subcommand)]
     Group(group::Command),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Transaction(transaction::Command),
     /// Show the cluster, its health and its brokers
     #[command(subcommand)]
     Cluster(cluster::Command),

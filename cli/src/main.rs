@@ -37,6 +37,7 @@ mod login_options;
 mod near_names;
 mod offset_spec;
 mod output_pipe;
+mod ownership;
 mod pair;
 mod positions;
 mod printer;
@@ -63,7 +64,7 @@ use arguments::{Arguments, Command};
 use command::declared::{apply, diff};
 use command::{
     access, bench, cluster, completion, consume, dev, group, man, mirror, produce,
-    profile as profiles, tls, top, topic,
+    profile as profiles, tls, top, topic, transaction,
 };
 use context::CommandContext;
 use failure::Failure;
@@ -115,6 +116,7 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
         Command::Import(options) => mirror::import(options, context).await,
         Command::Export(options) => mirror::export(options, context).await,
         Command::Group(command) => group::run(command, context).await,
+        Command::Transaction(command) => transaction::run(command, context).await,
         Command::Cluster(command) => cluster::run(command, context).await,
         Command::Access(command) => access::run(command, context).await,
         Command::Top(options) => top::run(options, context).await,

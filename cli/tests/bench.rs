@@ -300,3 +300,12 @@ fn assert_fails(output: &Output, status: i32, why: &str) {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains(why), "{error}");
 }
+
+#[test]
+fn transactions_are_measured_with_and_without_offsets() {
+    for mode in ["--commit-every=5ms", "--with-offsets"] {
+        let answer = measured(|| bench(&["transactions", "--embedded", "--no-probe", mode]));
+        assert_eq!(names(&answer)[..FIGURES.len()], FIGURES);
+        assert_eq!(answer["errors"], 0);
+    }
+}

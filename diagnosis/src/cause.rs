@@ -65,6 +65,8 @@ causes! {
     UnderReplicated = "under_replicated", Moving;
     /// A leader takes records while the replicas move to other brokers.
     MovingReplicas = "moving_replicas", Moving;
+    /// An open transaction holds back readers of committed records.
+    OpenTransaction = "open_transaction", Waiting;
     /// The broker that leads has no memory left for requests.
     Throttled = "throttled", Waiting;
     /// Too few replicas keep up for what the topic asks for.

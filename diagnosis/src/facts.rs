@@ -91,6 +91,8 @@ pub(crate) struct PartitionFacts {
     pub(crate) leader_findings: Vec<Finding>,
     pub(crate) leader_memory: RequestMemory,
     pub(crate) moving: Option<Moving>,
+    /// The oldest transaction that holds back its readers.
+    pub(crate) open_transaction: Option<highwater_client::TransactionDescription>,
 }
 
 /// A member of a group. Times are in milliseconds.

@@ -10,7 +10,7 @@ use highwater_client::protocol::{
     PartitionMetadata, PausedPartition, RemovalReason, ReplicaStanding, TopicMetadata,
     TopicPartitions,
 };
-use highwater_client::{Admin, Error, Offset, Reason};
+use highwater_client::{Admin, Error, Offset, Reason, TransactionDescription};
 
 use crate::facts::{
     CommittedFacts, FencedFacts, Finding, GroupFacts, Leaderless, MemberFacts, Moving,
@@ -26,6 +26,7 @@ pub struct Brokers {
     /// The topics, as one of them knows them.
     topics: Vec<TopicMetadata>,
     moves: Vec<Move>,
+    open_transactions: Vec<TransactionDescription>,
 }
 
 /// What brokers say of a topic: each its partitions, or how its replicas stand where it says
@@ -52,16 +53,21 @@ impl Brokers {
             .map(|(broker, said)| (broker, said.map_err(ReplicaHealth::from)))
             .collect();
         let mut answers = brokers.iter().filter_map(|(_, said)| said.as_ref().ok());
-        let mut moves = Vec::new();
+        let (mut moves, mut open_transactions) = (Vec::new(), Vec::new());
         if answers.any(|answer| answer.controller_broker_id.is_some()) {
-            // Whether replicas move is a detail that is left out where nobody says it soon.
-            let asked = tokio::time::timeout(ANSWER_LIMIT, admin.moves(None)).await;
+            // These details are left out if they take long.
+            let (asked, open) = futures::join!(
+                tokio::time::timeout(ANSWER_LIMIT, admin.moves(None)),
+                tokio::time::timeout(ANSWER_LIMIT, admin.open_transactions())
+            );
+            open_transactions = open.ok().and_then(Result::ok).unwrap_or_default();
             moves = asked.ok().and_then(Result::ok).unwrap_or_default();
         }
         Ok(Self {
             brokers,
             topics: metadata.topics,
             moves,
+            open_transactions,
         })
     }
 
@@ -204,6 +210,11 @@ impl Brokers {
                 limit: described.request_memory_limit_bytes,
             }),
             moving: self.moving(topic, newest.partition),
+            open_transaction: crate::transaction::oldest_in(
+                &self.open_transactions,
+                topic,
+                newest.partition,
+            ),
         }
     }
 
@@ -461,6 +472,7 @@ mod tests {
                 ..Default::default()
             }],
             moves: Vec::new(),
+            open_transactions: Vec::new(),
         }
     }
 

@@ -311,6 +311,9 @@ impl<'a> Case<'a> {
             );
             return Verdict::new(Cause::Paused, why);
         }
+        if of_partition.cause == Cause::OpenTransaction {
+            return of_partition;
+        }
         let Some(committed) = self.committed else {
             return self.explain_uncommitted(owner, of_partition);
         };

@@ -15,6 +15,7 @@ mod group;
 mod line;
 mod partition;
 pub mod question;
+mod transaction;
 
 pub use cause::Progress;
 pub use explain::explain_group;

@@ -9,6 +9,7 @@ pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
     unreadable(facts, now_ms)
         .or_else(|| failed(facts, now_ms))
         .or_else(|| refusing(facts, now_ms))
+        .or_else(|| crate::transaction::explain(facts))
         .or_else(|| moving(facts))
         .unwrap_or_else(|| serving(facts, now_ms))
 }

@@ -2,10 +2,11 @@
 
 use std::io::{self, IsTerminal};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use futures::FutureExt;
 use highwater_client::{
-    Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Offset, StartOffset,
+    Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Isolation, Offset, StartOffset,
 };
 use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
@@ -94,6 +95,10 @@ pub(crate) struct Options {
     #[arg(long)]
     skip_unreadable: bool,
 
+    /// With `uncommitted`, also print the records of open and aborted transactions
+    #[arg(long, value_name = "LEVEL", default_value = "committed", value_parser = isolation())]
+    isolation: Isolation,
+
     /// Read from replicas in this rack where there are some, instead of from leaders
     #[arg(long, value_name = "RACK")]
     rack: Option<String>,
@@ -118,6 +123,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             count: options.count,
             exits_at_end: options.exit,
             rack: options.rack.as_deref(),
+            isolation: options.isolation,
             skips_unreadable: options.skip_unreadable,
             form,
         };
@@ -178,6 +184,13 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
 }
 
+fn isolation() -> impl TypedValueParser<Value = Isolation> {
+    PossibleValuesParser::new(["committed", "uncommitted"]).map(|level| match level.as_str() {
+        "committed" => Isolation::Committed,
+        _ => Isolation::Uncommitted,
+    })
+}
+
 /// How far reading is. Shown only for a file: records in a pipe may reach the terminal.
 fn progress(limits: &ConsumeLimits) -> Progress {
     if !is_stdout_a_file() {
@@ -222,7 +235,7 @@ impl Options {
 
     /// Where reading begins in each partition.
     async fn positions(&self, client: &Client, what: &str) -> Result<Vec<Position>, Failure> {
-        let (admin, topic) = (client.admin(), &self.topic);
+        let (admin, topic) = (client.admin().isolation(self.isolation), &self.topic);
         let mut found = positions::find(&admin, what, topic, &self.partitions, self.offset).await?;
         // The very last record is found without reading.
         if let OffsetSpec::FromEnd(count @ 2..) = self.offset {
@@ -236,9 +249,10 @@ impl Options {
     }
 
     fn consumer_in_rack(&self, client: &Client) -> ConsumerBuilder {
+        let consumer = client.consumer().isolation(self.isolation);
         match &self.rack {
-            Some(rack) => client.consumer().rack(rack),
-            None => client.consumer(),
+            Some(rack) => consumer.rack(rack),
+            None => consumer,
         }
     }
 

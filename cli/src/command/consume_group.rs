@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use highwater_client::{Client, ConsumedRecord, GroupConsumer, Header, OffsetReset, Rebalance};
+use highwater_client::{
+    Client, ConsumedRecord, GroupConsumer, Header, Isolation, OffsetReset, Rebalance,
+};
 use tokio::time::{sleep, timeout};
 
 use self::backlog::Backlog;
@@ -42,6 +44,7 @@ pub(super) struct Job<'a> {
     /// Stop when the group has read what is there now.
     pub(super) exits_at_end: bool,
     pub(super) rack: Option<&'a str>,
+    pub(super) isolation: Isolation,
     /// Whether to step over batches that cannot be read.
     pub(super) skips_unreadable: bool,
     pub(super) form: Form,
@@ -89,7 +92,7 @@ pub(super) async fn run(
     context: &CommandContext,
 ) -> Result<(), Failure> {
     let backlog = match job.exits_at_end {
-        true => Some(Backlog::find(client.admin(), &job, what).await?),
+        true => Some(Backlog::find(client.admin().isolation(job.isolation), &job, what).await?),
         false => None,
     };
     let is_leaving = Arc::new(AtomicBool::new(false));
@@ -154,7 +157,10 @@ async fn join(
             )));
         }
     };
-    let mut builder = client.consumer().offset_reset(reset);
+    let mut builder = client
+        .consumer()
+        .isolation(job.isolation)
+        .offset_reset(reset);
     if let Some(rack) = job.rack {
         builder = builder.rack(rack);
     }

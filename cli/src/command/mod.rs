@@ -16,4 +16,5 @@ pub(crate) mod profile;
 pub(crate) mod tls;
 pub(crate) mod top;
 pub(crate) mod topic;
+pub(crate) mod transaction;
 pub(crate) mod whoami;

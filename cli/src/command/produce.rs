@@ -22,6 +22,7 @@ use crate::explain::explain;
 use crate::failure::Failure;
 use crate::input::{Chunk, Input, InputOptions};
 use crate::interrupts::Interrupts;
+use crate::ownership::Ownership;
 use crate::record::InputRecord;
 use crate::{pair, positions, topic_names};
 
@@ -78,6 +79,9 @@ pub(crate) struct Options {
         allow_negative_numbers = true
     )]
     acks: When,
+
+    #[command(flatten)]
+    ownership: Ownership,
 }
 
 /// When a record counts as acknowledged.
@@ -134,8 +138,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let client = context.connect(&what).await?;
     let admin = client.admin();
     positions::partitions(&admin, &what, &options.topic, options.partition.as_slice()).await?;
-    let producer = client
-        .producer()
+    let producer = options
+        .ownership
+        .producer(&client)
         .max_batch_bytes(BATCH_BYTES_MAX)
         .compression(options.compression.into())
         .acks(options.acks.into())

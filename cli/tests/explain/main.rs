@@ -10,3 +10,4 @@ mod reserved_port;
 mod silence;
 mod stage;
 mod topic;
+mod transaction;

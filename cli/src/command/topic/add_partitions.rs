@@ -9,6 +9,7 @@ use super::selection::Selection;
 use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
+use crate::ownership::Ownership;
 
 /// Options of `highwater topic add-partitions`.
 #[derive(Debug, Args)]
@@ -23,6 +24,9 @@ pub(crate) struct Options {
     /// Check whether the partitions could be added, and add none
     #[arg(long)]
     dry_run: bool,
+
+    #[command(flatten)]
+    ownership: Ownership,
 }
 
 /// An extended topic, as JSON.
@@ -36,7 +40,7 @@ struct Extended {
 /// Adds the partitions to each topic.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot add partitions to topics";
-    let admin = context.connect(WHAT).await?.admin();
+    let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let mut extended = Vec::new();
     for name in options.selection.names(&admin).await? {
         match extend(&admin, &name, &options).await {

@@ -13,6 +13,7 @@ use crate::confirm::Consent;
 use crate::context::{CommandContext, explain_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
+use crate::ownership::Ownership;
 use crate::pair;
 use crate::retention_change::records_lost;
 
@@ -62,6 +63,9 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     consent: Consent,
+
+    #[command(flatten)]
+    ownership: Ownership,
 }
 
 /// A changed config, as JSON.
@@ -79,7 +83,7 @@ const REPLICAS: &str = "replicas";
 
 /// Changes the configs of each topic, all or none of it, and then its number of replicas.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let admin = context.connect(WHAT).await?.admin();
+    let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let Options {
         selection,
         configs,
@@ -88,6 +92,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         wait,
         dry_run,
         consent,
+        ..
     } = options;
     let options = Changes {
         configs,

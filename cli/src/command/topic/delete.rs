@@ -11,6 +11,7 @@ use crate::bulk;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::failure::Failure;
+use crate::ownership::Ownership;
 
 /// What fails, when all of it does.
 const WHAT: &str = "cannot delete topics";
@@ -27,6 +28,9 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     consent: Consent,
+
+    #[command(flatten)]
+    ownership: Ownership,
 }
 
 /// A deleted topic, as JSON.
@@ -42,7 +46,7 @@ struct Deleted {
 
 /// Deletes the topics, each for itself.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let admin = context.connect(WHAT).await?.admin();
+    let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let names = options.selection.names(&admin).await?;
     let doomed = look_up(&admin, &names, context).await;
     if options.dry_run {

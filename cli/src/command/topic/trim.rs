@@ -12,6 +12,7 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::offset_spec::{self, Doubt, OffsetSpec};
+use crate::ownership::Ownership;
 use crate::positions::{self, Position};
 
 /// What fails, when all of it does.
@@ -54,6 +55,9 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     consent: Consent,
+
+    #[command(flatten)]
+    ownership: Ownership,
 }
 
 /// A trimmed partition, as JSON.
@@ -74,7 +78,7 @@ impl Trimmed {
 /// Trims the partitions, each for itself.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     note_doubt(options.offset, context);
-    let admin = context.connect(WHAT).await?.admin();
+    let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let mut plan = Vec::new();
     for name in options.selection.names(&admin).await? {
         let what = format!("cannot trim topic \"{name}\"");

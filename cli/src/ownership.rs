@@ -1,0 +1,28 @@
+//! The option of commands that may have to change a topic with the config `owner`.
+
+use clap::Args;
+use highwater_client::{Admin, Client, ProducerBuilder};
+
+/// Whether the owners of topics are overridden.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(crate) struct Ownership {
+    /// Do it even if the topic belongs to an app, whose state this can corrupt
+    #[arg(long)]
+    override_owner: bool,
+}
+
+impl Ownership {
+    pub(crate) fn admin(self, client: &Client) -> Admin {
+        match self.override_owner {
+            true => client.admin().override_owner(),
+            false => client.admin(),
+        }
+    }
+
+    pub(crate) fn producer(self, client: &Client) -> ProducerBuilder {
+        match self.override_owner {
+            true => client.producer().override_owner(),
+            false => client.producer(),
+        }
+    }
+}
