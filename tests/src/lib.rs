@@ -30,3 +30,7 @@ pub mod sim;
 pub mod stamp;
 pub mod topic_model;
 pub mod workload;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/transactions.md")]
+struct TransactionsPage;

@@ -26,10 +26,10 @@ const RECORDS: u32 = 600;
 const SESSION: Duration = Duration::from_secs(8);
 
 /// A member's process. Dropping it ends it, frozen or not.
-struct Member(Child);
+pub(crate) struct Member(pub(crate) Child);
 
 impl Member {
-    fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 }
@@ -242,7 +242,7 @@ impl Play {
     }
 }
 
-fn addresses(scene: &Scene) -> String {
+pub(crate) fn addresses(scene: &Scene) -> String {
     let addresses = scene.cluster.addresses();
     let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
     addresses.join(",")

@@ -27,4 +27,5 @@ mod replaced;
 mod restart;
 mod scene;
 mod topics;
+mod transactions;
 mod way_back;

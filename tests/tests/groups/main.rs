@@ -15,4 +15,6 @@ mod processed;
 mod reset;
 mod sqlite;
 mod stage;
+mod tasks;
+mod transactions;
 mod worker;

@@ -10,4 +10,5 @@ mod feature_level_2;
 mod lists;
 mod protos;
 mod releases;
+mod tasks;
 mod transactions;

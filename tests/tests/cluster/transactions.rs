@@ -1,0 +1,221 @@
+//! Transactions of processes that are killed and frozen, on brokers that are killed and cut off.
+//!
+//! Each round kills one worker. It also hits one broker, in turn, and so with time the controller
+//! and every coordinator and leader.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::process::Command;
+
+use highwater_client::{Client, Record, StartOffset};
+use rustix::process::Signal;
+
+use crate::group_processes::{Member, addresses};
+use crate::scene::{BROKERS, Scene, rounds};
+
+const WORKERS: u32 = 3;
+const PARTITIONS: u32 = 4;
+
+/// A cluster, and workers that run one job of `transaction-worker`.
+struct Workers {
+    processes: BTreeMap<u32, Member>,
+    job: &'static str,
+    /// What all workers print.
+    log: tempfile::NamedTempFile,
+    client: Client,
+    scene: Scene,
+}
+
+impl Workers {
+    fn start(job: &'static str, topics: &[&str]) -> Self {
+        let scene = Scene::new();
+        for topic in topics {
+            scene.topic(topic, PARTITIONS);
+        }
+        let client = scene
+            .runtime
+            .block_on(Client::connect(&addresses(&scene)))
+            .unwrap();
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let mut workers = Self {
+            processes: BTreeMap::new(),
+            job,
+            log,
+            client,
+            scene,
+        };
+        (0..WORKERS).for_each(|number| workers.restart(number));
+        workers
+    }
+
+    /// Kills a worker with SIGKILL, and starts it again.
+    fn restart(&mut self, number: u32) {
+        self.assert_running();
+        self.processes.remove(&number);
+        let child = Command::new(env!("CARGO_BIN_EXE_transaction-worker"))
+            .args([self.job, &number.to_string(), &addresses(&self.scene)])
+            .stdout(File::options().append(true).open(&self.log).unwrap())
+            .spawn();
+        self.processes.insert(number, Member(child.unwrap()));
+    }
+
+    fn assert_running(&mut self) {
+        for (number, process) in &mut self.processes {
+            assert_eq!(process.0.try_wait().unwrap(), None, "worker {number} ended");
+        }
+    }
+
+    fn printed(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap()
+    }
+
+    /// Waits for some more commits. `feed` makes work for them.
+    fn progress(&self, feed: &mut impl FnMut(&Self)) {
+        let commits = || self.printed().matches("committed").count();
+        let wanted = commits() + 5;
+        feed(self);
+        self.scene
+            .wait_for("more commits", || (commits() >= wanted).then_some(()));
+    }
+
+    fn round(&mut self, round: u32, feed: &mut impl FnMut(&Self)) {
+        self.progress(feed);
+        self.restart(rand::random_range(0..WORKERS));
+        let broker = round % BROKERS + 1;
+        if round % 4 == 3 {
+            self.scene.cluster.network().isolate(broker);
+            self.progress(feed);
+            self.scene.cluster.network().heal();
+        } else {
+            self.scene.cluster.kill(broker).unwrap();
+            self.progress(feed);
+            self.scene.cluster.start(broker).unwrap();
+        }
+    }
+
+    /// Waits until a worker is, or is not, a member of its group.
+    fn wait_for_member(&self, number: u32, is_member: bool) {
+        self.scene.wait_for("a change of the members", || {
+            let group = self
+                .scene
+                .runtime
+                .block_on(self.client.admin().group(self.job))
+                .ok()?;
+            let is_listed = group
+                .members
+                .iter()
+                .any(|member| member.client_id == number.to_string());
+            (is_listed == is_member).then_some(())
+        });
+    }
+
+    /// Kills all workers, and ends the transactions that they left open.
+    fn stop(&mut self) {
+        self.assert_running();
+        self.processes.clear();
+        let admin = self.client.admin();
+        self.scene.wait_for("all transactions to end", || {
+            let open = self
+                .scene
+                .runtime
+                .block_on(admin.open_transactions())
+                .ok()?;
+            for transaction in &open {
+                self.scene
+                    .runtime
+                    .block_on(admin.abort_transaction(transaction))
+                    .ok()?;
+            }
+            open.is_empty().then_some(())
+        });
+    }
+
+    /// The committed values of each key.
+    fn read(&self, topic: &str) -> BTreeMap<String, Vec<i64>> {
+        let text = |bytes: Option<bytes::Bytes>| String::from_utf8(bytes.unwrap().into()).unwrap();
+        self.scene.runtime.block_on(async {
+            let consumer = self.client.consumer().topic(topic, StartOffset::Earliest);
+            let mut consumer = consumer.build().await.unwrap();
+            let mut values = BTreeMap::<_, Vec<_>>::new();
+            while let Some(record) = consumer.next_until_end().await.unwrap() {
+                values
+                    .entry(text(record.key))
+                    .or_default()
+                    .push(text(record.value).parse().unwrap());
+            }
+            values
+        })
+    }
+}
+
+#[test]
+fn no_transfer_is_torn_lost_or_seen_before_its_commit() {
+    let mut bank = Workers::start("transfer", &["accounts"]);
+    // Partitions are read one after the other, so a view may have only half of a new transfer.
+    let mut seen = BTreeMap::new();
+    for round in 0..rounds() {
+        bank.round(round, &mut |_| {});
+        seen.extend(bank.read("accounts"));
+    }
+    bank.stop();
+    let transfers = bank.read("accounts");
+    for (id, entries) in &transfers {
+        assert!(
+            matches!(entries[..], [a, b] if a + b == 0),
+            "transfer {id}: {entries:?}"
+        );
+    }
+    for id in seen.keys() {
+        assert!(
+            transfers.contains_key(id),
+            "transfer {id} was read, and then aborted"
+        );
+    }
+    for line in bank.printed().lines() {
+        let (outcome, id) = line.split_once(' ').unwrap();
+        assert_eq!(transfers.contains_key(id), outcome == "committed", "{line}");
+    }
+}
+
+#[test]
+fn each_input_record_has_exactly_one_output_record() {
+    let mut copiers = Workers::start("copy", &["input", "output"]);
+    let mut produced = 0;
+    let mut feed = |workers: &Workers| {
+        workers.scene.runtime.block_on(async {
+            let producer = workers.client.producer().build().unwrap();
+            for _ in 0..60 {
+                produced += 1;
+                let key = format!("{produced}");
+                let record = Record::to("input").partition(rand::random_range(0..PARTITIONS));
+                drop(producer.send(record.key(&key).value(&key)).await.unwrap());
+            }
+            producer.close().await.unwrap();
+        });
+    };
+    for round in 0..rounds() {
+        if round % 3 == 0 {
+            copiers.wait_for_member(0, true);
+            copiers.progress(&mut feed);
+            copiers.processes[&0].signal(Signal::STOP);
+            copiers.wait_for_member(0, false);
+            copiers.processes[&0].signal(Signal::CONT);
+        }
+        copiers.round(round, &mut feed);
+    }
+    let mut done = 0;
+    while done < produced {
+        done = copiers.scene.wait_for("more input to be committed", || {
+            let offsets = copiers
+                .scene
+                .runtime
+                .block_on(copiers.client.admin().committed_offsets("copy"));
+            let committed: u64 = offsets.ok()?.values().map(|offset| offset.0).sum();
+            (committed > done).then_some(committed)
+        });
+    }
+    copiers.stop();
+    let output = copiers.read("output");
+    assert_eq!(output.iter().find(|(_, copies)| copies.len() != 1), None);
+    assert_eq!(output.len() as u64, produced);
+}

@@ -1,0 +1,297 @@
+//! Transactions, as producers, consumers and operators see them.
+
+use std::time::Duration;
+
+use highwater_client::{
+    BatchBuilder, BatchConsumer, BatchEvent, Error, Isolation, NewRecord, Offset, Reason, Record,
+    StartOffset, TopicPartition, Transaction, TransactionOwner, TransactionState,
+    TransactionalProducer,
+};
+
+use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, until};
+
+const OUTPUT: &str = "invoices";
+
+impl Stage {
+    async fn teller(&self) -> TransactionalProducer {
+        self.client
+            .producer()
+            .transactional("teller")
+            .await
+            .unwrap()
+    }
+
+    /// The values that can be read now, separated by spaces.
+    async fn read(&self, topic: &str, isolation: Isolation) -> String {
+        let consumer = self.client.consumer().isolation(isolation);
+        let mut consumer = consumer
+            .topic(topic, StartOffset::Earliest)
+            .build()
+            .await
+            .unwrap();
+        let mut values = Vec::new();
+        while let Some(record) = in_time("the end", consumer.next_until_end()).await.unwrap() {
+            values.push(String::from_utf8(record.value.unwrap().to_vec()).unwrap());
+        }
+        values.join(" ")
+    }
+
+    /// The committed values, once no transaction is open.
+    pub(crate) async fn settled(&self, topic: &str) -> String {
+        let admin = self.client.admin();
+        until("transactions to end", async || {
+            admin.open_transactions().await.unwrap().is_empty()
+        })
+        .await;
+        self.read(topic, Isolation::Committed).await
+    }
+}
+
+/// Begins a transaction with one stored record.
+pub(crate) async fn open(producer: &TransactionalProducer, value: &str) -> Transaction {
+    let transaction = producer.transaction().await.unwrap();
+    let delivery = transaction
+        .send(Record::to(TOPIC).value(value))
+        .await
+        .unwrap();
+    delivery.await.unwrap();
+    transaction
+}
+
+#[tokio::test]
+async fn readers_skip_aborted_records_and_wait_at_open_ones() {
+    let stage = Stage::new(1).await;
+    let producer = stage.teller().await;
+    open(&producer, "a").await.commit().await.unwrap();
+    open(&producer, "aborted").await.abort().await.unwrap();
+    open(&producer, "b").await.commit().await.unwrap();
+    let dropped = open(&producer, "dropped").await;
+    stage.produce(0, &["plain"]).await;
+    assert_eq!(stage.read(TOPIC, Isolation::Committed).await, "a b");
+    assert_eq!(
+        stage.read(TOPIC, Isolation::Uncommitted).await,
+        "a aborted b dropped x"
+    );
+    drop(dropped);
+    assert_eq!(stage.settled(TOPIC).await, "a b x");
+}
+
+#[tokio::test]
+async fn offsets_are_committed_with_the_records_or_not_at_all() {
+    let stage = Stage::filled(1, &["a", "b"]).await;
+    let producer = stage.teller().await;
+    let at = |offset| {
+        [(
+            TopicPartition {
+                topic: TOPIC.into(),
+                partition: 0,
+            },
+            Offset(offset),
+        )]
+    };
+    let mut transaction = open(&producer, "first").await;
+    transaction.commit_offsets(GROUP, at(1));
+    transaction.commit().await.unwrap();
+    let mut transaction = open(&producer, "second").await;
+    transaction.commit_offsets(GROUP, at(99));
+    let error = transaction.commit().await.unwrap_err();
+    assert!(
+        matches!(error, Error::Aborted(_)) && !error.is_retriable(),
+        "{error}"
+    );
+    assert_eq!(stage.settled(TOPIC).await, "x x first");
+    assert_eq!(stage.committed().await, [(0, 1)]);
+    producer
+        .transaction()
+        .await
+        .unwrap()
+        .commit()
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_refused_record_aborts_its_transaction_and_no_other() {
+    let stage = Stage::new(1).await;
+    let producer = stage.teller().await;
+    let transaction = open(&producer, "lost").await;
+    let large = vec![0; 2 << 20];
+    let delivery = transaction
+        .send(Record::to(TOPIC).value(&large))
+        .await
+        .unwrap();
+    delivery.await.unwrap_err();
+    drop(transaction.send(Record::to(TOPIC).value("also lost")).await);
+    assert_eq!(
+        transaction.commit().await.unwrap_err().reason(),
+        Reason::MessageTooLarge
+    );
+    open(&producer, "kept").await.commit().await.unwrap();
+    assert_eq!(stage.settled(TOPIC).await, "kept");
+}
+
+#[tokio::test]
+async fn a_new_producer_fences_the_old_one() {
+    let stage = Stage::new(1).await;
+    let old = stage.teller().await;
+    let transaction = open(&old, "old").await;
+    let new = stage.teller().await;
+    assert!(matches!(transaction.commit().await, Err(Error::Fenced(_))));
+    assert!(matches!(old.transaction().await, Err(Error::Fenced(_))));
+    open(&new, "new").await.commit().await.unwrap();
+    assert_eq!(stage.settled(TOPIC).await, "new");
+}
+
+#[tokio::test]
+async fn a_producer_continues_after_an_operator_aborted_its_transaction() {
+    let stage = Stage::new(1).await;
+    let (producer, admin) = (stage.teller().await, stage.client.admin());
+    let transaction = open(&producer, "stuck").await;
+    let stuck = admin
+        .transaction(&TransactionOwner::Id("teller".into()))
+        .await
+        .unwrap();
+    assert_eq!(stuck.state, TransactionState::Open);
+    assert_eq!(
+        stuck.partitions,
+        [TopicPartition {
+            topic: TOPIC.into(),
+            partition: 0
+        }]
+    );
+    assert!(admin.abort_transaction(&stuck).await.unwrap());
+    assert!(transaction.commit().await.unwrap_err().is_retriable());
+    let transaction = open(&producer, "next").await;
+    assert!(!admin.abort_transaction(&stuck).await.unwrap());
+    transaction.commit().await.unwrap();
+    assert_eq!(stage.settled(TOPIC).await, "next");
+}
+
+#[tokio::test]
+async fn a_transaction_that_times_out_can_be_run_again() {
+    let stage = Stage::new(1).await;
+    let producer = stage
+        .client
+        .producer()
+        .transaction_timeout(Duration::from_millis(300));
+    let producer = producer.transactional("slow").await.unwrap();
+    let transaction = producer.transaction().await.unwrap();
+    drop(
+        transaction
+            .send(Record::to(TOPIC).value("late"))
+            .await
+            .unwrap()
+            .await,
+    );
+    assert_eq!(stage.settled(TOPIC).await, "");
+    assert!(transaction.commit().await.unwrap_err().is_retriable());
+    producer
+        .transaction()
+        .await
+        .unwrap()
+        .commit()
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_cancelled_commit_leaves_the_producer_usable() {
+    let stage = Stage::new(1).await;
+    let producer = stage.teller().await;
+    let commit = open(&producer, "a").await.commit();
+    assert!(futures::FutureExt::now_or_never(commit).is_none());
+    open(&producer, "b").await.commit().await.unwrap();
+    assert_eq!(stage.settled(TOPIC).await, "a b");
+}
+
+#[tokio::test]
+async fn commit_and_produce_commits_input_and_output_together() {
+    let stage = Stage::filled(1, &["a", "b", "c"]).await;
+    stage.topic(OUTPUT, 1).await;
+    let mut consumer = stage.group().exactly_once().build().await.unwrap();
+    receive(&mut consumer, 2).await;
+    let large = vec![0; 2 << 20];
+    let refused = consumer
+        .commit_and_produce([Record::to(OUTPUT).value(&large)])
+        .await;
+    assert_eq!(refused.unwrap_err().reason(), Reason::MessageTooLarge);
+    assert_eq!(stage.committed().await, []);
+    assert!(
+        consumer
+            .commit_and_produce([Record::to(OUTPUT).value("ab")])
+            .await
+            .unwrap()
+    );
+    receive(&mut consumer, 1).await;
+    consumer.close().await.unwrap();
+    assert_eq!(stage.settled(OUTPUT).await, "ab");
+    assert_eq!(stage.committed().await, [(0, 2)]);
+}
+
+#[tokio::test]
+async fn results_of_a_partition_that_was_revoked_meanwhile_are_not_committed() {
+    let stage = Stage::filled(2, &["a"]).await;
+    stage.topic(OUTPUT, 1).await;
+    let mut first = stage.group().exactly_once().build().await.unwrap();
+    for record in receive(&mut first, 2).await {
+        first.done(&record);
+    }
+    first.seek(TOPIC, 0, StartOffset::Latest).unwrap_err();
+    let mut second = stage.group().exactly_once().build().await.unwrap();
+    let moved = tokio::select! {
+        records = receive(&mut second, 1) => records[0].partition,
+        record = first.recv() => panic!("there is nothing to receive: {record:?}"),
+    };
+    assert!(
+        !first
+            .commit_and_produce([Record::to(OUTPUT).value("both")])
+            .await
+            .unwrap()
+    );
+    assert_eq!(places(&receive(&mut first, 1).await), [(1 - moved, 0)]);
+    assert!(
+        first
+            .commit_and_produce([Record::to(OUTPUT).value("one")])
+            .await
+            .unwrap()
+    );
+    assert_eq!(stage.settled(OUTPUT).await, "one");
+}
+
+/// Counts batches until the consumer reports this end.
+async fn batches_until(consumer: &mut BatchConsumer, end: u64, is_open: bool) -> usize {
+    let mut batches = 0;
+    loop {
+        match in_time("the end", consumer.recv_batch()).await.unwrap() {
+            BatchEvent::Batch { .. } => batches += 1,
+            BatchEvent::AtEnd {
+                offset,
+                has_open_transaction,
+                ..
+            } => {
+                if (offset.0, has_open_transaction) == (end, is_open) {
+                    return batches;
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_batch_consumer_hears_of_each_end() {
+    let stage = Stage::new(1).await;
+    let consumer = stage.client.consumer().topic(TOPIC, StartOffset::Earliest);
+    let mut consumer = consumer.build_batches().await.unwrap();
+    assert_eq!(batches_until(&mut consumer, 0, false).await, 0);
+    let producer = stage.teller().await;
+    let transaction = open(&producer, "a").await;
+    assert_eq!(batches_until(&mut consumer, 0, true).await, 0);
+    let mut batch = BatchBuilder::new();
+    batch.append(&NewRecord::default()).unwrap();
+    let delivery = transaction.send_batch(TOPIC, 0, batch).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(delivery.await.unwrap().offset, 1);
+    assert_eq!(batches_until(&mut consumer, 2, false).await, 2);
+    open(&producer, "aborted").await.abort().await.unwrap();
+    assert_eq!(batches_until(&mut consumer, 4, false).await, 0);
+}
