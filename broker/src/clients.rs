@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use highwater_access::QuotaEntity;
+use highwater_access::{Login, Policy, QuotaEntity, Scope};
 
 /// Topics that are remembered of a connection in each direction.
 const MAX_TOPICS: usize = 16;
@@ -43,8 +43,17 @@ pub(crate) struct Client {
     /// From the broker to the client.
     pub(crate) outbound: Traffic,
     pub(crate) quotas: QuotaState,
+    pub(crate) readable: Mutex<Option<Readable>>,
     name: OnceLock<String>,
     connected_at: Instant,
+}
+
+/// The topics that a login may read under one policy.
+#[derive(Debug)]
+pub(crate) struct Readable {
+    pub(crate) policy: Weak<Policy>,
+    pub(crate) login: Arc<Login>,
+    pub(crate) topics: Option<Arc<Scope>>,
 }
 
 /// What quotas need to know of a connection.
@@ -84,6 +93,7 @@ impl Clients {
             inbound: Traffic::default(),
             outbound: Traffic::default(),
             quotas: QuotaState::default(),
+            readable: Mutex::default(),
             name: OnceLock::new(),
             connected_at: Instant::now(),
         });

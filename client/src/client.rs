@@ -121,6 +121,14 @@ impl ClientBuilder {
         self
     }
 
+    /// The name by which brokers list this client and find its quotas. Characters other than
+    /// printable ASCII become `_`.
+    pub fn client_id(mut self, id: &str) -> Self {
+        let printable = id.replace(|c| !(' '..='~').contains(&c), "_");
+        self.settings.client_id = printable.parse().ok();
+        self
+    }
+
     /// How long a request may take, with connecting and its repetitions; 30 s unless set.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = timeout;

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use highwater_proto::{ApiError, Reason, TopicId, is_unsent, v1};
+use hyper::header::HeaderValue;
 use tonic::transport::{Channel, Endpoint};
 use v1::cluster_service_client::ClusterServiceClient;
 
@@ -39,6 +40,7 @@ pub(crate) struct Settings {
     pub(crate) backoff: Backoff,
     pub(crate) connector: Arc<dyn Connect>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) client_id: Option<HeaderValue>,
     pub(crate) credentials: Option<Credentials>,
 }
 
@@ -50,6 +52,7 @@ impl Default for Settings {
             backoff: Backoff::default(),
             connector: Arc::new(Tcp),
             tls: None,
+            client_id: None,
             credentials: None,
         }
     }
@@ -181,6 +184,7 @@ impl Cluster {
         let monitor = Arc::clone(&self.monitor);
         Line::new(address, channel, self.settings.request_timeout, monitor)
             .with_credentials(self.settings.credentials.clone())
+            .with_client_id(self.settings.client_id.clone())
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {

@@ -12,8 +12,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, CLIENT_ID_HEADER, Reason};
 use hyper::body::{Frame, SizeHint};
+use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Request, Response};
 use tokio::time::{Instant, Sleep};
 use tonic::body::Body;
@@ -39,6 +40,7 @@ pub(crate) struct Line {
     address: String,
     channel: Channel,
     login: Option<Arc<Login>>,
+    client_id: Option<HeaderValue>,
     /// How long opening a stream may take. Other calls name their limit.
     opening_limit: Duration,
     monitor: Arc<Monitor>,
@@ -55,6 +57,7 @@ impl Line {
             address: address.to_owned(),
             channel,
             login: None,
+            client_id: None,
             opening_limit,
             monitor,
         }
@@ -64,6 +67,11 @@ impl Line {
     pub(crate) fn with_credentials(self, credentials: Option<Credentials>) -> Self {
         let login = credentials.map(|credentials| Arc::new(Login::new(credentials)));
         Self { login, ..self }
+    }
+
+    /// Names the client in each call.
+    pub(crate) fn with_client_id(self, client_id: Option<HeaderValue>) -> Self {
+        Self { client_id, ..self }
     }
 
     /// Where it leads to.
@@ -82,7 +90,10 @@ impl Service<Request<Body>> for Line {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(id) = &self.client_id {
+            request.headers_mut().insert(CLIENT_ID_HEADER, id.clone());
+        }
         let own_limit = limit_of(request.headers());
         let limit = own_limit.unwrap_or(self.opening_limit).min(LONGEST);
         let over_at = Instant::now() + limit;

@@ -71,6 +71,12 @@ impl Authorizer {
         self.cluster.with_policy(Arc::clone)
     }
 
+    /// Whether anybody has a quota.
+    pub(crate) fn has_quotas(&self) -> bool {
+        self.cluster
+            .with_policy(|policy| !policy.quotas().is_empty())
+    }
+
     /// Whether no rule binds a login.
     pub(crate) fn is_admin(&self, login: &Login) -> bool {
         self.policy().standing(&self.super_users, login) == Some(Verdict::Administrator)

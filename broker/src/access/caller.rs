@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{Authorizer, Permission, Resource};
 use crate::audit::Event;
-use crate::clients::Client;
+use crate::clients::{Client, Readable, lock};
 
 /// Who makes a call. The gate of a listener makes one for each call, and nobody else.
 #[derive(Clone, Debug)]
@@ -107,14 +107,44 @@ impl Caller {
     pub(crate) fn may_get_producer_id(&self) -> Result<(), ApiError> {
         match self.authorizer.topics(&self.login, Permission::Write) {
             Some(topics) if !topics.is_empty() => self.authorizer.check_rule_age(),
-            _ => self.may(Permission::IdempotentWrite, Resource::Cluster),
+            _ => self
+                .may(Permission::IdempotentWrite, Resource::Cluster)
+                .map_err(|mut error| {
+                    if !error.is_retriable() {
+                        let who = &self.login.principal;
+                        error.message = format!(
+                            "{who} has no write permission on any topic: an administrator can \
+                             grant it"
+                        );
+                    }
+                    error
+                }),
         }
     }
 
     /// The topics that it may read; `None` if no rule restricts it.
-    pub(crate) fn readable_topics(&self) -> Option<Scope> {
-        let enforcing = Some(&self.authorizer).filter(|authorizer| authorizer.is_enforcing())?;
-        enforcing.topics(&self.login, Permission::Read)
+    /// Every heartbeat asks, so the connection keeps the answer until the policy changes.
+    pub(crate) fn readable_topics(&self) -> Option<Arc<Scope>> {
+        if !self.authorizer.is_enforcing() {
+            return None;
+        }
+        let find = || {
+            self.authorizer
+                .topics(&self.login, Permission::Read)
+                .map(Arc::new)
+        };
+        let Some(client) = self.client() else {
+            return find();
+        };
+        let policy = Arc::downgrade(&self.authorizer.policy());
+        let mut kept = lock(&client.readable);
+        kept.take_if(|kept| !kept.policy.ptr_eq(&policy) || kept.login != self.login);
+        let kept = kept.get_or_insert_with(|| Readable {
+            policy,
+            login: Arc::clone(&self.login),
+            topics: find(),
+        });
+        kept.topics.clone()
     }
 
     /// An audit event about it.

@@ -166,7 +166,7 @@ impl Connection {
             .window
             .acquire_many(share.unwrap_or(self.window_bytes))
             .await;
-        throttle::unmuted(self.origin.client.as_deref()).await;
+        self.await_quotas(head.api, session.as_deref()).await?;
         let reading = head.read_frame(input, budget, limits);
         let reading = unless_stalled(self.patience(), reading);
         let (frame, mut memory) = during(session.as_deref(), reading).await?;
@@ -208,6 +208,24 @@ impl Connection {
                 .answered(Some(method), arrived.elapsed());
             response
         }))
+    }
+
+    /// Waits until quotas let the next request be read.
+    async fn await_quotas(&self, api: ApiKey, session: Option<&Session>) -> Result<(), Disconnect> {
+        let Operations {
+            authorizer, config, ..
+        } = &*self.operations;
+        if !authorizer.has_quotas() {
+            return Ok(());
+        }
+        throttle::unmuted(self.origin.client.as_deref()).await;
+        let login = session.map(|session| Arc::clone(&session.login));
+        let caller = net::caller(authorizer, Some(&self.origin), login, None, None);
+        during(
+            session,
+            throttle::affordable(caller, api, config.requests.timeout()),
+        )
+        .await
     }
 
     fn call(

@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
+use highwater_access::BURST;
 use highwater_kafka::ApiKey as Api;
 
 use super::call::Call;
 use super::frames::Disconnect;
 use super::sasl::needs_no_login;
-use crate::access::QuotaKind;
+use crate::access::{Caller, QuotaKind};
 use crate::clients::Client;
+
+/// How often a request that is held back looks at its quota.
+const RECHECK: Duration = Duration::from_millis(500);
 
 impl Call {
     /// Counts the connection against the quotas on connections.
@@ -37,12 +41,8 @@ impl Call {
                 caller.charge(QuotaKind::Requests, 1);
                 return 0;
             }
-            Api::Produce => caller.throttle(QuotaKind::Produce, 0),
             Api::Fetch => caller.throttle(QuotaKind::Consume, 0),
-            Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics => {
-                caller.throttle(QuotaKind::Mutations, 0)
-            }
-            _ => Duration::ZERO,
+            api => spent_by(api).map_or(Duration::ZERO, |kind| caller.throttle(kind, 0)),
         };
         let delay = caller.throttle(QuotaKind::Requests, 1).max(own);
         self.mute(delay);
@@ -60,5 +60,37 @@ impl Call {
 pub(super) async fn unmuted(client: Option<&Client>) {
     if let Some(left) = client.and_then(Client::muted_for) {
         tokio::time::sleep(left).await;
+    }
+}
+
+/// Holds a request back while the debt is more than one throttle time pays off. Otherwise each
+/// connection, and each new one, could add to it without bound.
+pub(super) async fn affordable(
+    caller: Caller,
+    api: Api,
+    patience: Duration,
+) -> Result<(), Disconnect> {
+    let Some(kind) = spent_by(api) else {
+        return Ok(());
+    };
+    let mut waited = Duration::ZERO;
+    while caller.charge(kind, 0) >= BURST && waited < patience {
+        tokio::time::sleep(RECHECK).await;
+        waited += RECHECK;
+    }
+    match waited < patience {
+        true => Ok(()),
+        false => Err(Disconnect::Quota(format!(
+            "a request waited for the quota {kind} for all of requests.timeout_ms"
+        ))),
+    }
+}
+
+/// The quota that a request spends by being carried out. A fetch in debt just gets no records.
+fn spent_by(api: Api) -> Option<QuotaKind> {
+    match api {
+        Api::Produce => Some(QuotaKind::Produce),
+        Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics => Some(QuotaKind::Mutations),
+        _ => None,
     }
 }

@@ -204,7 +204,9 @@ impl Rules {
         let agent = parts
             .headers
             .get(highwater_proto::CLIENT_ID_HEADER)
-            .or(parts.headers.get(http::header::USER_AGENT));
+            .or(parts.headers.get(http::header::USER_AGENT))
+            // The first name stays, and clients add their headers only to the calls after a login.
+            .filter(|_| !parts.uri.path().ends_with("/Login"));
         let caller = caller(
             &self.authorizer,
             parts.extensions.get(),

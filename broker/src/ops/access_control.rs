@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_access::{
-    Actor, Change, Delta, Explanation, Login, Method, Outcome, Policy, Quota, QuotaEntity, Rule,
-    RuleFilter, User, UserAction, Verifier,
+    Actor, Change, Delta, Effect, Explanation, Login, Method, Outcome, Policy, Quota, QuotaEntity,
+    Rule, RuleFilter, User, UserAction, Verifier,
 };
 use highwater_consensus::Clock;
-use highwater_proto::ApiError;
+use highwater_proto::{ApiError, Reason};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +19,7 @@ use crate::access::{Authorizer, Caller, Permission, Resource};
 use crate::api_error;
 use crate::audit::Audit;
 use crate::cluster::{ControllerClient, unexpected};
-use crate::config::Config;
+use crate::config::{AuthMethod, Config};
 use crate::controller::{Command, Feature, Response};
 
 /// The longest wait before a failed confirmation of the rules is tried again.
@@ -122,6 +122,7 @@ impl AccessControl {
             at_ms: self.clock.now_ms(),
         };
         let planned = self.plan(&change, caller.deadline()).await?;
+        self.check_deletion(&planned)?;
         let warnings = self.warnings(&change);
         let mut outcome = Outcome {
             warnings,
@@ -214,21 +215,26 @@ impl AccessControl {
     fn authorize(&self, caller: &Caller, change: &Change) -> Result<(), ApiError> {
         let login = caller.login();
         match change {
-            // Not with a token or certificate: a password would outlive those.
             Change::User(name, UserAction::SetPassword { .. })
-                if name == login.principal.name()
-                    && matches!(login.method, Method::Scram | Method::Plain)
-                    && self
-                        .authorizer
-                        .policy()
-                        .user(name)
-                        .is_some_and(|user| !user.is_blocked) =>
+                if self.knows_password(login, name) =>
             {
                 Ok(())
             }
             Change::User(..) | Change::Rules(_) => caller.may(Permission::Alter, Resource::Cluster),
             Change::Quota(_) => caller.may(Permission::AlterConfigs, Resource::Cluster),
         }
+    }
+
+    /// Whether a login has surely shown the current password of this user. A token, a certificate
+    /// or a password that is being rotated out must not be traded for one that lasts.
+    fn knows_password(&self, login: &Login, name: &str) -> bool {
+        let now_ms = self.clock.now_ms();
+        let is_rotating = |one: &Verifier| one.valid_until_ms.is_some_and(|end| now_ms < end);
+        let is_settled =
+            |user: &Arc<User>| !user.is_blocked && !user.verifiers.iter().any(is_rotating);
+        name == login.principal.name()
+            && matches!(login.method, Method::Scram | Method::Plain)
+            && self.authorizer.policy().user(name).is_some_and(is_settled)
     }
 
     /// What a change would do. One that is refused or does nothing must not raise the feature
@@ -254,8 +260,32 @@ impl AccessControl {
         }
     }
 
+    /// Refuses to delete a user who could still log in, and would then have more rights.
+    fn check_deletion(&self, planned: &Delta) -> Result<(), ApiError> {
+        let policy = self.authorizer.policy();
+        let lifts_denials = planned
+            .removed_rules
+            .iter()
+            .any(|rule| rule.effect == Effect::Deny);
+        let mut deleted = planned
+            .removed_users
+            .iter()
+            .filter_map(|name| policy.user(name));
+        if self.admits_unstored_users() && deleted.any(|user| user.is_blocked || lifts_denials) {
+            return Err(ApiError::new(
+                Reason::PolicyViolation,
+                "deleting the user would lift its block or its deny rules for certificates and \
+                 tokens with its name: keep it, or unblock it and revoke those rules first",
+            ));
+        }
+        Ok(())
+    }
+
+    fn admits_unstored_users(&self) -> bool {
+        self.config.auth.has(AuthMethod::Certificate) || self.config.auth.has(AuthMethod::Token)
+    }
+
     fn warnings(&self, change: &Change) -> Vec<String> {
-        use crate::config::AuthMethod::{Certificate, Token};
         let auth = &self.config.auth;
         let warning = match change {
             Change::Quota(_) => None,
@@ -266,10 +296,13 @@ impl AccessControl {
                 Some("auth.enforce is false on this broker, so refusals are only reported")
             }
             Change::User(_, UserAction::Create { .. } | UserAction::SetAdmin(true))
-                if auth.methods().len() > 1 && (auth.has(Certificate) || auth.has(Token)) =>
+                if auth.methods().len() > 1 && self.admits_unstored_users() =>
             {
                 Some("a certificate or token with this name logs in as this user too")
             }
+            Change::User(_, UserAction::Delete) if self.admits_unstored_users() => Some(
+                "a certificate or token with this name can still log in: block it to stop that",
+            ),
             _ => None,
         };
         warning.into_iter().map(str::to_owned).collect()

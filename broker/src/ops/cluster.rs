@@ -21,7 +21,7 @@ use crate::clients::Clients;
 use crate::cluster::{ControllerClient, Partitions};
 use crate::config::Config;
 use crate::controller::ClusterImage;
-use crate::health::{Health, HealthFinding};
+use crate::health::{Health, HealthFinding, HealthState, finding};
 use crate::peer::{Missing, Peers};
 
 /// Changes of leaders that come within this time after others were told are told together: after a
@@ -122,6 +122,9 @@ impl Cluster {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let mut findings = self.health.findings();
         findings.extend(partition_findings(&self.partitions));
+        if let Err(error) = caller.authorizer().check_rule_age() {
+            findings.push(finding(HealthState::Critical, "RULES_OLD", error.message));
+        }
         let hosted = self.partitions.hosted.load();
         let segments = hosted
             .iter()

@@ -144,6 +144,7 @@ impl Services<'_> {
     /// The operations that both protocols share, with their limits.
     pub(super) fn operations(&self) -> Operations {
         let access = self.access();
+        let groups = self.groups();
         let appender = Arc::new(self.appender());
         Operations {
             authenticator: Arc::new(self.authenticator()),
@@ -153,13 +154,13 @@ impl Services<'_> {
             budget: self.budget.clone(),
             metrics: Arc::clone(self.metrics),
             transactions: ops::Transactions {
-                groups: self.groups(),
+                groups: groups.clone(),
                 appender: Arc::clone(&appender),
                 steps: self.node.transaction_steps.clone(),
             },
             appender,
             reader: Arc::new(self.reader()),
-            groups: self.groups(),
+            groups,
             topics: self.topics(),
             cluster: self.cluster(),
             placement: self.placement(),

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use futures::future::try_join_all;
-use highwater_broker::Broker;
+use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
 
@@ -11,13 +11,13 @@ use crate::connection::Connection;
 use crate::records::*;
 
 /// Three brokers, each in the rack of its number.
-pub(crate) async fn cluster() -> Vec<Broker> {
+pub(crate) async fn three_brokers(adapt: impl Fn(BrokerBuilder) -> BrokerBuilder) -> Vec<Broker> {
     let peers = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
     let seeds = peers
         .each_ref()
         .map(|(id, peer)| format!("{id}@{}", peer.local_addr().unwrap()));
     let starting = peers.map(|(id, peer)| {
-        let broker = builder()
+        let broker = adapt(builder())
             .broker_id(id)
             .peer_listener(peer)
             .seeds(seeds.join(","));
@@ -25,7 +25,12 @@ pub(crate) async fn cluster() -> Vec<Broker> {
             .configure(|config| config.rack = id.to_string())
             .start()
     });
-    let brokers = try_join_all(starting).await.unwrap();
+    try_join_all(starting).await.unwrap()
+}
+
+/// The same once they know each other, with the topic.
+pub(crate) async fn cluster() -> Vec<Broker> {
+    let brokers = three_brokers(|builder| builder).await;
     for broker in &brokers {
         let mut client = Connection::to(broker).await;
         until_up(&mut client, 3).await;

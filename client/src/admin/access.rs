@@ -82,7 +82,7 @@ impl Admin {
     }
 
     /// Gives a user a new password. The current one stays valid for `grace`, which may be zero.
-    /// Users who logged in with a password may change their own.
+    /// Users who logged in with a password may change their own, except during a grace period.
     ///
     /// # Errors
     /// `RESOURCE_NOT_FOUND` if there is no such user.

@@ -374,11 +374,17 @@ impl Core {
 
     /// Refuses records from now on, and gives up all that is not acknowledged.
     pub(crate) fn close(&mut self, error: Error) -> Resolutions {
+        let resolutions = self.abandon_all(&error);
+        self.closed.get_or_insert(error);
+        resolutions
+    }
+
+    /// Gives up all that is not acknowledged.
+    pub(crate) fn abandon_all(&mut self, error: &Error) -> Resolutions {
         let mut resolutions = Resolutions::default();
         for place in 0..self.topics.len() {
-            self.abandon_topic(place, &error, &mut resolutions);
+            self.abandon_topic(place, error, &mut resolutions);
         }
-        self.closed.get_or_insert(error);
         resolutions
     }
 

@@ -301,6 +301,10 @@ impl Task {
                 tracing::debug!(%error, "no producer id yet");
                 self.shared.core().doubt_metadata();
             }
+            // The user may write to no topic, but that can change before the next record.
+            Err(error) if error.reason() == Reason::ClusterAuthorizationFailed => {
+                self.shared.settle(|core| core.abandon_all(&error));
+            }
             Err(error) => self.shared.settle(|core| core.close(error)),
         }
     }

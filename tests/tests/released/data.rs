@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use highwater_broker::Broker;
+use highwater_broker::{Broker, BrokerBuilder};
 use highwater_client::{Client, ConsumedRecord, NewTopic, Offset, OffsetReset, Record, Start};
 use tempfile::TempDir;
 
@@ -159,8 +159,8 @@ pub(crate) fn unpacked(name: &str) -> TempDir {
     folder
 }
 
-pub(crate) async fn started(data: &TempDir) -> (Broker, Client) {
-    let broker = Broker::builder().data_dir(data.path()).configure(|config| {
+pub(crate) fn builder(data: &TempDir) -> BrokerBuilder {
+    Broker::builder().data_dir(data.path()).configure(|config| {
         config.storage.journal_file_bytes = 1 << 20;
         config.storage.reserve_bytes = 0;
         config.storage.min_free_bytes = 0;
@@ -168,8 +168,11 @@ pub(crate) async fn started(data: &TempDir) -> (Broker, Client) {
         config.groups.coordinators = 1;
         // Cleaning would raise the feature level at some point during a test.
         config.compaction.enabled = false;
-    });
-    let broker = broker.start().await.unwrap();
+    })
+}
+
+pub(crate) async fn started(data: &TempDir) -> (Broker, Client) {
+    let broker = builder(data).start().await.unwrap();
     let client = Client::connect(broker.address()).await.unwrap();
     (broker, client)
 }

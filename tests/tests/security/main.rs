@@ -6,6 +6,7 @@ mod before_login;
 mod certificates;
 mod closing;
 mod passwords;
+mod rights;
 mod stage;
 mod tls;
 mod tokens;

@@ -135,7 +135,7 @@ pub(super) fn heartbeat(
             asked => session_timeout_ms(asked, config)?,
         },
         subscription: beat.subscription.clone(),
-        readable: caller.readable_topics().map(Arc::new),
+        readable: caller.readable_topics(),
         assignor,
         tasks: super::tasks::stages(beat, assignor)?,
         task_lags: super::tasks::lags(&beat.tasks, config)?,
