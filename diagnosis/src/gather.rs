@@ -44,10 +44,10 @@ impl Brokers {
     /// Asks all brokers.
     ///
     /// # Errors
-    /// None answers.
+    /// None answers, or the user may not describe the cluster.
     pub async fn ask(admin: &Admin) -> Result<Self, Error> {
         let metadata = admin.metadata(&[]).await?;
-        let brokers = question::describe_brokers(admin, &metadata.brokers).await;
+        let brokers = question::describe_brokers(admin, &metadata.brokers).await?;
         let brokers: Vec<_> = brokers
             .into_iter()
             .map(|(broker, said)| (broker, said.map_err(ReplicaHealth::from)))

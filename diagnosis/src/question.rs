@@ -8,7 +8,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::try_join_all;
 use highwater_client::protocol::{Broker, DescribeClusterResponse};
 use highwater_client::{Admin, Error, Reason};
 use tokio::net::TcpStream;
@@ -101,19 +101,27 @@ pub async fn ask_within<T>(
 }
 
 /// What each of the brokers says of the cluster and of itself, or why it says nothing.
+///
+/// # Errors
+/// The user may not describe the cluster, which says nothing about a broker's health.
 pub async fn describe_brokers(
     admin: &Admin,
     brokers: &[Broker],
-) -> Vec<(Broker, Result<DescribeClusterResponse, Silence>)> {
+) -> Result<Vec<(Broker, Result<DescribeClusterResponse, Silence>)>, Error> {
     let asked = brokers.iter().map(|broker| async move {
+        let mut refusal = None;
         let described = async {
             let mut answers = admin.describe_brokers(vec![broker.clone()]).await;
             let (_, described) = answers.pop().expect("one broker was asked");
-            described
+            described.inspect_err(|error| {
+                refusal =
+                    (error.reason() == Reason::ClusterAuthorizationFailed).then(|| error.clone());
+            })
         };
-        (broker.clone(), ask(broker, described).await)
+        let said = ask(broker, described).await;
+        refusal.map_or(Ok((broker.clone(), said)), Err)
     });
-    join_all(asked).await
+    try_join_all(asked).await
 }
 
 /// What the brokers that answer know of one that does not, to follow what is wrong with it; empty

@@ -32,7 +32,9 @@ def test_acls(broker: Highwater) -> None:
     assert [rule["principal"] for rule in broker.cli_json("rules")] == ["User:bob"]
 
 
-def test_what_the_tools_set_up_holds_for_a_client(tmp_path: Path) -> None:
+def test_what_the_tools_set_up_holds_for_a_client(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
     with Highwater(tmp_path) as broker:
         ada = "--entity-type users --entity-name ada"
         for config in ("SCRAM-SHA-512=[password=secret]", "producer_byte_rate=1"):
@@ -45,6 +47,14 @@ def test_what_the_tools_set_up_holds_for_a_client(tmp_path: Path) -> None:
         broker.stop(1)
 
     with Highwater(tmp_path, settings={"auth.methods": "scram"}) as broker:
+        (tmp_path / "password").write_text("secret")
+        login = f"--user ada --mechanism scram-sha-512 --password-file {tmp_path}/password"
+        assert broker.cli_json(f"topic describe mine {login}")[0]["configs"] == []
+        for command in ("cluster health", "topic explain mine"):
+            with pytest.raises(AssertionError):
+                broker.cli(f"{command} {login}")
+            assert "CLUSTER_AUTHORIZATION_FAILED" in capfd.readouterr().err
+
         delays, errors = [], {}
         producer = Producer(
             {

@@ -15,7 +15,11 @@ use crate::tls::{Authority, showing, write};
 
 /// A broker with the topic `orders`, its administrator, and a client of `ada`, who has no rights.
 async fn start() -> (Broker, Admin, Client) {
-    let broker = builder("scram").start().await.unwrap();
+    let broker = builder("scram")
+        .configure(|config| config.auth.super_users.clear())
+        .start()
+        .await
+        .unwrap();
     let local = Client::builder().connector(broker.connector());
     let admin = local.connect(broker.address()).await.unwrap().admin();
     admin.create_topic(NewTopic::new("orders")).await.unwrap();

@@ -8,6 +8,7 @@ use highwater_client::protocol::{Broker, ClusterMetadata, DescribeClusterRespons
 use highwater_diagnosis::question::{self, Silence, as_others_see_it, join_address};
 
 use crate::context::CommandContext;
+use crate::explain::explain;
 use crate::failure::Failure;
 
 /// The cluster, as all of its brokers together describe it.
@@ -32,7 +33,7 @@ impl Cluster {
         let (brokers, views) = futures::join!(brokers, views(&admin, &metadata.brokers));
         Ok(Self {
             metadata,
-            brokers,
+            brokers: brokers.map_err(|error| explain(what, &error))?,
             views,
         })
     }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use clap::Args;
+use highwater_client::Reason;
 use highwater_client::protocol::{
     ConfigSource, DescribeTopicResponse, PartitionDescription, TopicConfig,
 };
@@ -81,6 +82,7 @@ async fn add_moves(view: &View<'_>, described: &mut [Described], context: &Comma
     };
     let moves = match moves {
         Ok(moves) => moves,
+        Err(error) if error.reason() == Reason::ClusterAuthorizationFailed => return,
         Err(error) => return context.report(&explain("cannot list the moves of replicas", &error)),
     };
     let topics = described
