@@ -100,11 +100,14 @@ impl Serialize for BytesOutput<'_> {
 
 /// Whether an object is meant as a record, even a mistyped one, and not as a value.
 pub(crate) fn is_record(fields: &[Field<'_>]) -> bool {
-    let is_known = |name: &str| {
-        let others = ["key", "payload", "headers", "timestamp", "ts", "partition"];
-        is_slip(name, "value") || others.contains(&name) || IGNORED.contains(&name)
-    };
     let has = |wanted| fields.iter().any(|(name, _)| name == wanted);
+    // The names that kcat uses are common in ordinary objects, which must stay whole.
+    let is_from_kcat = has("payload") && (has("key") || has("offset") || has("tstype"));
+    let is_known = |name: &str| match name {
+        "key" | "headers" | "timestamp" | "partition" | "topic" | "offset" => true,
+        "payload" | "ts" | "tstype" | "broker" => is_from_kcat,
+        _ => is_slip(name, "value"),
+    };
     fields.iter().all(|(name, _)| is_known(name)) || (has("key") && has("value"))
 }
 

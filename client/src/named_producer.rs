@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::monitor::if_slow;
 use crate::{
-    Client, Delivery, Error, NewTopic, Problem, ProblemKind, Reason, Record, StartOffset,
+    ApiError, Client, Delivery, Error, NewTopic, Problem, ProblemKind, Reason, Record, StartOffset,
     Transaction, TransactionalProducer,
 };
 
@@ -45,6 +45,8 @@ pub struct NamedProducer {
     producer: TransactionalProducer,
     name: String,
     open: Option<Transaction>,
+    /// Whether a commit failed or was cancelled, so that the program is ahead of what is stored.
+    must_rewind: bool,
 }
 
 impl NamedProducer {
@@ -65,6 +67,7 @@ impl NamedProducer {
             producer,
             name: name.to_owned(),
             open: None,
+            must_rewind: false,
         })
     }
 
@@ -97,6 +100,7 @@ impl NamedProducer {
                 || record.value.as_deref() == Some(marker.as_bytes())
             {
                 // The offset may be unknown, and a successor's marker may have replaced this one.
+                self.must_rewind = false;
                 return Ok(position);
             }
         }
@@ -108,6 +112,7 @@ impl NamedProducer {
     /// # Errors
     /// As [`Transaction::send`]; [`Error::Fenced`].
     pub async fn send(&mut self, record: Record<'_>) -> Result<(), Error> {
+        self.check_rewound()?;
         let transaction = self.take_transaction().await?;
         self.open.insert(transaction).send(record).await.map(drop)
     }
@@ -118,8 +123,21 @@ impl NamedProducer {
     /// As [`Transaction::commit`]. Unless it is [`Error::Fenced`], continue at
     /// [`NamedProducer::last_stored`].
     pub async fn commit(&mut self, position: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.check_rewound()?;
+        self.must_rewind = true;
         let key = self.key("position");
-        self.commit_with(&key, position.as_ref()).await.map(drop)
+        drop(self.commit_with(&key, position.as_ref()).await?);
+        self.must_rewind = false;
+        Ok(())
+    }
+
+    fn check_rewound(&self) -> Result<(), Error> {
+        if !self.must_rewind {
+            return Ok(());
+        }
+        let message = "the last commit did not succeed, so its records may be missing; call \
+                       `last_stored` and send again from that position";
+        Err(ApiError::new(Reason::InvalidRequest, message).into())
     }
 
     async fn commit_with(&mut self, key: &str, value: &[u8]) -> Result<Delivery, Error> {

@@ -458,6 +458,22 @@ async fn room_in_a_full_buffer_goes_to_the_sender_that_has_waited_longest() {
 }
 
 #[tokio::test]
+async fn a_send_that_is_not_polled_blocks_no_other() {
+    let (_broker, client) = broker_and_client(1).await;
+    let producer = small(&client).buffer_bytes(1_000).build().unwrap();
+    let value = "a".repeat(600);
+    let large = Record::to("t").value(&value);
+    drop(producer.send(large).await.unwrap());
+    let mut neglected = Box::pin(producer.send(large));
+    assert!(neglected.as_mut().now_or_never().is_none());
+    producer.flush().await.unwrap();
+    // The first fits beside the room that is kept for the neglected one. The second does not.
+    drop(producer.try_send(Record::to("t")).await.unwrap());
+    producer.send(large).await.unwrap().await.unwrap();
+    neglected.await.unwrap().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_full_disk_is_reported_and_so_is_its_end() {
     let (broker, client) = broker_and_client(1).await;
     broker.change(|state| state.faults = vec![Some(Fault::Refuse(Reason::DiskFull)); 999].into());

@@ -317,3 +317,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_object_that_only_shares_names_with_kcat_is_a_value() {
+    for object in [
+        r#"{"key":"u1","ts":1}"#,
+        r#"{"topic":"room/1","payload":"21"}"#,
+    ] {
+        let fields = crate::json_text::JsonText(object).fields().unwrap();
+        assert!(!crate::json_record::is_record(&fields), "{object}");
+    }
+}

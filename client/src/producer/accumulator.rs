@@ -115,6 +115,12 @@ impl Accumulator {
         self.buffered_bytes
     }
 
+    pub(super) fn free_bytes(&self) -> usize {
+        self.gathering
+            .buffer_bytes
+            .saturating_sub(self.buffered_bytes)
+    }
+
     /// Takes a record in. `clock` tells the time, and `outcome` makes the slot, of a new batch:
     /// most records open none.
     pub(crate) fn append(

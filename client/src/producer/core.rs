@@ -18,7 +18,7 @@ use highwater_proto::batch::{BatchBuilder, NewRecord};
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
 use super::accumulator::{Accumulator, Appended, Gathered, Gathering, Lane, Refused};
-use super::failures::Failures;
+use super::failures::{Failures, Report};
 use super::outcome::{Outcome, Stored};
 use super::partitioner::{Sticky, partition_of_key};
 use super::pipeline::{ConnectionId, Finished, Identity, Numbering, Pipeline};
@@ -352,9 +352,14 @@ impl Core {
         outcomes
     }
 
-    /// The first failure since this was last asked that no delivery has returned.
-    pub(crate) fn take_failure(&mut self) -> Option<Error> {
-        self.failures.take()
+    /// The first failure since this was last asked.
+    pub(super) fn take_failure(&mut self, report: Report) -> Option<Error> {
+        self.failures.take(report)
+    }
+
+    /// The room left in the buffer.
+    pub(super) fn free_bytes(&self) -> usize {
+        self.accumulator.free_bytes()
     }
 
     /// How many records have ever failed.
@@ -806,7 +811,9 @@ mod tests {
         let error = outcome.done().await.unwrap_err();
         assert!(error.is_definite() && matches!(error, Error::DeliveryTimeout { .. }));
         assert_eq!(core.buffered_bytes(), 0);
-        assert!(core.take_failure().is_some() && core.take_failure().is_none());
+        assert!(
+            core.take_failure(Report::Any).is_some() && core.take_failure(Report::Any).is_none()
+        );
     }
 
     #[test]
@@ -924,7 +931,7 @@ mod tests {
         assert_eq!(a.done().await.unwrap(), Stored::SOMEWHERE);
         assert_eq!(b.done().await.unwrap(), Stored::SOMEWHERE);
         assert_eq!(c.done().await.unwrap(), stored(2));
-        assert!(core.take_failure().is_none());
+        assert!(core.take_failure(Report::Any).is_none());
         // The next one follows under the same identity.
         append(&mut core, later, b"d");
         core.flush();

@@ -1,15 +1,24 @@
-//! The failures that the next `flush` may have to report: those of records whose `Delivery` has not
-//! returned them.
+//! The failures that the next `flush` or `close` has to report.
 
 use std::sync::Arc;
 
 use super::outcome::Outcome;
 use crate::Error;
 
+/// Which failures are reported.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Report {
+    Any,
+    /// Only those that their `Delivery` has not returned.
+    Unseen,
+}
+
 /// The failed batches since the last flush, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     batches: Vec<Failed>,
+    /// The first failure since the last flush, which `batches` forgets once it is seen.
+    oldest: Option<Error>,
     /// All records that have ever failed, reported or not.
     pub(super) records: u64,
     /// The first failure since the current transaction began, reported or not.
@@ -29,6 +38,7 @@ impl Failures {
             self.prune();
         }
         self.records += u64::from(records);
+        self.oldest.get_or_insert_with(|| error.clone());
         self.first.get_or_insert_with(|| error.clone());
         self.batches.push(Failed {
             outcome: Arc::clone(outcome),
@@ -37,10 +47,14 @@ impl Failures {
         });
     }
 
-    /// Forgets all failures, and returns the first that the program has not seen.
-    pub(super) fn take(&mut self) -> Option<Error> {
-        let first = self.batches.drain(..).find(Failed::is_unseen);
-        first.map(|failed| failed.error)
+    /// Forgets all failures, and returns the first that is to be reported.
+    pub(super) fn take(&mut self, report: Report) -> Option<Error> {
+        let oldest = self.oldest.take();
+        let unseen = self.batches.drain(..).find(Failed::is_unseen);
+        match report {
+            Report::Any => oldest,
+            Report::Unseen => unseen.map(|failed| failed.error),
+        }
     }
 
     /// Keeps the list in proportion to the deliveries that the program still holds.
@@ -88,7 +102,13 @@ mod tests {
             (0..100).for_each(|_| fail(&mut failures, awaited));
             (0..100).for_each(|_| fail(&mut failures, 2));
             assert!(failures.batches.len() < 10);
-            assert_eq!(failures.take().is_some(), is_reported, "{awaited}");
+            assert_eq!(
+                failures.take(Report::Unseen).is_some(),
+                is_reported,
+                "{awaited}"
+            );
+            fail(&mut failures, awaited);
+            assert!(failures.take(Report::Any).is_some());
         }
     }
 }

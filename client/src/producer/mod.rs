@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub use self::builder::{Acks, ProducerBuilder};
 use self::core::Core;
 pub(crate) use self::core::no_such_partition;
+use self::failures::Report;
 pub use self::outcome::{Delivery, RecordMetadata};
 pub use self::partitioner::partition_of_key;
 pub(crate) use self::pipeline::Identity;
@@ -117,6 +118,16 @@ impl<'a> Record<'a> {
     pub fn timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = Some(timestamp_ms);
         self
+    }
+
+    /// Its size in a batch of its own.
+    fn bytes(&self) -> usize {
+        BatchBuilder::new().batch_bytes_with(&NewRecord {
+            timestamp_ms: 0,
+            key: self.key,
+            value: self.value,
+            headers: &self.all_headers(),
+        })
     }
 
     fn all_headers(&self) -> Cow<'a, [Header]> {
@@ -278,9 +289,7 @@ impl Producer {
             let mut appended = self.append_unless_others_wait(&record);
             if matches!(appended, Err(NotAppended::Full { .. })) {
                 appended = self
-                    .shared
-                    .queue
-                    .in_turn(self.when_it_fits(|| self.append(&record)))
+                    .when_it_fits(record.bytes(), || self.append(&record))
                     .await;
             }
             match appended {
@@ -301,7 +310,7 @@ impl Producer {
         partition: u32,
         mut batch: BatchBuilder,
     ) -> Result<Delivery, Error> {
-        let timestamp_ms = batch.first_timestamp_ms();
+        let (timestamp_ms, bytes) = (batch.first_timestamp_ms(), batch.batch_bytes());
         loop {
             let append = || {
                 let outcome = self.shared.core().append_batch(
@@ -313,7 +322,7 @@ impl Producer {
                 self.shared.wake.notify_one();
                 Ok(Delivery::new(outcome, 0, timestamp_ms))
             };
-            match self.shared.queue.in_turn(self.when_it_fits(append)).await {
+            match self.when_it_fits(bytes, append).await {
                 Ok(delivery) => return Ok(delivery),
                 Err(refusal) => self.overcome(refusal, topic).await?,
             }
@@ -357,7 +366,8 @@ impl Producer {
     }
 
     fn append_unless_others_wait(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
-        match self.shared.queue.is_empty() {
+        let reserved = self.shared.queue.waiting_bytes();
+        match reserved == 0 || reserved + record.bytes() <= self.shared.core().free_bytes() {
             true => self.append(record),
             false => Err(NotAppended::Full { completed: false }),
         }
@@ -365,16 +375,21 @@ impl Producer {
 
     async fn when_it_fits(
         &self,
+        bytes: usize,
         mut append: impl FnMut() -> Result<Delivery, NotAppended>,
     ) -> Result<Delivery, NotAppended> {
-        loop {
-            // Made before the attempt, so that it hears of room that is freed meanwhile.
-            let room = self.shared.room.notified();
-            match append() {
-                Err(NotAppended::Full { .. }) => room.await,
-                appended => return appended,
+        let attempts = async {
+            loop {
+                // Made before the attempt, so that it hears of room that is freed meanwhile.
+                let room = self.shared.room.notified();
+                match append() {
+                    Err(NotAppended::Full { .. }) => room.await,
+                    appended => return appended,
+                }
             }
-        }
+        };
+        let is_empty = || self.buffered_bytes() == 0;
+        self.shared.queue.in_turn(bytes, is_empty, attempts).await
     }
 
     fn append(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
@@ -422,9 +437,13 @@ impl Producer {
     /// or has failed.
     ///
     /// # Errors
-    /// The first failure of a record since the last flush, unless its [`Delivery`] has already
-    /// returned it.
+    /// The first failure of a record since the last flush, even if its [`Delivery`] has returned
+    /// it too. So after `Ok` it is safe to commit the input of those records.
     pub async fn flush(&self) -> Result<(), Error> {
+        self.drain(Report::Any).await
+    }
+
+    async fn drain(&self, report: Report) -> Result<(), Error> {
         let outcomes = self.shared.core().flush();
         self.shared.wake.notify_one();
         for outcome in outcomes {
@@ -432,7 +451,7 @@ impl Producer {
             // this call.
             let _ = outcome.done().await;
         }
-        match self.shared.core().take_failure() {
+        match self.shared.core().take_failure(report) {
             Some(error) => Err(error),
             None => Ok(()),
         }
@@ -441,20 +460,20 @@ impl Producer {
     /// Flushes, and drops this clone. The producer stops if it was the last one.
     ///
     /// # Errors
-    /// As [`Producer::flush`].
+    /// The first failure since the last flush that no [`Delivery`] has returned.
     pub async fn close(self) -> Result<(), Error> {
-        self.flush().await
+        self.drain(Report::Unseen).await
     }
 
     /// Stops the producer for all clones: further records are refused with [`Error::Closed`], and
     /// those sent so far are flushed.
     ///
     /// # Errors
-    /// As [`Producer::flush`].
+    /// As [`Producer::close`].
     pub async fn shut_down(&self) -> Result<(), Error> {
         self.shared.core().refuse_records();
         self.shared.room.notify_waiters();
-        let flushed = self.flush().await;
+        let flushed = self.drain(Report::Unseen).await;
         self.running.task.abort();
         flushed
     }

@@ -1,36 +1,71 @@
 //! The senders that wait for room in the buffer. Whoever has waited longest is next.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
+
+/// How often a sender that waits checks whether the line is stuck.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Lets a sender see without a lock that nobody is ahead of it.
-    waiting: AtomicUsize,
+    waiting_bytes: AtomicUsize,
+    /// Counts the senders that have left the line.
+    served: AtomicUsize,
     /// Held by the first in line. Tokio grants it in the order of the requests.
     head: Mutex<()>,
 }
 
 impl Queue {
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) == 0
+    /// The room that those in line need. Others may use the rest of the buffer without waiting.
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes.load(Ordering::Relaxed)
     }
 
-    /// Runs `turn` after the turns of all who came earlier. Dropping the future leaves the queue.
-    pub(super) async fn in_turn<T>(&self, turn: impl Future<Output = T>) -> T {
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting(&self.waiting);
-        let _head = self.head.lock().await;
+    /// Runs `turn` after the turns of all who came earlier. Dropping the future leaves the line.
+    ///
+    /// A program may keep a `send` without polling it. So that this blocks nobody, the order is
+    /// given up if the line does not move although the buffer `is_empty`.
+    pub(super) async fn in_turn<T>(
+        &self,
+        bytes: usize,
+        is_empty: impl Fn() -> bool,
+        turn: impl Future<Output = T>,
+    ) -> T {
+        self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let _waiting = Waiting { queue: self, bytes };
+        let _head = tokio::select! {
+            biased;
+            head = self.head.lock() => Some(head),
+            () = self.stuck(is_empty), if Handle::try_current().is_ok() => None,
+        };
         turn.await
+    }
+
+    async fn stuck(&self, is_empty: impl Fn() -> bool) {
+        let idle_at = || is_empty().then(|| self.served.load(Ordering::Relaxed));
+        loop {
+            let earlier = idle_at();
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if earlier.is_some() && idle_at() == earlier {
+                return;
+            }
+        }
     }
 }
 
-struct Waiting<'a>(&'a AtomicUsize);
+struct Waiting<'a> {
+    queue: &'a Queue,
+    bytes: usize,
+}
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        let Self { queue, bytes } = self;
+        queue.waiting_bytes.fetch_sub(*bytes, Ordering::Relaxed);
+        queue.served.fetch_add(1, Ordering::Relaxed);
     }
 }

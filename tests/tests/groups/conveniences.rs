@@ -193,6 +193,13 @@ async fn a_named_producer_continues_where_its_predecessor_committed() {
     new.commit("3").await.unwrap();
     new.send(line("discarded")).await.unwrap();
     assert_eq!(new.last_stored().await.unwrap().unwrap(), "3");
+    new.send(Record::to(TOPIC).value(&vec![0; 2 << 20]))
+        .await
+        .unwrap();
+    for _ in 0..2 {
+        new.commit("4").await.unwrap_err();
+    }
+    assert_eq!(new.last_stored().await.unwrap().unwrap(), "3");
 
     let mut consumer = reader(&stage, StartOffset::Earliest).await;
     for text in ["one", "two", "three"] {
