@@ -8,7 +8,7 @@ use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand, ValueEnum};
 use crate::broker_address::{self, Addresses};
 use crate::command::declared::{apply, diff};
 use crate::command::{
-    access, bench, cluster, completion, consume, dev, group, man, mirror, produce,
+    access, app, bench, cluster, completion, consume, dev, group, man, mirror, produce,
     profile as profiles, tls, top, topic, transaction,
 };
 use crate::failure::Failure;
@@ -172,6 +172,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Transaction(transaction::Command),
+    /// List, describe, reset and delete stream processing apps
+    #[command(subcommand)]
+    App(app::Command),
     /// Show the cluster, its health and its brokers
     #[command(subcommand)]
     Cluster(cluster::Command),

@@ -63,7 +63,7 @@ use tracing_subscriber::EnvFilter;
 use arguments::{Arguments, Command};
 use command::declared::{apply, diff};
 use command::{
-    access, bench, cluster, completion, consume, dev, group, man, mirror, produce,
+    access, app, bench, cluster, completion, consume, dev, group, man, mirror, produce,
     profile as profiles, tls, top, topic, transaction,
 };
 use context::CommandContext;
@@ -115,6 +115,7 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
         Command::Consume(options) => consume::run(options, context).await,
         Command::Import(options) => mirror::import(options, context).await,
         Command::Export(options) => mirror::export(options, context).await,
+        Command::App(command) => app::run(command, context).await,
         Command::Group(command) => group::run(command, context).await,
         Command::Transaction(command) => transaction::run(command, context).await,
         Command::Cluster(command) => cluster::run(command, context).await,

@@ -4,6 +4,8 @@
 
 #[path = "processes/advice.rs"]
 mod advice;
+#[path = "processes/apps.rs"]
+mod apps;
 mod support;
 
 use std::io::{BufRead, BufReader, Write};

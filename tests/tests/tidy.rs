@@ -111,6 +111,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-diagnosis",
             "highwater-mirror",
             "highwater-proto",
+            "highwater-streams-plan",
             "highwater-terminal",
         ],
     ),

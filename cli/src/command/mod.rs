@@ -1,6 +1,7 @@
 //! The commands, one file each: its options, `run`, and what it prints.
 
 pub(crate) mod access;
+pub(crate) mod app;
 pub(crate) mod bench;
 pub(crate) mod cluster;
 pub(crate) mod completion;

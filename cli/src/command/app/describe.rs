@@ -1,0 +1,150 @@
+//! `highwater app describe`
+
+use clap::Args;
+use highwater_diagnosis::age::{since, span};
+use highwater_diagnosis::now_ms;
+use highwater_streams_plan::{Stage, TaskStatus};
+use highwater_terminal::{Summary, Table, human_bytes};
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::stored::StoredApp;
+use crate::context::CommandContext;
+use crate::failure::Failure;
+
+/// Options of `highwater app describe`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Name of the app
+    app: String,
+}
+
+/// An app, as JSON.
+#[derive(Debug, Serialize)]
+struct Described {
+    app: String,
+    copies: Vec<String>,
+    stages: Vec<Stage>,
+    tasks: Vec<TaskStatus>,
+    /// Steps that the program has dropped, and whose state is kept.
+    unused_state: Vec<String>,
+}
+
+pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let what = format!("cannot describe app \"{}\"", options.app);
+    let app = StoredApp::get(&context.connect(&what).await?, &options.app, &what).await?;
+    let plan = app.plan(&what)?;
+    let mut tasks = Vec::new();
+    for stage in &plan.stages {
+        tasks.extend((0..stage.tasks).filter_map(|task| app.status(&stage.name, task)));
+    }
+    let unused = plan.state.into_iter().filter(|(_, state)| !state.is_used);
+    let described = Described {
+        app: app.name,
+        copies: app.copies,
+        stages: plan.stages,
+        tasks,
+        unused_state: unused.map(|(step, _)| step).collect(),
+    };
+    context.answer(|| text(&described, now_ms()), || &described)
+}
+
+fn text(app: &Described, now_ms: i64) -> String {
+    let mut summary = Summary::default();
+    summary
+        .line("APP", &app.app)
+        .line("COPIES", app.copies.len());
+    if !app.unused_state.is_empty() {
+        summary.line("UNUSED STATE", app.unused_state.join(", "));
+    }
+    if app.stages.is_empty() {
+        return summary
+            .line("PLAN", "none until the app starts")
+            .to_string();
+    }
+    let mut stages = Table::new(["STAGE", "TASKS", "READS", "STEPS", "WRITES"]);
+    for stage in &app.stages {
+        let inputs: Vec<_> = stage.inputs.iter().map(|input| &*input.topic).collect();
+        let (steps, outputs) = (stage.steps.join(", "), stage.outputs.join(", "));
+        stages.row([
+            &stage.name,
+            &stage.tasks,
+            &inputs.join(", "),
+            &steps,
+            &outputs,
+        ]);
+    }
+    let mut tasks = Table::new([
+        "TASK",
+        "OWNER",
+        "REPORTED",
+        "LAG",
+        "STATE",
+        "WATERMARK",
+        "HELD BY",
+    ]);
+    for task in &app.tasks {
+        let owner = if app.copies.contains(&task.owner) {
+            &task.owner
+        } else {
+            "-"
+        };
+        tasks.row([
+            &format!("{}/{}", task.stage, task.partition),
+            &owner,
+            &format!("{} ago", span(since(task.reported_at_ms, now_ms))),
+            &task.lag,
+            &human_bytes(task.state_bytes),
+            &watermark(task),
+            &held_by(task),
+        ]);
+    }
+    format!("{summary}\n{stages}\n{tasks}")
+}
+
+fn watermark(task: &TaskStatus) -> String {
+    match task.watermark_ms.map(Timestamp::from_millisecond) {
+        None => "-".to_owned(),
+        Some(Ok(time)) => time.to_string(),
+        Some(Err(_)) => "the end of time".to_owned(),
+    }
+}
+
+fn held_by(task: &TaskStatus) -> String {
+    match (task.restore_records_left, &task.held_by) {
+        (Some(left), _) => format!("the restore of its state, {left} records left"),
+        (None, Some(hold)) => {
+            let lasted = span(since(hold.since_ms, task.reported_at_ms));
+            format!(
+                "{}/{} for {lasted}: {}",
+                hold.topic, hold.partition, hold.reason
+            )
+        }
+        (None, None) => "-".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_streams_plan::{Hold, HoldReason};
+
+    use super::*;
+
+    #[test]
+    fn the_partition_that_holds_time_back_is_named_with_duration_and_cause() {
+        let task = TaskStatus {
+            reported_at_ms: 200_000,
+            held_by: Some(Hold {
+                topic: "views".to_owned(),
+                partition: 3,
+                since_ms: 20_000,
+                reason: HoldReason::Oldest,
+            }),
+            ..TaskStatus::default()
+        };
+        assert_eq!(
+            held_by(&task),
+            "views/3 for 3 min: its events are the oldest"
+        );
+    }
+}

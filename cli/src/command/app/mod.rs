@@ -1,0 +1,56 @@
+//! `highwater app`: list, describe, reset, late, dead, delete.
+
+mod delete;
+mod describe;
+mod list;
+mod replay;
+mod reset;
+mod set_aside;
+mod stored;
+
+use clap::Subcommand;
+use highwater_streams_plan::topics;
+
+use crate::context::CommandContext;
+use crate::failure::Failure;
+
+/// The commands about programs built on `highwater-streams`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the apps
+    List,
+    /// Show an app's stages and tasks, and what holds its time back
+    Describe(describe::Options),
+    /// Discard the state of a stopped app, and set where it reads on
+    Reset(reset::Options),
+    /// Show the events that came too late
+    Late(set_aside::Options),
+    /// Show the records that could not be processed, or send them back
+    Dead {
+        #[command(flatten)]
+        options: set_aside::Options,
+
+        /// Append each record to the partition that it came from, once. Other readers of that topic
+        /// see it again too
+        #[arg(long, conflicts_with = "count")]
+        replay: bool,
+    },
+    /// Delete what a stopped app keeps, but not its inputs and outputs
+    Delete(delete::Options),
+}
+
+/// Runs a command about apps.
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
+    match command {
+        Command::List => list::run(context).await,
+        Command::Describe(options) => describe::run(options, context).await,
+        Command::Reset(options) => reset::run(options, context).await,
+        Command::Late(options) => set_aside::run(options, topics::late, context).await,
+        Command::Dead {
+            options,
+            replay: true,
+        } => replay::run(&options.app, context).await,
+        Command::Dead { options, .. } => set_aside::run(options, topics::dead, context).await,
+        Command::Delete(options) => delete::run(options, context).await,
+    }
+}

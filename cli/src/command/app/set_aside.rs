@@ -1,0 +1,133 @@
+//! `highwater app late` and `highwater app dead`
+
+use std::collections::VecDeque;
+
+use clap::Args;
+use highwater_client::{Client, ConsumedRecord, Error, StartOffset};
+use highwater_streams_plan::headers;
+use highwater_terminal::Table;
+use serde::Serialize;
+
+use super::stored::StoredApp;
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// Characters of a key or value in the table.
+const SHOWN_CHARS: usize = 60;
+
+/// Options of `highwater app late` and `highwater app dead`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Name of the app
+    pub(super) app: String,
+
+    /// Show the last so many
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 100)]
+    count: usize,
+}
+
+/// Where a record was read.
+#[derive(Debug, Serialize)]
+pub(super) struct Origin {
+    pub(super) topic: String,
+    pub(super) partition: u32,
+    offset: u64,
+}
+
+impl Origin {
+    /// `None` for an event that the app computed.
+    pub(super) fn of(record: &ConsumedRecord) -> Option<Self> {
+        Some(Self {
+            topic: header(record, headers::TOPIC)?,
+            partition: header(record, headers::PARTITION)?.parse().ok()?,
+            offset: header(record, headers::OFFSET)?.parse().ok()?,
+        })
+    }
+}
+
+/// A late or dead record, as JSON. `highwater consume` gives its exact bytes.
+#[derive(Debug, Serialize)]
+struct SetAside {
+    from: Option<Origin>,
+    step: String,
+    reason: String,
+    key: Option<String>,
+    value: Option<String>,
+}
+
+pub(super) async fn run(
+    options: Options,
+    topic_of: fn(&str) -> String,
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    let topic = topic_of(&options.app);
+    let what = format!("cannot read \"{topic}\"");
+    let client = context.connect(&what).await?;
+    let app = StoredApp::get(&client, &options.app, &what).await?;
+    let found = match app.topic(&topic) {
+        Some(_) => read_last(&client, &topic, options.count).await,
+        None => Ok(Default::default()),
+    };
+    let (last, total) = found.map_err(|error| explain(&what, &error))?;
+    if total > last.len() {
+        context.note(&format!("the last {} of {total}; more with -n", last.len()));
+    }
+    context.answer(|| text(&last), || &last)
+}
+
+async fn read_last(
+    client: &Client,
+    topic: &str,
+    count: usize,
+) -> Result<(VecDeque<SetAside>, usize), Error> {
+    let mut consumer = client
+        .consumer()
+        .topic(topic, StartOffset::Earliest)
+        .build()
+        .await?;
+    let (mut last, mut total) = (VecDeque::new(), 0);
+    while let Some(record) = consumer.next_until_end().await? {
+        total += 1;
+        last.push_back(SetAside {
+            from: Origin::of(&record),
+            step: header(&record, headers::STEP).unwrap_or_default(),
+            reason: header(&record, headers::REASON).unwrap_or_default(),
+            key: record.key.as_deref().map(lossy),
+            value: record.value.as_deref().map(lossy),
+        });
+        if last.len() > count {
+            last.pop_front();
+        }
+    }
+    Ok((last, total))
+}
+
+/// The last header of a name: the app's headers follow the record's own.
+fn header(record: &ConsumedRecord, name: &str) -> Option<String> {
+    let named = record.headers.clone().filter(|header| header.key == name);
+    named.last()?.value.as_deref().map(lossy)
+}
+
+fn lossy(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+fn text(records: &VecDeque<SetAside>) -> String {
+    let short = |text: Option<&str>| {
+        let text = text.unwrap_or("-");
+        match text.char_indices().nth(SHOWN_CHARS) {
+            Some((end, _)) => format!("{}...", &text[..end]),
+            None => text.to_owned(),
+        }
+    };
+    let mut table = Table::new(["FROM", "STEP", "KEY", "VALUE", "REASON"]);
+    for record in records {
+        let from = record.from.as_ref().map_or("computed".to_owned(), |from| {
+            format!("{}/{}@{}", from.topic, from.partition, from.offset)
+        });
+        let (key, value) = (short(record.key.as_deref()), short(record.value.as_deref()));
+        table.row([&from, &record.step, &key, &value, &record.reason]);
+    }
+    table.to_string()
+}

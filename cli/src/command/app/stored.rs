@@ -1,0 +1,111 @@
+//! What the cluster holds of an app: its topics, its plan and its group.
+
+use std::collections::HashMap;
+
+use highwater_client::{Admin, Client, Error, Reason, TopicDescription};
+use highwater_streams_plan::{PLAN_KEY, Plan, TaskStatus, task_key, topics};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// An app as the cluster knows it.
+#[derive(Debug)]
+pub(super) struct StoredApp {
+    pub(super) name: String,
+    /// The topics that it owns.
+    pub(super) topics: Vec<TopicDescription>,
+    /// The member ids of its running copies.
+    pub(super) copies: Vec<String>,
+    /// The content of its plan topic. Empty after a reset.
+    pub(super) records: HashMap<String, Value>,
+}
+
+impl StoredApp {
+    /// Looks up an app that must exist, in order to do `what`.
+    pub(super) async fn get(client: &Client, name: &str, what: &str) -> Result<Self, Failure> {
+        let found = Self::find(client, name).await;
+        found
+            .map_err(|error| explain(what, &error))?
+            .ok_or_else(|| {
+                Failure::new(what, "no app of this name has run here")
+                    .remedy("see: highwater app list")
+            })
+    }
+
+    /// Looks up an app. It exists if it owns its plan topic.
+    pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Self>, Error> {
+        let admin = client.admin();
+        let (topics, plan_topic) = (owned_topics(&admin, name).await?, topics::plan(name));
+        if topics.iter().all(|topic| topic.name != plan_topic) {
+            return Ok(None);
+        }
+        let members = or_no_group(admin.group(name).await.map(|group| group.members))?;
+        Ok(Some(Self {
+            name: name.to_owned(),
+            topics,
+            copies: members.into_iter().map(|member| member.id).collect(),
+            records: client.read_table(&plan_topic).await?,
+        }))
+    }
+
+    /// Its plan; an empty one after a reset.
+    pub(super) fn plan(&self, what: &str) -> Result<Plan, Failure> {
+        let plan = self.records.get(PLAN_KEY).map(Plan::deserialize);
+        plan.transpose()
+            .map(Option::unwrap_or_default)
+            .map_err(|error| {
+                Failure::new(
+                    what,
+                    format!("the plan of {} cannot be read: {error}", self.name),
+                )
+                .remedy("use a highwater that is as new as the app's library")
+            })
+    }
+
+    /// What a task reported last.
+    pub(super) fn status(&self, stage: &str, partition: u32) -> Option<TaskStatus> {
+        TaskStatus::deserialize(self.records.get(&task_key(stage, partition))?).ok()
+    }
+
+    /// One of the topics that it owns.
+    pub(super) fn topic(&self, name: &str) -> Option<&TopicDescription> {
+        self.topics.iter().find(|topic| topic.name == name)
+    }
+
+    /// The group whose offsets say which dead records were replayed.
+    pub(super) fn replay_group(&self) -> String {
+        format!("{}-replay", topics::dead(&self.name))
+    }
+
+    pub(super) fn require_stopped(&self, what: &str) -> Result<(), Failure> {
+        if self.copies.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(what, "it is running; nothing was done")
+            .remedy("stop all its copies; one that was killed counts until its session ends"))
+    }
+}
+
+/// Takes a group that does not exist for an empty one.
+pub(super) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {
+    match answer {
+        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(T::default()),
+        answer => answer,
+    }
+}
+
+async fn owned_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>, Error> {
+    let prefix = format!("{app}-");
+    let mut owned = Vec::new();
+    for listed in admin.topics().await? {
+        if listed.name.starts_with(&prefix) {
+            let topic = admin.topic(&listed.name).await?;
+            if topic.configs.get("owner").is_some_and(|owner| owner == app) {
+                owned.push(topic);
+            }
+        }
+    }
+    Ok(owned)
+}
