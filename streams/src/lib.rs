@@ -5,21 +5,7 @@
 //! each key.
 //!
 //! ```no_run
-//! use highwater_streams::{App, Error, Topic};
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), Error> {
-//!     let lines: Topic<(), String> = Topic::text("lines");
-//!     let counts: Topic<String, u64> = Topic::json("word-counts");
-//!
-//!     let app = App::new("word-count");
-//!     app.stream(&lines)
-//!         .flat_map(|line| line.split_whitespace().map(str::to_lowercase).collect::<Vec<_>>())
-//!         .key_by(|word| word.clone())
-//!         .count()
-//!         .to(&counts);
-//!     app.run("127.0.0.1:7410").await
-//! }
+#![doc = include_str!("../examples/word_count.rs")]
 //! ```
 //!
 //! A [`TestDriver`] runs an app without a broker:
@@ -68,3 +54,7 @@ pub use steps::window::{Session, Sliding, Tumbling, Windowed, Windows};
 pub use testing::{SetAside, TestDriver, TestInput, TestOutput, at};
 pub use time::Time;
 pub use topic::{Codec, Key, Start, Topic, Value};
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/streams.md")]
+mod guide {}

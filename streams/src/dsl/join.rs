@@ -11,43 +11,8 @@ use crate::{Key, Late, Value};
 /// event without a partner comes out when none can arrive any more, with the end of its span as its
 /// time. Late events that no step uses go to the topic `<app>-late`.
 ///
-/// Which orders were paid within ten minutes, and which payments came too late to tell:
-///
 /// ```no_run
-/// use std::time::Duration;
-///
-/// use highwater_streams::{App, Error, Late, Topic, Within};
-/// use serde::{Deserialize, Serialize};
-///
-/// #[derive(Clone, Serialize, Deserialize)]
-/// struct Order { id: String, cents: u64 }
-/// #[derive(Clone, Serialize, Deserialize)]
-/// struct Payment { order: String, cents: u64 }
-/// #[derive(Clone, Serialize, Deserialize)]
-/// enum Outcome { Paid, TooLittle, Unpaid }
-///
-/// #[tokio::main]
-/// async fn main() -> Result<(), Error> {
-///     let orders: Topic<String, Order> = Topic::json("orders");
-///     let payments: Topic<u64, Payment> =
-///         Topic::json("payments").disorder(Duration::from_secs(30));
-///     let outcomes: Topic<String, Outcome> = Topic::json("outcomes");
-///     let late: Topic<String, Late<Payment>> = Topic::json("late-payments");
-///
-///     let app = App::new("checkout");
-///     let payments = app.stream(&payments).key_by(|payment| payment.order.clone());
-///     let ten_minutes = Within::after(Duration::from_mins(10)).grace(Duration::from_mins(1));
-///     let joined = app.stream(&orders).join(&payments, ten_minutes);
-///     joined
-///         .left(|order, payment| match payment {
-///             Some(payment) if payment.cents >= order.cents => Outcome::Paid,
-///             Some(_) => Outcome::TooLittle,
-///             None => Outcome::Unpaid,
-///         })
-///         .to(&outcomes);
-///     joined.late_right().to(&late);
-///     app.run("127.0.0.1:7410").await
-/// }
+#[doc = include_str!("../../examples/checkout.rs")]
 /// ```
 #[must_use]
 pub struct Join<K, L, R>(pub(super) Stream<K, Pair<L, R>>);

@@ -3,10 +3,14 @@
 #![allow(clippy::unwrap_used)]
 
 mod brokers;
+mod examples;
 mod fixture;
 mod joins;
 mod mistakes;
 mod patterns;
 mod pictures;
+#[path = "../../examples/support/mod.rs"]
+#[expect(dead_code, reason = "the command line of the examples")]
+mod support;
 mod tables;
 mod time;

@@ -61,6 +61,18 @@ fn steps_repeat_or_are_left_out() {
 }
 
 #[test]
+fn an_absence_holds_only_until_the_next_step() {
+    let pattern = || {
+        a().without("b", is('b'))
+            .then("c", is('c'))
+            .then("d", is('d'))
+    };
+    assert_eq!(find(pattern(), "acbcd"), ["a0c1d4 10:04"]);
+    assert_eq!(find(pattern(), "abccd"), [""; 0]);
+    assert_eq!(find(pattern(), "abacd"), ["a2c3d4 10:04"]);
+}
+
+#[test]
 fn a_condition_sees_what_was_matched() {
     let same = |value: &String, so_far: &Match<String>| value[..1] == so_far.get("any")[0][..1];
     assert_eq!(

@@ -1,0 +1,97 @@
+//! The queries. Each writes JSON to `<app>-results`.
+
+use std::time::Duration;
+
+use highwater_streams::aggregate::max;
+use highwater_streams::{App, Sliding, Stored, Stream, Topic, Tumbling, Value};
+use serde::{Deserialize, Serialize};
+
+use super::events::{Auction, Bid, Person};
+
+const WINDOW: Duration = Duration::from_secs(10);
+const SLIDE: Duration = Duration::from_secs(2);
+
+/// The part of a bid that most queries need. The other fields are skipped.
+#[derive(Clone, Serialize, Deserialize)]
+struct Offer {
+    auction: u64,
+    price: u64,
+}
+
+fn topic<V: Value + Stored>(name: &str) -> Topic<u64, V> {
+    Topic::json(name)
+}
+
+/// The app `name` that runs a query, if there is such a query.
+pub(crate) fn app(query: &str, name: &str) -> Option<App> {
+    let (app, results) = (App::new(name), format!("{name}-results"));
+    let bids = || app.stream(&topic::<Bid>("bids"));
+    let offers = || app.stream(&topic::<Offer>("bids"));
+    match query {
+        "q0" => bids().to(&topic(&results)),
+        "q1" => bids().map(in_euros).to(&topic(&results)),
+        "q2" => offers()
+            .filter(|offer| offer.auction % 123 == 0)
+            .to(&topic(&results)),
+        "q5" => hot_items(&offers()).to(&topic(&results)),
+        "q7" => highest_bids(&offers()).to(&topic(&results)),
+        "q8" => new_sellers(&app).to(&topic(&results)),
+        _ => return None,
+    }
+    Some(app)
+}
+
+fn in_euros(bid: Bid) -> Bid {
+    Bid {
+        price: bid.price * 908 / 1000,
+        ..bid
+    }
+}
+
+/// For each sliding window, the most bids on one auction, and that auction.
+fn hot_items(offers: &Stream<u64, Offer>) -> Stream<u64, (u64, u64)> {
+    let counts = offers.window(Sliding::of(WINDOW, SLIDE)).count();
+    greatest(
+        &counts.map_events(|auction, bids, _| (bids.value, *auction)),
+        SLIDE,
+    )
+}
+
+/// For each tumbling window, the highest price, and its auction.
+fn highest_bids(offers: &Stream<u64, Offer>) -> Stream<u64, (u64, u64)> {
+    let prices = offers
+        .window(Tumbling::of(WINDOW))
+        .aggregate(max(|offer: &Offer| offer.price));
+    greatest(
+        &prices.map_events(|auction, price, _| (price.value, *auction)),
+        WINDOW,
+    )
+}
+
+/// The greatest value of all keys in each period.
+fn greatest(values: &Stream<u64, (u64, u64)>, period: Duration) -> Stream<u64, (u64, u64)> {
+    values
+        .key_by(|_| 0)
+        .window(Tumbling::of(period))
+        .aggregate(max(|value: &(u64, u64)| *value))
+        .named("greatest")
+        .map(|window| window.value)
+}
+
+/// The names of those who opened an auction in the window in which they registered.
+fn new_sellers(app: &App) -> Stream<u64, String> {
+    let names = app
+        .stream(&topic::<Person>("persons"))
+        .map(|person| Some(person.name));
+    let sales = app
+        .stream(&topic::<Auction>("auctions"))
+        .key_by(|auction| auction.seller);
+    names
+        .merge(&sales.map(|_| None))
+        .window(Tumbling::of(WINDOW))
+        .aggregate((max(Option::<String>::clone), max(Option::<String>::is_none)))
+        .flat_map(|window| {
+            let (name, has_sold) = window.value;
+            name.filter(|_| has_sold)
+        })
+}

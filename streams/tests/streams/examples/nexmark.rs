@@ -1,0 +1,93 @@
+//! The Nexmark queries against plain loops over the same events.
+
+#[path = "../../../examples/nexmark/events.rs"]
+mod events;
+#[path = "../../../examples/nexmark/queries.rs"]
+mod queries;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use self::events::{Auction, Bid, Person};
+use super::in_driver;
+use crate::support::Event;
+
+/// A sample of 50 seconds.
+fn input() -> impl Iterator<Item = Event> {
+    (0..500_000).step_by(101).map(events::event)
+}
+
+/// The values of a topic, each with its time in seconds.
+fn read<V: DeserializeOwned>(topic: &str) -> impl Iterator<Item = (i64, V)> {
+    let events = input().filter(move |event| event.topic == topic);
+    events.map(|event| {
+        (
+            event.time.as_millis() / 1000,
+            serde_json::from_str(&event.value).unwrap(),
+        )
+    })
+}
+
+fn assert_answer(query: &str, expected: impl Iterator<Item = impl Serialize>) {
+    let driver = queries::app(query, "app").unwrap().test().partitions(3);
+    let input = input().filter(|event| (event.topic == "bids") != (query == "q8"));
+    let rows = in_driver(&driver, input, "app-results");
+    let mut found = Vec::from_iter(rows.into_iter().map(|(_, value)| value));
+    let mut expected = Vec::from_iter(expected.map(|value| serde_json::to_string(&value).unwrap()));
+    found.sort();
+    expected.sort();
+    assert!(!expected.is_empty(), "{query} has no answer in the sample");
+    assert_eq!(found, expected, "{query}");
+}
+
+/// The greatest value of each window.
+fn greatest(values: impl Iterator<Item = (i64, (u64, u64))>) -> impl Iterator<Item = (u64, u64)> {
+    BTreeMap::from_iter(BTreeSet::from_iter(values)).into_values()
+}
+
+#[test]
+fn queries_without_state() {
+    let bids = || read::<Bid>("bids").map(|(_, bid)| bid);
+    assert_answer("q0", bids());
+    assert_answer(
+        "q1",
+        bids().map(|bid| Bid {
+            price: bid.price * 908 / 1000,
+            ..bid
+        }),
+    );
+    let selected = bids().filter(|bid| bid.auction % 123 == 0);
+    let offer = |bid: Bid| BTreeMap::from([("auction", bid.auction), ("price", bid.price)]);
+    assert_answer("q2", selected.map(offer));
+}
+
+#[test]
+fn hot_items() {
+    let mut counts = BTreeMap::new();
+    for (second, bid) in read::<Bid>("bids") {
+        for window in second / 2..second / 2 + 5 {
+            *counts.entry((window, bid.auction)).or_default() += 1;
+        }
+    }
+    let counts = counts
+        .into_iter()
+        .map(|((window, auction), bids)| (window, (bids, auction)));
+    assert_answer("q5", greatest(counts));
+}
+
+#[test]
+fn highest_bids() {
+    let prices = read::<Bid>("bids").map(|(second, bid)| (second / 10, (bid.price, bid.auction)));
+    assert_answer("q7", greatest(prices));
+}
+
+#[test]
+fn new_sellers() {
+    let sales = read::<Auction>("auctions").map(|(second, auction)| (second / 10, auction.seller));
+    let sales = BTreeSet::from_iter(sales);
+    let sellers =
+        read::<Person>("persons").filter(|(second, one)| sales.contains(&(second / 10, one.id)));
+    assert_answer("q8", sellers.map(|(_, person)| person.name));
+}
