@@ -37,10 +37,6 @@ class Broker:
     address: str
     process: Process
 
-    def cpu_seconds(self) -> float:
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().split()
-        return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
-
     def memory_kib(self) -> int:
         status = Path(f"/proc/{self.process.pid}/status").read_text()
         return int(re.findall(r"RssAnon:\s*(\d+)", status)[0])
@@ -93,9 +89,9 @@ def compare(brokers: list[Broker], pairs: int, workloads: dict[str, Workload]) -
             config = {"file.delete.delay.ms": "0"}
             admin.create_topics([NewTopic(topic, 1, config=config)])[topic].result()
             for name, workload in workloads.items():
-                cpu_seconds = broker.cpu_seconds()
+                cpu_seconds = broker.process.cpu_seconds()
                 figures[f"{name}, MB/s"][side].append(workload(broker.address, topic))
-                used = broker.cpu_seconds() - cpu_seconds
+                used = broker.process.cpu_seconds() - cpu_seconds
                 figures[f"{name}, broker s/GB"][side].append(used / MEGABYTES * 1000)
                 # What one run left in the page cache must not slow the next one down.
                 os.sync()

@@ -35,6 +35,7 @@ class Highwater:
         }
         self._processes: dict[int, Process] = {}
         self.bootstrap = ",".join(self._addresses["kafka"].values())
+        self.grpc = ",".join(self._addresses["client"].values())
 
     def __enter__(self) -> Self:
         with ExitStack() as on_failure:
@@ -66,8 +67,7 @@ class Highwater:
 
     def cli(self, arguments: str, stdin: str = "") -> str:
         """Runs `highwater`, which speaks gRPC."""
-        brokers = ",".join(self._addresses["client"].values())
-        return run(binary("highwater"), "--brokers", brokers, *arguments.split(), stdin=stdin)
+        return run(binary("highwater"), "--brokers", self.grpc, *arguments.split(), stdin=stdin)
 
     def cli_json(self, arguments: str) -> Any:
         return json.loads(self.cli(f"{arguments} --format json"))

@@ -103,6 +103,10 @@ class Process:
     def pid(self) -> int:
         return self._child.pid
 
+    def cpu_seconds(self) -> float:
+        fields = Path(f"/proc/{self.pid}/stat").read_text().split()
+        return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
     def output(self) -> str:
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
 
