@@ -9,7 +9,6 @@ use prost::Message as _;
 use super::classic::group::{Change, ClassicGroup};
 use super::group::Group;
 use super::member::{CurrentAssignment, Member, MemberRecord};
-use super::transaction::table::Staged;
 use super::transaction::{Owner, Transaction};
 
 /// A tag and a length, or a tag and a number of 32 bits.
@@ -48,18 +47,14 @@ pub(super) fn of_transaction(owner: &Owner, transaction: &Transaction) -> usize 
         + 5 * NUMBER
         + text(owner.name())
         + member
-        + of_target(&participants.partitions)
+        + participants.partitions.len() * (3 * SMALL + TOPIC_ID)
         + groups
         + awaited
 }
 
-/// The offsets that one producer has staged in a group.
-pub(super) fn of_staged(group: &str, staged: &Staged) -> usize {
-    let offsets = staged
-        .offsets
-        .values()
-        .map(|offset| of_offset(offset.metadata.len()));
-    2 * SMALL + 3 * NUMBER + text(group) + offsets.sum::<usize>()
+/// An event that stages offsets in a group, without the offsets.
+pub(super) fn of_staging(group: &str) -> usize {
+    2 * SMALL + 3 * NUMBER + text(group)
 }
 
 /// A classic group with its members.

@@ -1,11 +1,15 @@
 //! The aborted index: where the records of aborted transactions are in the log.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use highwater_proto::ProducerId;
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::v1 as wire;
 use highwater_storage::Offset;
+
+/// Entries in each chunk of the index but the last.
+const CHUNK: usize = if cfg!(test) { 2 } else { 512 };
 
 /// A transaction that was aborted after it had written to the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,9 +24,10 @@ pub struct AbortedTransaction {
     pub(super) stable_offset: Offset,
 }
 
-/// The aborted transactions of a partition, ordered by their markers.
+/// The aborted transactions of a partition, ordered by their markers. Readers hold earlier
+/// versions, which share all full chunks with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AbortedIndex(Vec<AbortedTransaction>);
+pub struct AbortedIndex(Vec<Arc<Vec<AbortedTransaction>>>);
 
 /// The aborted transactions that overlap a range of offsets, ordered by producer and offset.
 #[derive(Debug, Default)]
@@ -32,7 +37,7 @@ impl AbortedIndex {
     /// The transactions that have records or their marker in `offsets`, or that span them.
     pub fn overlapping(&self, offsets: Range<Offset>) -> Overlapping {
         let mut found = Vec::new();
-        for aborted in &self.0[self.count_below(offsets.start)..] {
+        for aborted in self.ending_from(offsets.start) {
             if aborted.first_offset < offsets.end {
                 found.push(*aborted);
             }
@@ -45,22 +50,40 @@ impl AbortedIndex {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.0.iter().map(|chunk| chunk.len()).sum()
     }
 
     pub(super) fn push(&mut self, aborted: AbortedTransaction) {
-        self.0.push(aborted);
+        match self.0.last_mut() {
+            Some(last) if last.len() < CHUNK => Arc::make_mut(last).push(aborted),
+            _ => self.0.push(Arc::new(vec![aborted])),
+        }
     }
 
     /// The index without the transactions that end below `offset`, if there are any.
     pub(super) fn trimmed(&self, offset: Offset) -> Option<Self> {
-        let count = self.count_below(offset);
-        (count > 0).then(|| Self(self.0[count..].to_vec()))
+        let oldest = self.ending_from(Offset(0)).next()?;
+        (oldest.marker_offset < offset).then(|| Self::of(self.ending_from(offset).copied()))
     }
 
-    fn count_below(&self, offset: Offset) -> usize {
-        self.0
-            .partition_point(|aborted| aborted.marker_offset < offset)
+    fn of(all: impl Iterator<Item = AbortedTransaction>) -> Self {
+        let all: Vec<_> = all.collect();
+        Self(
+            all.chunks(CHUNK)
+                .map(|chunk| Arc::new(chunk.to_vec()))
+                .collect(),
+        )
+    }
+
+    /// The transactions whose marker is at or after `offset`.
+    fn ending_from(&self, offset: Offset) -> impl Iterator<Item = &AbortedTransaction> {
+        let is_below = move |aborted: &AbortedTransaction| aborted.marker_offset < offset;
+        let first = self
+            .0
+            .partition_point(|chunk| chunk.last().is_some_and(is_below));
+        self.0[first..]
+            .iter()
+            .flat_map(move |chunk| &chunk[chunk.partition_point(is_below)..])
     }
 
     pub(super) fn encode(&self) -> Vec<wire::AbortedRange> {
@@ -70,7 +93,7 @@ impl AbortedIndex {
             marker_offset: aborted.marker_offset.0,
             stable_offset: aborted.stable_offset.0,
         };
-        self.0.iter().map(encode).collect()
+        self.ending_from(Offset(0)).map(encode).collect()
     }
 
     pub(super) fn decode(ranges: &[wire::AbortedRange]) -> Result<Self, String> {
@@ -83,7 +106,7 @@ impl AbortedIndex {
             marker_offset: Offset(range.marker_offset),
             stable_offset: Offset(range.stable_offset),
         };
-        Ok(Self(ranges.iter().map(decode).collect()))
+        Ok(Self::of(ranges.iter().map(decode)))
     }
 }
 

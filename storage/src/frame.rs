@@ -127,6 +127,13 @@ pub struct NewFrame {
     pub payload: Bytes,
 }
 
+impl NewFrame {
+    /// Whether it is the control batch of an aborted transaction, by the attributes in its header.
+    pub(crate) fn is_abort_marker(&self) -> bool {
+        self.kind == FrameKind::Batch && self.payload.get(21..23) == Some(&[0x00, 0x30])
+    }
+}
+
 impl From<Frame> for NewFrame {
     fn from(frame: Frame) -> Self {
         Self {

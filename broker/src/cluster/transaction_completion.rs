@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::{FutureExt as _, join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::{Marker, Outcome};
 use highwater_proto::{ApiError, TopicIdPartition};
@@ -37,17 +38,17 @@ impl TransactionSteps {
     /// it is known.
     pub(crate) async fn probe(&self, transaction: &Transaction) -> Outcome {
         let abort = Some(transaction.marker(Outcome::Abort).into());
+        let mut probes = FuturesUnordered::new();
         for (partition, next) in &transaction.awaited {
             let step = Step::Probe(wire::ProbeStep {
                 abort,
                 next_sequence: next.0,
             });
+            probes.push(self.at_partition(*partition, step).boxed());
+        }
+        while let Some(found) = probes.next().await {
             // A deleted topic does not count: the client may have been told of the commit.
-            if self
-                .at_partition(*partition, step)
-                .await
-                .is_some_and(|found| !found.is_stored)
-            {
+            if found.is_some_and(|found| !found.is_stored) {
                 return Outcome::Abort;
             }
         }

@@ -105,10 +105,11 @@ impl TransactionSteps {
             step: Some(step),
         };
         let mut client = TransactionServiceClient::new(self.peers.channel(leader)?);
+        let giving_up = timeout(STEP_LIMIT, self.leader_change(target, leader));
         tokio::select! {
             biased;
             answer = client.take_step(request) => Ok(answer?.into_inner()),
-            _ = timeout(STEP_LIMIT, self.leader_change(target, leader)) => Err(api_error::of_raft(&Refusal::Indefinite)),
+            _ = giving_up => Err(api_error::of_raft(&Refusal::Indefinite)),
         }
     }
 

@@ -11,7 +11,7 @@ settings! {
         /// Transactional ids and lanes of group members at one coordinator. Above three quarters
         /// of this, unused ids expire after an hour.
         pub max_ids: usize = 50_000, in 1..=1 << 24;
-        /// Partitions and groups in one transaction. Their list is written for each one added.
+        /// Partitions and groups in one transaction. All of them get their marker at once.
         pub max_partitions: usize = 5_000, in 1..=20_000;
         /// Aborted transactions in the log of one partition, beyond which it accepts no new
         /// transaction. Each takes 32 bytes of memory until its records are removed.

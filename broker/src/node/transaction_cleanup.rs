@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, TopicIdPartition};
 use tokio::time::Instant;
@@ -43,7 +44,7 @@ impl TransactionUpkeep {
             let open = self.open_here();
             let suspects: Vec<_> = open.intersection(&open_before).copied().collect();
             for some in suspects.chunks(MAX_QUESTIONS) {
-                if let Err(error) = self.abort_orphans(some.to_vec()).await {
+                if let Err(error) = self.abort_orphans(some).await {
                     debug!(%error, "the coordinators cannot be asked about open transactions");
                 }
             }
@@ -63,37 +64,36 @@ impl TransactionUpkeep {
     }
 
     /// Aborts the suspects that every coordinator denies.
-    async fn abort_orphans(&self, mut suspects: Vec<Open>) -> Result<(), ApiError> {
+    async fn abort_orphans(&self, suspects: &[Open]) -> Result<(), ApiError> {
         let image = self.steps.partitions.cluster.image();
         let Some(topic) = image.coordinators() else {
             return Ok(());
         };
-        let coordinators: Vec<_> = topic.numbered().map(|(index, _)| index).collect();
-        for index in coordinators {
-            let open = suspects
-                .iter()
-                .map(|&(partition, open)| wire::OpenInPartition {
-                    producer: Some(open.producer.into()),
-                    partition: Some(partition.into()),
-                })
-                .collect();
-            let step = wire::take_step_request::Step::Claim(wire::ClaimStep { open });
-            let answer = self
-                .steps
-                .take(
-                    TopicIdPartition {
-                        topic: topic.id,
-                        index,
-                    },
-                    step,
-                )
-                .await?;
-            let mut claimed = answer.claimed.into_iter();
-            suspects.retain(|_| claimed.next() == Some(false));
+        let open = suspects
+            .iter()
+            .map(|&(partition, open)| wire::OpenInPartition {
+                producer: Some(open.producer.into()),
+                partition: Some(partition.into()),
+            })
+            .collect();
+        let step = wire::take_step_request::Step::Claim(wire::ClaimStep { open });
+        // All are asked even if one fails: the question makes a coordinator abort its own orphans.
+        let mut asking = Vec::new();
+        for (index, _) in topic.numbered() {
+            let target = TopicIdPartition {
+                topic: topic.id,
+                index,
+            };
+            asking.push(self.steps.take(target, step.clone()));
         }
+        let answers: Result<Vec<_>, _> = join_all(asking).await.into_iter().collect();
+        let answers = answers?;
         let hosted = self.steps.partitions.hosted.load();
-        for (id, orphan) in suspects {
-            let Some(partition) = hosted.get(id.topic, id.index) else {
+        for (at, &(id, orphan)) in suspects.iter().enumerate() {
+            let is_denied = answers
+                .iter()
+                .all(|answer| answer.claimed.get(at) == Some(&false));
+            let Some(partition) = hosted.get(id.topic, id.index).filter(|_| is_denied) else {
                 continue;
             };
             let abort = partition::Command::AbortOrphan(orphan);

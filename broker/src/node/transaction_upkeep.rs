@@ -56,14 +56,17 @@ impl TransactionUpkeep {
             drop(hosted);
             tokio::select! {
                 _ = checks.tick() => self.check_all(&coordinators, &mut work),
-                coordinator = next_decision(&coordinators) => {
-                    for (owner, transaction) in led(coordinator, |phase| matches!(phase, Phase::Prepare(_))) {
-                        let before = work.tracked.remove(&owner);
-                        self.follow(coordinator, owner, Tracked::new(transaction, before), &mut work);
-                    }
-                }
+                coordinator = next_decision(&coordinators) => self.deliver(coordinator, &mut work),
             }
             while work.tasks.try_join_next().is_some() {}
+        }
+    }
+
+    /// Starts the delivery of markers for the decided transactions of a coordinator.
+    fn deliver(self: &Arc<Self>, coordinator: &HostedCoordinator, work: &mut Work) {
+        for (owner, transaction) in led(coordinator, |phase| matches!(phase, Phase::Prepare(_))) {
+            let tracked = Tracked::new(transaction, work.tracked.remove(&owner));
+            self.follow(coordinator, owner, tracked, work);
         }
     }
 

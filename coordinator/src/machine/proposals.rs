@@ -10,7 +10,7 @@ use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
 use crate::event::{Change, Event};
 use crate::group::Group;
 use crate::transaction::Owner;
-use crate::transaction::table::Change as TransactionChange;
+use crate::transaction::table::{self, Change as TransactionChange};
 use crate::wire;
 
 impl CoordinatorMachine {
@@ -50,8 +50,12 @@ impl CoordinatorMachine {
         for event in events {
             if let Change::Transaction(change) = &event.change {
                 if let TransactionChange::Set(owner, new) = change {
+                    let old = match self.projected_transactions.remove(owner) {
+                        Some((old, _)) => old,
+                        None => self.applied.transactions.owners.get(owner).cloned(),
+                    };
                     self.projected_transactions
-                        .insert(owner.clone(), (new.clone(), index));
+                        .insert(owner.clone(), (table::updated(old, new.as_ref()), index));
                 }
                 continue;
             }

@@ -74,14 +74,14 @@ impl CoordinatorMachine {
             };
             !transaction.phase.is_unfinished() && is_older(transaction.since_ms, kept_ms)
         });
-        let stagings = table.staged.iter().filter(|((group, producer), staged)| {
+        let stagings = table.stagers.iter().filter(|((group, producer), stager)| {
             let is_its = |change: &Change| match change {
                 Change::Staged(id, _) => id == producer,
                 Change::StagingEnded(marker, _) => marker.producer.id == *producer,
                 _ => false,
             };
-            staged.offsets.is_empty()
-                && is_older(staged.at_ms, LATE_REQUEST_MS)
+            is_older(stager.at_ms, LATE_REQUEST_MS)
+                && table.staged(group).all(|(id, ..)| id != *producer)
                 && !self.proposed_in(group).any(is_its)
         });
         let owners = owners.map(|(owner, _)| Change::Set(owner.clone(), None).of(owner.name()));

@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::ProducerId;
-use highwater_proto::transaction::{Marker, Outcome};
+use highwater_proto::transaction::{Marker, Outcome, Producer};
 
 use super::{CoordinatorMachine, Decided, answer_now};
 use crate::command::{Commit, Response};
 use crate::event::{self, Event};
 use crate::transaction::table::{Change, Staged};
 use crate::transaction::{
-    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Phase, Transaction,
+    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase,
+    Transaction,
 };
 use crate::{Error, commit};
 
@@ -103,6 +104,12 @@ impl CoordinatorMachine {
             self.check_membership(owner)?;
         }
         let before = match (self.transaction(owner), &action) {
+            (Some(before), Action::Enlist(producer, asked)) => {
+                return self.enlist(owner, before, *producer, asked, now_ms);
+            }
+            (Some(before), Action::Verify(producer, asked)) => {
+                return Ok((before.verify(*producer, asked)?, Vec::new()));
+            }
             (Some(before), _) => before,
             (None, Action::Init(init)) => return self.add_owner(owner, *init, now_ms),
             (None, _) => return Err(transaction::Error::UnknownProducer.into()),
@@ -110,8 +117,6 @@ impl CoordinatorMachine {
         let (mut next, mut events) = (Transaction::clone(before), Vec::new());
         let answer = match (action, before.phase) {
             (Action::Init(init), _) => next.init(init, now_ms)?,
-            (Action::Enlist(producer, added), _) => next.enlist(producer, added, now_ms)?,
-            (Action::Verify(producer, asked), _) => next.verify(producer, &asked)?,
             (Action::End(end) | Action::CheckEnd(end), _) if before.has_ended(&end) => {
                 next.repeat_end(&end)?
             }
@@ -135,16 +140,38 @@ impl CoordinatorMachine {
                 next.complete(outcome, now_ms);
                 Answer::Done
             }
-            (Action::Abort(_) | Action::Settle(..) | Action::Complete(_), _) => Answer::Unchanged,
+            // A step of the broker that comes too late.
+            _ => Answer::Unchanged,
         };
-        let (setting, limit) = ("transactions.max_partitions", self.limits.max_participants);
-        if next.participants.count() > limit.max(before.participants.count()) {
-            return Err(transaction::Error::Limit { setting, limit }.into());
-        }
+        self.check_participants(before, next.participants.count())?;
         if next != **before {
             events.push(set(owner, next));
         }
         Ok((answer, events))
+    }
+
+    /// Partitions are enlisted one at a time, so this must not copy or write those that are there.
+    fn enlist(
+        &self,
+        owner: &Owner,
+        before: &Transaction,
+        producer: Producer,
+        asked: &Participants,
+        now_ms: i64,
+    ) -> Result<Verdict, Error> {
+        let addition = before.enlist(producer, asked, now_ms)?;
+        let added = addition.participants.count();
+        self.check_participants(before, before.participants.count() + added)?;
+        let event = (added > 0 || before.phase != Phase::Ongoing).then(|| set(owner, addition));
+        Ok((Answer::Number(before.number), Vec::from_iter(event)))
+    }
+
+    fn check_participants(&self, before: &Transaction, count: usize) -> Result<(), Error> {
+        let (setting, limit) = ("transactions.max_partitions", self.limits.max_participants);
+        if count > limit.max(before.participants.count()) {
+            return Err(transaction::Error::Limit { setting, limit }.into());
+        }
+        Ok(())
     }
 
     fn add_owner(&self, owner: &Owner, init: Init, now_ms: i64) -> Result<Verdict, Error> {
@@ -273,12 +300,13 @@ impl CoordinatorMachine {
         let applied = self
             .applied
             .transactions
-            .staged
+            .stagers
             .get(&(Arc::clone(group), id));
-        applied.is_some_and(|staged| number < staged.number)
-            || self.proposed_in(group).any(|change| {
-                matches!(change, Change::StagingEnded(marker, _) if marker.producer.id == id && number <= marker.number)
-            })
+        let ends_it = |change: &Change| match change {
+            Change::StagingEnded(marker, _) => marker.producer.id == id && number <= marker.number,
+            _ => false,
+        };
+        applied.is_some_and(|stager| number < stager.number) || self.proposed_in(group).any(ends_it)
     }
 
     /// The proposed changes of transactions that concern a group.

@@ -6,9 +6,9 @@
 //! and then has the transaction completed. Only then can the next one begin.
 //!
 //! ```text
-//! Empty, Complete ──enlist──▶ Ongoing ──end, abort──▶ Prepare ──markers──▶ Complete
-//!        │                       │                       ▲
-//!        └───parallel commit─────┴─────▶ Staging ──settle┘
+//! Empty, Complete --enlist--> Ongoing --end, abort--> Prepare --markers--> Complete
+//!        |                       |                       ^
+//!        +---parallel commit-----+-----> Staging --settle+
 //! ```
 //!
 //! Markers carry the number of their transaction, so they can be repeated or delayed, also by a

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use highwater_proto::{ProducerId, TopicIdPartition};
 use tokio::sync::Notify;
 
-use super::table::{Change, Table, keys_of};
+use super::table::{Change, Table};
 use super::{Owner, Phase, Transaction};
 use crate::event::{self, Event};
 
@@ -19,7 +19,8 @@ pub struct Staging {
     pub partition: TopicIdPartition,
 }
 
-/// The unfinished transactions and the staged offsets of a coordinator.
+/// The unfinished transactions and the staged offsets of a coordinator. The participants of a
+/// transaction are complete only once it is ending.
 #[derive(Debug, Default)]
 pub struct PublishedTransactions {
     content: Mutex<Content>,
@@ -87,7 +88,7 @@ impl PublishedTransactions {
             }
             event::Change::Transaction(_) => self.show_staged(group, table),
             event::Change::OffsetsCommitted { .. } | event::Change::Removed
-                if !table.staged.is_empty() =>
+                if !table.stagers.is_empty() =>
             {
                 self.show_staged(group, table);
             }
@@ -96,15 +97,15 @@ impl PublishedTransactions {
     }
 
     fn show_staged(&self, group: &Arc<str>, table: &Table) {
-        let mut all = Vec::new();
-        for (&(_, producer_id), staged) in table.staged.range(keys_of(group)) {
-            let (number, partitions) = (staged.number, staged.offsets.keys());
-            all.extend(partitions.map(|&partition| Staging {
+        let staged = table
+            .staged(group)
+            .map(|(producer_id, stager, offset)| Staging {
                 producer_id,
-                number,
-                partition,
-            }));
-        }
+                number: stager.number,
+                partition: offset.partition,
+            });
+        let mut all: Vec<_> = staged.collect();
+        all.sort_unstable();
         if all.is_empty() {
             self.content().staged.remove(group);
         } else {

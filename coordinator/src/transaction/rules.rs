@@ -1,6 +1,8 @@
 //! The state transitions of one owner's transaction. They work on a copy, which the machine
 //! proposes if it differs from the original.
 
+use std::collections::BTreeMap;
+
 use highwater_proto::transaction::{Outcome, Producer};
 use highwater_proto::{ProducerId, Reason};
 
@@ -102,17 +104,25 @@ impl Transaction {
         self.hand_out(Some(init.spare_id))
     }
 
+    /// The open transaction with only those of the `asked` participants that are new.
     pub(crate) fn enlist(
-        &mut self,
+        &self,
         producer: Producer,
-        added: Participants,
+        asked: &Participants,
         now_ms: i64,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Self, Error> {
         self.check(producer)?;
-        self.begin(now_ms);
-        self.participants.partitions.extend(added.partitions);
-        self.participants.groups.extend(added.groups);
-        Ok(Answer::Number(self.number))
+        let participants = Participants {
+            partitions: &asked.partitions - &self.participants.partitions,
+            groups: &asked.groups - &self.participants.groups,
+        };
+        let mut addition = Self {
+            participants,
+            awaited: BTreeMap::new(),
+            ..*self
+        };
+        addition.begin(now_ms);
+        Ok(addition)
     }
 
     pub(crate) fn verify(&self, producer: Producer, asked: &Participants) -> Result<Answer, Error> {

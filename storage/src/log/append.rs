@@ -152,7 +152,9 @@ impl Log {
         if self.spec.write_caching {
             self.directory.note_cached_write()?;
         }
-        let runs = self.open_runs(headers, frames.iter().any(|frame| !Head::takes(frame)))?;
+        // Retention cannot make room while a transaction is open, so aborts may go below the floor.
+        let has_records = |frame: &NewFrame| !Head::takes(frame) && !frame.is_abort_marker();
+        let runs = self.open_runs(headers, frames.iter().any(has_records))?;
         let before = Before {
             segments: self.sealed.len() + usize::from(self.active.is_some()),
             active_end: self.active.as_ref().map(|active| active.segment.end()),

@@ -35,8 +35,8 @@ async fn append(partition: &HostedPartition, Producer { id, epoch }: Producer) {
         .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_remains_of_interrupted_parallel_commits_are_settled() {
+/// A broker with one coordinator and one partition.
+async fn start() -> (Broker, tonic::transport::Channel) {
     let builder = Broker::builder()
         .in_memory()
         .configure(|config| config.groups.coordinators = 1);
@@ -54,6 +54,12 @@ async fn the_remains_of_interrupted_parallel_commits_are_settled() {
         .create_topic(topic)
         .await
         .unwrap();
+    (broker, channel)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_remains_of_interrupted_parallel_commits_are_settled() {
+    let (broker, channel) = start().await;
     let mut service = v1::produce_service_client::ProduceServiceClient::new(channel);
     let partition = Arc::clone(broker.hosted().load().iter().next().unwrap());
 

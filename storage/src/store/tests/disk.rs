@@ -141,7 +141,7 @@ fn a_heartbeat_without_space_leaves_nothing_to_sync() {
 }
 
 #[test]
-fn floor_refuses_records_and_lets_events_through() {
+fn floor_refuses_records_and_lets_events_and_aborts_through() {
     let fs = SimFs::new(1);
     drop(open(&fs));
     let floor = Config {
@@ -151,6 +151,7 @@ fn floor_refuses_records_and_lets_events_through() {
     let opened = Store::open(Arc::new(fs.clone()), Box::new(|| 5), floor).unwrap();
     let store = &opened.store;
     let (mut log, mut events) = (create(store, 7), create(store, 8));
+    let mut aborting = create(store, 9);
     let used = fs
         .files()
         .values()
@@ -169,6 +170,15 @@ fn floor_refuses_records_and_lets_events_through() {
         ..no_op(1, 1)
     };
     events.append(&mut turn, &[event]).unwrap();
+    let mut marker = vec![0; 78];
+    marker[22] = 0x30;
+    let crc = crc32c::crc32c(&marker[21..]);
+    marker[17..21].copy_from_slice(&crc.to_be_bytes());
+    let abort = NewFrame {
+        payload: marker.into(),
+        ..batch(1, 1, 0)
+    };
+    aborting.append(&mut turn, &[abort]).unwrap();
     store.submit(turn);
     store.sync().unwrap();
     fs.set_capacity_bytes(used + (4 << 20));
