@@ -13,7 +13,6 @@ use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::DELETE_RETENTION;
-use super::stores::Checkpoints;
 use super::{Backend, wall_clock};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
@@ -83,10 +82,8 @@ impl Disk {
             ),
         })
     }
-}
 
-impl Checkpoints for Disk {
-    fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
+    pub(super) fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
         let name = format!("{log}-{partition}");
         self.with_database(|database| {
             let mut keyspace = database.keyspace(&name, KeyspaceCreateOptions::default)?;
@@ -114,7 +111,7 @@ impl Checkpoints for Disk {
         })
     }
 
-    fn retain(&self, logs: &[TopicId]) -> Result<()> {
+    pub(super) fn retain(&self, logs: &[TopicId]) -> Result<()> {
         self.with_database(|database| {
             for name in database.list_keyspace_names() {
                 if !logs.iter().any(|log| name.starts_with(&log.to_string())) {
@@ -127,7 +124,7 @@ impl Checkpoints for Disk {
         })
     }
 
-    fn discard(&self) -> Result<()> {
+    pub(super) fn discard(&self) -> Result<()> {
         *self.database.lock().unwrap_or_else(PoisonError::into_inner) = None;
         fs::remove_dir_all(self.folder.join(DATABASE))
             .map_err(|error| unusable(&self.folder, &error))

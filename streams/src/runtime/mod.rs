@@ -9,7 +9,6 @@ mod assignment;
 mod bounded;
 mod commit;
 mod deployment;
-#[cfg(feature = "disk")]
 mod disk;
 mod everywhere;
 mod housekeeping;

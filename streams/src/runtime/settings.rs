@@ -13,7 +13,6 @@ const MAX_WORKERS: usize = 256;
 pub enum Backend {
     /// In a folder with the app's name inside this one, which only one copy can use at a time.
     /// State may be larger than memory, and a restart reads only the end of the state log.
-    #[cfg(feature = "disk")]
     Disk(std::path::PathBuf),
     /// In memory. Each start reads the whole state log.
     Memory,

@@ -13,8 +13,6 @@ mod store;
 pub(crate) use self::cache::{Cache, Persist};
 pub use self::format::Stored;
 pub(crate) use self::format::{Format, Upgrade};
-pub(crate) use self::store::{Change, Store};
-#[cfg(feature = "disk")]
-pub(crate) use self::store::{Checkpoint, Visit};
+pub(crate) use self::store::{Change, Checkpoint, Store, Visit};
 
 pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

@@ -1,7 +1,6 @@
 //! Apps on real brokers.
 
 mod copies;
-#[cfg(feature = "disk")]
 mod disk;
 mod failures;
 mod kills;
