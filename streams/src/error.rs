@@ -29,7 +29,7 @@ pub enum Error {
 
     /// The brokers refused a request, or could not be reached at the start.
     #[error(transparent)]
-    Client(#[from] highwater_client::Error),
+    Client(Box<highwater_client::Error>),
 
     /// A record could not be processed, and the app is set to stop at such records.
     #[error(
@@ -120,6 +120,12 @@ impl Error {
             topic: topic.to_owned(),
             source: Box::new(source),
         }
+    }
+}
+
+impl From<highwater_client::Error> for Error {
+    fn from(error: highwater_client::Error) -> Self {
+        Self::Client(Box::new(error))
     }
 }
 

@@ -121,12 +121,12 @@ impl Committer {
     }
 }
 
-fn require_same_member(session: &Session) -> Result<(), ClientError> {
+fn require_same_member(session: &Session) -> Result<()> {
     let is_same = session.member.member_id() == session.member_id;
     if is_same {
         Ok(())
     } else {
-        Err(ClientError::Fenced(Arc::new(ClientError::Closed)))
+        Err(ClientError::Fenced(Arc::new(ClientError::Closed)).into())
     }
 }
 

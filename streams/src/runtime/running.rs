@@ -123,21 +123,9 @@ async fn run_sessions(
         match ended {
             Ok(End::Stopped) => return Ok(()),
             Ok(End::TopicsChanged) => {}
-            Ok(End::Removed) | Err(Error::Client(ClientError::Fenced(_))) => {
-                let timeout = instance.settings.session_timeout.as_secs_f64();
-                instance.warn(
-                    "removed",
-                    format_args!(
-                        "this copy was removed from the group, which happens after {timeout} s of \
-                     silence. It drops what it has not committed and joins again"
-                    ),
-                );
-            }
-            Err(
-                error @ Error::Store {
-                    is_damaged: true, ..
-                },
-            ) if !has_rebuilt => {
+            Ok(End::Removed) => warn_of_removal(&instance),
+            Err(Error::Client(error)) if is_removal(&error) => warn_of_removal(&instance),
+            Err(error @ Error::Store { is_damaged, .. }) if is_damaged && !has_rebuilt => {
                 instance.warn(
                     "store",
                     format_args!("{error}. It is rebuilt from the state log"),
@@ -145,12 +133,8 @@ async fn run_sessions(
                 stores.discard().await?;
                 has_rebuilt = true;
             }
-            // The checkpoint's offset is not in the state log.
-            Err(Error::Client(ClientError::Partition { topic, source, .. }))
-                if source.reason == Reason::OffsetOutOfRange
-                    && deployment.plan.reader_of(&topic).is_none() =>
-            {
-                stores.discard().await?
+            Err(Error::Client(error)) if is_stale_checkpoint(&error, &deployment.plan) => {
+                stores.discard().await?;
             }
             Err(error) => tolerate(&instance, error)?,
         }
@@ -163,6 +147,33 @@ async fn run_sessions(
             None => return Ok(()),
         }
     }
+}
+
+fn is_removal(error: &ClientError) -> bool {
+    matches!(error, ClientError::Fenced(_))
+        || [
+            Reason::UnknownMemberId,
+            Reason::FencedMemberEpoch,
+            Reason::InvalidProducerEpoch,
+        ]
+        .contains(&error.reason())
+}
+
+fn warn_of_removal(instance: &Instance) {
+    let timeout = instance.settings.session_timeout.as_secs_f64();
+    instance.warn(
+        "removed",
+        format_args!(
+            "this copy was removed from the group, which happens after {timeout} s of silence. It \
+             drops what it has not committed and joins again"
+        ),
+    );
+}
+
+/// Whether a checkpoint's offset is not in its state log.
+fn is_stale_checkpoint(error: &ClientError, plan: &Plan) -> bool {
+    error.reason() == Reason::OffsetOutOfRange
+        && matches!(error, ClientError::Partition { topic, .. } if plan.reader_of(topic).is_none())
 }
 
 /// Waits for the brokers, and plans again if a topic has changed.

@@ -14,10 +14,12 @@ use crate::task::{Batch, MAX_BATCH_BYTES, Progress, Task, TaskId, Worked};
 use crate::time::Now;
 use crate::topology::Plan;
 
+/// The batches of a partition, each with the offset after it.
+type Log = Vec<(u64, Bytes)>;
+
 #[derive(Default)]
 struct Topics {
-    /// The batches of each partition, each with the offset after it.
-    logs: BTreeMap<(Arc<str>, u32), Vec<(u64, Bytes)>>,
+    logs: BTreeMap<(Arc<str>, u32), Log>,
     /// The records that the test has not taken yet, in the order in which they were written.
     untaken: BTreeMap<Arc<str>, Vec<Record>>,
 }

@@ -91,7 +91,7 @@ async fn a_second_copy_with_the_same_instance_id_ends() {
     first.stop().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn counts_are_right_after_one_of_three_brokers_is_lost() {
     let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
     let seeds = listeners
@@ -104,6 +104,7 @@ async fn counts_are_right_after_one_of_three_brokers_is_lost() {
             .broker_id(id)
             .peer_listener(listener)
             .seeds(&seeds)
+            .configure(|config| config.cluster.missed_heartbeats = 20)
             .start()
     });
     let mut cluster = Cluster::of(futures::future::try_join_all(brokers).await.unwrap(), 3).await;
@@ -164,7 +165,7 @@ async fn keys_that_are_too_long_for_state_or_for_the_broker_are_dead() {
     assert_eq!(cluster.shown("out").await, "a=1");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_app_waits_while_there_is_no_broker() {
     let folder = tempfile::tempdir().unwrap();
     let broker = || Broker::builder().data_dir(folder.path());

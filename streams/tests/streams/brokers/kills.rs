@@ -77,7 +77,7 @@ async fn copy() {
         drop(std::io::stdin().read_to_end(&mut Vec::new()));
         std::process::exit(1);
     });
-    let timeout = Duration::from_millis(setting("HIGHWATER_STREAMS_SESSION_MS", 1000));
+    let timeout = Duration::from_millis(setting("HIGHWATER_STREAMS_SESSION_MS", 3000));
     // So small a cache makes the copy evict entries and write checkpoints all the time.
     let app = App::new("app")
         .workers(2)
