@@ -150,8 +150,7 @@ impl LogReplay {
                 first_removed,
                 ..
             } => {
-                self.limit_before(next, first_removed);
-                self.next_generation = self.next_generation.max(next.next());
+                self.begin_generation(next, first_removed);
             }
             Record::HardStateSet { hard_state, .. } => {
                 self.raise_hard_state(hard_state);
@@ -217,19 +216,24 @@ impl LogReplay {
     }
 
     fn open_segment(&mut self, spec: SegmentSpec) {
-        self.limit_before(spec.generation, spec.first_index);
-        if spec.generation >= self.next_generation {
-            self.next_generation = spec.generation.next();
+        if self.begin_generation(spec.generation, spec.first_index) {
             let head = spec.is_head().then(|| Head::new(spec));
             self.segments
                 .insert(spec.generation, SegmentReplay::new(spec, head));
         }
     }
 
-    fn limit_before(&mut self, generation: Generation, first_index: RaftIndex) {
-        for (_, segment) in self.segments.range_mut(..generation) {
+    /// Ends all segments before `first_index`. False if the checkpoint knows the generation: its
+    /// limits are final then, and it may hold a copy of another log in earlier generations.
+    fn begin_generation(&mut self, generation: Generation, first_index: RaftIndex) -> bool {
+        if generation < self.next_generation {
+            return false;
+        }
+        self.next_generation = generation.next();
+        for segment in self.segments.values_mut() {
             segment.limit = segment.limit.min(first_index);
         }
+        true
     }
 
     /// The higher term wins; within a term a vote stands. The commit index only rises.

@@ -97,6 +97,32 @@ fn staged_frames_and_their_state_take_the_place_of_the_log_when_that_is_synced()
 }
 
 #[test]
+fn journal_records_of_the_replaced_log_do_not_cut_a_copy_that_a_checkpoint_has() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    let staged = staged(&mut log);
+    let mut checkpoint = store.begin_checkpoint().unwrap();
+    checkpoint.sync_segments().unwrap();
+
+    let mut turn = store.turn();
+    log.append(&mut turn, &[batch(1, 1, 300), batch(2, 1, 300)])
+        .unwrap();
+    log.truncate_suffix(&mut turn, RaftIndex(2)).unwrap();
+    log.install_staged(&mut turn, staged, state_at(60, 4), Offset(44))
+        .unwrap();
+    store.submit(turn);
+    store.sync().unwrap();
+    checkpoint
+        .finish(vec![log.capture(state_at(60, 4))])
+        .unwrap();
+
+    let reopened = open(&crash(&fs, CrashMode::PowerDropped));
+    assert_eq!(reopened.logs[0].damage, None);
+    assert_eq!(entries(&reopened.logs[0].log), copied_entries());
+}
+
+#[test]
 fn what_is_staged_and_not_installed_goes() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
