@@ -2,44 +2,86 @@
 //! without records behind them, at which a reader that counts records would wait for ever.
 
 use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 
 use highwater_proto::batch::{BatchHeader, Records};
 use highwater_storage::{Error, Frame, FrameKind, LogReader, Offset};
 
-use crate::AbortedIndex;
+use crate::{AbortedIndex, PartitionShared};
 
 const READ_BYTES: u64 = 1 << 20;
 
+/// The last search of a partition, with and without aborted records. The next one reads only what
+/// was appended since, however long an aborted transaction is.
+#[derive(Debug, Default)]
+pub(crate) struct Searches([Mutex<Option<Search>>; 2]);
+
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    log_version: u64,
+    end: Offset,
+    found: Option<Offset>,
+}
+
 /// Whether the offset before `end` may hold no committed record. Reads nothing.
-pub fn may_end_in_gap(log: &LogReader, aborted: &AbortedIndex, end: Offset) -> bool {
+pub fn may_end_in_gap(shared: &PartitionShared, log: &LogReader, end: Offset) -> bool {
+    let aborted = &shared.transactions().aborted;
     end.0.checked_sub(1).map(Offset).is_some_and(|last| {
         last < log.cleaned().clean_offset || !aborted.overlapping(last..end).is_empty()
     })
 }
 
-/// The offset after the last record in `offsets` that is not `aborted`, or their start if there is
+/// The offset after the last record, or after the last committed one; the log start if there is
 /// none. Blocks.
 ///
 /// # Errors
 /// Those of [`LogReader::read`].
 pub fn readable_end(
+    shared: &PartitionShared,
+    log: &LogReader,
+    committed_only: bool,
+    max_decompressed_bytes: usize,
+) -> Result<Offset, Error> {
+    let mut last = shared.searches.0[usize::from(committed_only)]
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    let (end, aborted) = match committed_only {
+        true => (
+            shared.last_stable_offset(),
+            shared.transactions().aborted.clone(),
+        ),
+        false => (shared.high_watermark(), Default::default()),
+    };
+    let (start, log_version) = (shared.log_start(), log.cleaned().version);
+    let known = last.filter(|known| known.log_version == log_version);
+    let from = known.map_or(start, |known| known.end.max(start));
+    let found = match search_backwards(log, &aborted, from..end)? {
+        Some(batch) => end_of_records(&batch, max_decompressed_bytes).or(Some(batch.next_offset())),
+        None => known.and_then(|known| known.found),
+    };
+    *last = Some(Search {
+        log_version,
+        end,
+        found,
+    });
+    Ok(found.unwrap_or_default().max(start))
+}
+
+/// A log is read forwards, so this looks at ever longer stretches before the end.
+fn search_backwards(
     log: &LogReader,
     aborted: &AbortedIndex,
     offsets: Range<Offset>,
-    max_decompressed_bytes: usize,
-) -> Result<Offset, Error> {
-    // A log is read forwards, so this looks at ever longer stretches before the end.
+) -> Result<Option<Frame>, Error> {
     let (mut upto, mut length) = (offsets.end, 1_u64);
     while upto > offsets.start {
         let from = Offset(upto.0.saturating_sub(length)).max(offsets.start);
         if let Some(last) = last_batch(log, aborted, from..upto)? {
-            return Ok(end_of_records(&last, max_decompressed_bytes)
-                .unwrap_or(last.next_offset())
-                .max(offsets.start));
+            return Ok(Some(last));
         }
         (upto, length) = (from, length.saturating_mul(2));
     }
-    Ok(upto)
+    Ok(None)
 }
 
 fn last_batch(

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use super::compaction::{self, DeleteHorizon};
 use super::leaderships::Leaderships;
 use super::marks::TimeMarks;
+use super::readable_end::Searches;
 use super::state::State;
 use super::transactions::TransactionView;
 
@@ -90,6 +91,7 @@ pub struct PartitionShared {
     delete_horizon: ArcSwap<DeleteHorizon>,
     /// Written by the cleaner.
     compaction: ArcSwapOption<compaction::Status>,
+    pub(super) searches: Searches,
     config: ArcSwap<TopicConfig>,
     leaderships: Arc<Leaderships>,
     watchers: Arc<Watchers>,
@@ -111,6 +113,7 @@ impl PartitionShared {
             marks: ArcSwap::default(),
             delete_horizon: ArcSwap::default(),
             compaction: ArcSwapOption::default(),
+            searches: Searches::default(),
             config: ArcSwap::new(config),
             leaderships,
             watchers: Arc::default(),

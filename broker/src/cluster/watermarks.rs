@@ -169,9 +169,12 @@ fn measure_lag(
     let from = Offset(question.offset).max(partition.shared.log_start());
     let mut upto = partition.shared.high_watermark();
     // Offsets behind the last record are no lag.
-    let (log, aborted) = (&partition.reader, &partition.shared.transactions().aborted);
-    if may_end_in_gap(log, aborted, upto) {
-        upto = readable_end(log, aborted, from..upto, MAX_DECOMPRESSED_BYTES).unwrap_or(upto);
+    let (shared, log) = (&partition.shared, &partition.reader);
+    if shared.last_stable_offset() == upto
+        && may_end_in_gap(shared, log, upto)
+        && let Ok(end) = readable_end(shared, log, true, MAX_DECOMPRESSED_BYTES)
+    {
+        upto = end.max(from).min(upto);
     }
     let found = record_time(&partition.reader, from, upto, MAX_DECOMPRESSED_BYTES);
     let next_timestamp_ms = match found {

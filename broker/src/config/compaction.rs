@@ -20,5 +20,8 @@ settings! {
         /// Age at which the active segment is closed if the log is dirty enough, so that small and
         /// idle topics are cleaned too.
         pub active_segment_ms: u64 = 600_000, in 1..=365 * 86_400_000;
+        /// How long cleaning waits for a replica whose broker is down, so that a restart does not
+        /// make it copy the whole log.
+        pub replica_wait_ms: u64 = 300_000, in 0..=365 * 86_400_000;
     }
 }

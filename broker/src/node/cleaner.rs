@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use highwater_proto::{ApiError, BrokerId};
 use highwater_storage::{LogId, Store};
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use super::tasks::every;
 use crate::cluster::ControllerClient;
 use crate::config::Config;
 use crate::controller::Feature;
@@ -48,6 +50,9 @@ struct Tracked {
     ages: SegmentAges,
     /// Why the last pass that was due did not complete.
     setback: Option<Activity>,
+    /// Its dirty ratio, while it waits for its pass.
+    priority: Option<f64>,
+    is_cleaning: bool,
     not_before: Instant,
     awaited_brokers: Vec<BrokerId>,
 }
@@ -55,19 +60,30 @@ struct Tracked {
 impl Cleaner {
     /// Runs until `stop`, and leaves no thread behind that writes to the data directory.
     pub(super) async fn run(self, stop: CancellationToken) {
-        let mut replicas = Vec::new();
-        while stop
-            .run_until_cancelled(tokio::time::sleep(self.period()))
-            .await
-            .is_some()
-        {
-            replicas = self.track(replicas);
-            stop.run_until_cancelled(self.agree(&mut replicas)).await;
-            for replica in self.due(&mut replicas) {
-                self.clean(replica, &stop).await;
+        let cleaner = Arc::new(self);
+        let mut looks = every(cleaner.period());
+        looks.reset();
+        // A pass runs beside the looks, which go on however long it takes.
+        let (mut replicas, mut running) = (Vec::new(), JoinSet::new());
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                Some(ended) = running.join_next() => cleaner.conclude(&mut replicas, ended),
+                _ = looks.tick() => {
+                    stop.run_until_cancelled(cleaner.look(&mut replicas)).await;
+                }
             }
-            self.measure(&replicas);
+            if running.is_empty()
+                && let Some(next) = dirtiest(&mut replicas)
+            {
+                next.is_cleaning = true;
+                let (survey, partition) = (cleaner.survey(next), Arc::clone(&next.partition));
+                let (cleaner, stop) = (Arc::clone(&cleaner), stop.clone());
+                running.spawn(async move { cleaner.clean(&partition, survey, &stop).await });
+            }
         }
+        running.join_next().await;
     }
 
     fn period(&self) -> Duration {
@@ -93,6 +109,8 @@ impl Cleaner {
                     partition,
                     ages: SegmentAges::default(),
                     setback: None,
+                    priority: None,
+                    is_cleaning: false,
                     not_before: Instant::now(),
                     awaited_brokers: Vec::new(),
                 },
@@ -104,16 +122,15 @@ impl Cleaner {
         tracked
     }
 
-    /// Looks at all replicas, and returns those that are to be cleaned, the dirtiest first.
-    fn due<'a>(&self, replicas: &'a mut [Tracked]) -> Vec<&'a mut Tracked> {
-        let mut due = Vec::new();
-        for replica in replicas {
+    async fn look(&self, replicas: &mut Vec<Tracked>) {
+        *replicas = self.track(std::mem::take(replicas));
+        self.agree(replicas).await;
+        for replica in replicas.iter_mut() {
             let survey = self.survey(replica);
             let HostedPartition { group, reader, .. } = &*replica.partition;
+            let roll = ShardOperation::Roll { group: *group };
             if survey.should_roll(self.config.compaction.active_segment_ms)
-                && let Err(error) = self
-                    .shards
-                    .operate(*group, ShardOperation::Roll { group: *group })
+                && let Err(error) = self.shards.operate(*group, roll)
             {
                 debug!(group = group.0, %error, "a segment could not be closed now");
             }
@@ -121,49 +138,75 @@ impl Cleaner {
             if reader.durable_clean_offset() < reader.cleaned().clean_offset {
                 self.shards.request_checkpoint();
             }
-            if survey.activity() == Activity::Queued && replica.not_before <= Instant::now() {
-                due.push((survey.dirty_ratio(), replica));
-            }
         }
-        due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
-        due.into_iter().map(|(_, replica)| replica).collect()
+        self.measure(replicas);
     }
 
-    /// Looks at a replica and publishes how it stands.
+    /// Looks at a replica, queues it if it is due, and publishes how it stands.
     fn survey(&self, replica: &mut Tracked) -> Survey {
         let HostedPartition { shared, reader, .. } = &*replica.partition;
         let survey = Survey::of(shared, reader, &mut replica.ages, self.peers.clock().now());
         let activity = survey.activity();
-        replica.setback.take_if(|_| activity != Activity::Queued);
-        replica.publish(&survey, replica.setback.clone().unwrap_or(activity));
+        let is_due = activity == Activity::Queued;
+        replica.priority =
+            (is_due && replica.not_before <= Instant::now()).then(|| survey.dirty_ratio());
+        // A setback stays visible during the next attempt, so that health does not flicker.
+        replica
+            .setback
+            .take_if(|setback| !is_due || replica.is_cleaning && !setback.is_stuck());
+        let otherwise = if replica.is_cleaning {
+            Activity::Cleaning
+        } else {
+            activity
+        };
+        shared.set_compaction(Some(Status {
+            activity: replica.setback.clone().unwrap_or(otherwise),
+            clean_offset: survey.clean_offset(),
+            dirty_bytes: survey.dirty_bytes(),
+            awaited_brokers: replica.awaited_brokers.clone(),
+        }));
         survey
     }
 
-    async fn clean(&self, replica: &mut Tracked, stop: &CancellationToken) {
-        let survey = self.survey(replica);
-        let partition = &replica.partition;
-        let outcome = match stop
+    async fn clean(
+        &self,
+        partition: &HostedPartition,
+        survey: Survey,
+        stop: &CancellationToken,
+    ) -> Result<(), Error> {
+        let permitted = stop
             .run_until_cancelled(self.permit(partition, &survey))
-            .await
-        {
-            None => return,
-            Some(Err(activity)) => Err(Error::NotDue(activity)),
-            Some(Ok(())) => {
-                replica.publish(&survey, Activity::Cleaning);
-                self.run_pass(partition, survey, stop).await
-            }
+            .await;
+        permitted.ok_or(Error::Overtaken)?.map_err(Error::NotDue)?;
+        self.run_pass(partition, survey, stop).await
+    }
+
+    fn conclude(&self, replicas: &mut [Tracked], ended: Result<Result<(), Error>, JoinError>) {
+        let Some(replica) = replicas.iter_mut().find(|one| one.is_cleaning) else {
+            return;
         };
-        replica.setback = match outcome {
-            Ok(()) | Err(Error::Overtaken) => None,
-            Err(Error::NotDue(activity)) => Some(activity),
-            Err(error) => {
-                warn!(?partition, %error, "compaction failed and will be tried again");
-                self.metrics.failures.inc();
-                replica.not_before = Instant::now() + LOOKS_AFTER_FAILURE * self.period();
-                Some(Activity::Failed(error.to_string()))
-            }
+        replica.is_cleaning = false;
+        replica.setback = match ended {
+            Ok(Ok(())) => None,
+            Ok(Err(Error::Overtaken)) => Some(Activity::Queued),
+            Ok(Err(Error::NotDue(activity))) => Some(activity),
+            Ok(Err(error)) => Some(Activity::Failed(error.to_string())),
+            Err(panic) => Some(Activity::Failed(panic.to_string())),
         };
-        self.survey(replica);
+        if let Some(Activity::Failed(error)) = &replica.setback {
+            warn!(partition = ?replica.partition, error, "compaction failed");
+            self.metrics.failures.inc();
+            replica.not_before = Instant::now() + LOOKS_AFTER_FAILURE * self.period();
+        }
+        let clean_before = replica
+            .partition
+            .shared
+            .compaction()
+            .map(|status| status.clean_offset);
+        // Only a log that has made progress, but had more keys than fit, goes on at once.
+        if Some(self.survey(replica).clean_offset()) == clean_before || replica.setback.is_some() {
+            replica.priority = None;
+        }
     }
 
     /// Makes sure that all brokers can read a compacted log, and that the topic's configuration is
@@ -174,14 +217,29 @@ impl Cleaner {
         }
         let blocked = |error: ApiError| Activity::Blocked(error.message.clone());
         let image = self.controller.read_barrier().await.map_err(blocked)?;
-        let current = image.topic(partition.topic.id).map(|topic| &*topic.config);
-        if current != Some(survey.config()) || !survey.config().cleanup.compact {
+        let topic = image.topic(partition.topic.id).ok_or(Activity::Queued)?;
+        if *topic.config != *survey.config() || !topic.config.cleanup.compact {
             return Err(Activity::Queued);
+        }
+        let placed = topic.partition(partition.index).ok_or(Activity::Queued)?;
+        if placed
+            .replicas
+            .iter()
+            .any(|replica| self.is_expected_back(replica.broker))
+        {
+            return Err(Activity::Replication);
         }
         self.controller
             .require(Feature::Compaction)
             .await
             .map_err(blocked)
+    }
+
+    fn is_expected_back(&self, broker: BrokerId) -> bool {
+        let is_up =
+            broker == self.peers.me().broker || self.peers.liveness().borrow().contains(&broker);
+        let wait = Duration::from_millis(self.config.compaction.replica_wait_ms);
+        !is_up && self.peers.silence(broker) < wait
     }
 
     fn measure(&self, replicas: &[Tracked]) {
@@ -198,13 +256,10 @@ impl Cleaner {
     }
 }
 
-impl Tracked {
-    fn publish(&self, survey: &Survey, activity: Activity) {
-        self.partition.shared.set_compaction(Some(Status {
-            activity,
-            clean_offset: survey.clean_offset(),
-            dirty_bytes: survey.dirty_bytes(),
-            awaited_brokers: self.awaited_brokers.clone(),
-        }));
-    }
+fn dirtiest(replicas: &mut [Tracked]) -> Option<&mut Tracked> {
+    let queued = replicas
+        .iter_mut()
+        .filter_map(|one| Some((one.priority?, one)));
+    let (_, replica) = queued.max_by(|(one, _), (other, _)| one.total_cmp(other))?;
+    Some(replica)
 }

@@ -129,17 +129,16 @@ impl Reader {
         end: Offset,
         isolation: Isolation,
     ) -> Result<Offset, ApiError> {
-        let aborted = Arc::clone(&partition.shared.transactions().aborted);
-        if !may_end_in_gap(&partition.reader, &aborted, end) {
+        if !may_end_in_gap(&partition.shared, &partition.reader, end) {
             return Ok(end);
         }
-        let hidden = match isolation {
-            Isolation::Committed => aborted,
-            Isolation::Uncommitted => Arc::default(),
-        };
+        let (shared, committed_only) = (
+            Arc::clone(&partition.shared),
+            isolation == Isolation::Committed,
+        );
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        self.search(partition, move |log, held| {
-            readable_end(log, &hidden, held.start..end, most)
+        self.search(partition, move |log, _| {
+            readable_end(&shared, log, committed_only, most)
         })
         .await
     }

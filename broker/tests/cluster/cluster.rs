@@ -5,6 +5,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_broker::config::Config;
 use highwater_broker::{Broker, BrokerBuilder, Error};
 use highwater_proto::{ApiError, v1};
 use tempfile::TempDir;
@@ -68,6 +69,7 @@ impl Cluster {
             .configure(|config| {
                 config.shards.threads = 1;
                 config.compaction.check_ms = 50;
+                config.compaction.replica_wait_ms = 0;
                 config.storage.journal_file_bytes = 1 << 20;
                 config.storage.checkpoint_interval_bytes = 4 << 20;
                 config.storage.reserve_bytes = 0;
@@ -94,8 +96,13 @@ impl Cluster {
 
     /// Starts one broker whose disk has no room for records.
     pub(crate) async fn start_without_room(&mut self, id: u32) {
-        let builder = self.builder(id);
-        let builder = builder.configure(|config| config.storage.min_free_bytes = 1 << 50);
+        self.start_with(id, |config| config.storage.min_free_bytes = 1 << 50)
+            .await;
+    }
+
+    /// Starts one broker with other settings.
+    pub(crate) async fn start_with(&mut self, id: u32, change: fn(&mut Config)) {
+        let builder = self.builder(id).configure(change);
         let broker = within(builder.start()).await.unwrap();
         self.running.insert(id, broker);
     }

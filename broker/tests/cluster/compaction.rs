@@ -20,17 +20,7 @@ async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_
     for records in ["b=2", "b=3", "a= b=4"] {
         write(&cluster, records).await.unwrap();
     }
-    until(async || {
-        let mut is_awaited = false;
-        for client in cluster.clients() {
-            let described = client.describe("t").await.ok();
-            let status =
-                described.and_then(|mut topic| topic.partitions.remove(0).replica?.compaction);
-            is_awaited |= status.is_some_and(|status| status.awaited_broker_ids == [3]);
-        }
-        is_awaited
-    })
-    .await;
+    until_status(&cluster, |status| status.awaited_broker_ids == [3]).await;
     until_all_hold(&cluster, "3:c=2 6:a= 7:b=4").await;
 
     cluster.start(&[3]).await;
@@ -39,6 +29,21 @@ async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_
     cluster.start(&[2, 3]).await;
     write(&cluster, "c=3").await.unwrap();
     until_all_hold(&cluster, "7:b=4 8:c=3").await;
+
+    // With the default wait, a broker that is down holds cleaning back for a while.
+    cluster.stop(&[2]).await;
+    cluster
+        .start_with(2, |config| config.compaction.replica_wait_ms = 300_000)
+        .await;
+    write(&cluster, "c=4").await.unwrap();
+    until_status(&cluster, |status| status.clean_offset == 10).await;
+    until_status(&cluster, |status| status.code == "REPLICATION").await;
+    assert!(
+        fetch(&cluster.client(2), 8, 1000, true)
+            .await
+            .0
+            .contains(&"8:c=3".to_owned())
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,6 +96,26 @@ async fn a_batch_with_a_record_without_a_key_is_refused_whatever_its_size() {
     }
     write(&cluster, "a=1").await.unwrap();
     until_all_hold(&cluster, "0:a=1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cleaner_that_is_turned_off_removes_nothing_and_health_says_so() {
+    let mut cluster = with_table(1).await;
+    cluster.stop(&[1]).await;
+    cluster
+        .start_with(1, |config| config.compaction.enabled = false)
+        .await;
+    write(&cluster, "a=1 a=2").await.unwrap();
+    let is_stuck = |finding: &v1::HealthFinding| finding.reason == "COMPACTION_STUCK";
+    until(async || cluster.client(1).findings().await.iter().any(is_stuck)).await;
+    until(async || {
+        cluster
+            .pages("/metrics")
+            .await
+            .contains("compaction_stuck_replicas 1")
+    })
+    .await;
+    until_all_hold(&cluster, "0:a=1 1:a=2").await;
 }
 
 /// A cluster whose topic `t` is cleaned as soon as possible.
@@ -210,6 +235,20 @@ async fn until_all_hold(cluster: &Cluster, records: &str) {
     for client in cluster.clients() {
         until(async || fetch(&client, 0, 1 << 20, true).await.0.join(" ") == records).await;
     }
+}
+
+async fn until_status(cluster: &Cluster, holds: fn(&v1::CompactionStatus) -> bool) {
+    until(async || {
+        let mut statuses = Vec::new();
+        for client in cluster.clients() {
+            let described = client.describe("t").await.ok();
+            statuses.extend(
+                described.and_then(|mut topic| topic.partitions.remove(0).replica?.compaction),
+            );
+        }
+        statuses.iter().any(holds)
+    })
+    .await;
 }
 
 async fn until(holds: impl AsyncFn() -> bool) {

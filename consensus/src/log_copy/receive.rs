@@ -383,6 +383,25 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_starts_over_when_its_source_is_compacted_and_only_then_takes_fillers() {
+        let data = [&17_u64.to_le_bytes()[..], &7_u32.to_le_bytes()].concat();
+        let filler = [entry::from_peer(FrameKind::Filler, 11, 3, data.into())];
+        entry::check(&filler[0], ENTRY_BYTES).expect_err("Raft takes no filler");
+        let (_store, mut log) = log();
+        let mut receiving = begun(&mut log, BEGINS);
+        receiving.append(&filler).unwrap_err();
+        receiving.append(&batches(11..=12)).unwrap();
+
+        let mut compacted = BEGINS;
+        compacted.cleaned.rewritten_below = RaftIndex(18);
+        assert!(receiving.begin(compacted, 500).unwrap());
+        receiving.staged(log.stage(compacted).unwrap());
+        receiving.append(&filler).unwrap();
+        receiving.append(&batches(18..=20)).unwrap();
+        assert_eq!(receiving.finish().unwrap().staged.begins(), compacted);
+    }
+
+    #[test]
     fn pieces_that_no_correct_source_sends_are_refused_and_nothing_of_them_is_written() {
         let (_store, mut log) = log();
         let mut receiving = begun(&mut log, BEGINS);

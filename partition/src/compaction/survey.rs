@@ -158,16 +158,16 @@ impl Survey {
             oldest_dirty.is_some_and(|one| self.is_older(one.first_by, policy.max_lag_ms));
         let is_worthwhile =
             |end| is_overdue || self.dirty_ratio_below(end) >= policy.min_dirty_ratio;
-        let has_expired = self
-            .cleaned
-            .first_tombstone
-            .is_some_and(|first| first < self.tombstones_expired_below());
-        let covers_clean_part = !cleanable.is_empty() && dirty.start <= dirty.end;
-        if covers_clean_part && (has_expired || !dirty.is_empty() && is_worthwhile(dirty.end)) {
+        if !dirty.is_empty() && is_worthwhile(dirty.end) {
             return Ok(Plan {
                 dirty,
                 groups: self.group(&cleanable),
             });
+        }
+        if dirty.start <= dirty.end
+            && let Some(plan) = self.plan_expiry(cleanable)
+        {
+            return Ok(plan);
         }
         Err(if dirty.start >= self.high_watermark {
             Activity::Clean
@@ -179,6 +179,21 @@ impl Survey {
             live()
                 .find_map(|one| self.obstacle(one))
                 .unwrap_or(Activity::Replication)
+        })
+    }
+
+    /// A pass that only removes expired tombstones. It leaves the dirty part alone, whose
+    /// tombstones would call for the next such pass, whatever the ratio.
+    fn plan_expiry(&self, mut segments: Vec<&DatedSegment>) -> Option<Plan> {
+        let first = self
+            .cleaned
+            .first_tombstone
+            .filter(|first| *first < self.tombstones_expired_below())?;
+        let end = self.clean_offset();
+        segments.retain(|one| one.info.next_offset > first && one.info.base_offset < end);
+        (!segments.is_empty()).then(|| Plan {
+            dirty: end..end,
+            groups: self.group(&segments),
         })
     }
 

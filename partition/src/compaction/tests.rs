@@ -40,6 +40,22 @@ fn a_tombstone_goes_one_retention_after_all_replicas_have_cleaned_it() {
 }
 
 #[test]
+fn expired_tombstones_go_without_cleaning_a_log_that_is_not_dirty_enough() {
+    let mut replica = Replica::new(|config| {
+        config.compaction.delete_retention_ms = 0;
+        config.compaction.min_dirty_ratio = 0.9;
+    });
+    for records in ["a=1 b=", "a=2"] {
+        replica.write(records);
+        replica.roll();
+        replica.clean();
+        replica.note_cleaned(2);
+    }
+    assert_eq!(replica.clean(), Activity::DirtyRatio);
+    assert_eq!(replica.stored(), "0:a=1 2:a=2");
+}
+
+#[test]
 fn open_and_aborted_records_replace_nothing() {
     let mut replica = Replica::new(|config| config.compaction.delete_retention_ms = 0);
     replica.write("a=1 b=1 c=1");

@@ -141,13 +141,10 @@ impl Run {
         for (offset, record) in &read {
             assert_eq!(self.committed.get(offset), Some(record));
         }
-        let (log, index) = (self.replica.log.reader(), &shared.transactions().aborted);
+        let log = self.replica.log.reader();
         let end = Offset(read.last().map_or(0, |(offset, _)| offset + 1));
-        assert_eq!(
-            readable_end(&log, index, Offset(0)..stable, 1 << 20).unwrap(),
-            end
-        );
-        assert!(end == stable || may_end_in_gap(&log, index, stable));
+        assert_eq!(readable_end(shared, &log, true, 1 << 20).unwrap(), end);
+        assert!(end == stable || may_end_in_gap(shared, &log, stable));
         let expired_below = shared.delete_horizon().expired_below().0;
         assert_eq!(
             last_records(
