@@ -124,7 +124,7 @@ impl ConsumeLimits {
     }
 
     /// Nothing comes any more of what a partition holds below `position`.
-    fn reach(&mut self, partition: u32, position: u64) {
+    pub(crate) fn reach(&mut self, partition: u32, position: u64) {
         let range = self.partitions.get_mut(partition as usize);
         if let Some(Some(range)) = range
             && range.is_open

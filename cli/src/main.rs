@@ -31,6 +31,7 @@ mod interrupts;
 mod json_object;
 mod json_record;
 mod json_text;
+mod key_table;
 mod last_records;
 mod lines;
 mod login_options;

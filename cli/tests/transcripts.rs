@@ -39,6 +39,11 @@ fn records_go_in_and_come_out() {
 }
 
 #[test]
+fn a_compacted_topic_is_read_as_a_table() {
+    run("tables");
+}
+
+#[test]
 fn reading_begins_where_it_is_told_to() {
     run("offsets");
 }

@@ -93,6 +93,8 @@ pub(crate) struct PartitionFacts {
     pub(crate) moving: Option<Moving>,
     /// The oldest transaction that holds back its readers.
     pub(crate) open_transaction: Option<highwater_client::TransactionDescription>,
+    /// Of a compacted topic: the leader's dirty bytes, and what its cleaner says.
+    pub(crate) compaction: Option<(u64, String)>,
 }
 
 /// A member of a group. Times are in milliseconds.

@@ -215,6 +215,7 @@ impl Brokers {
                 topic,
                 newest.partition,
             ),
+            compaction: by_leader.and_then(compaction),
         }
     }
 
@@ -439,6 +440,11 @@ fn places(topics: &[TopicPartitions]) -> BTreeSet<Place> {
         partitions.map(move |partition| (name.clone(), partition))
     };
     topics.iter().flat_map(of_topic).collect()
+}
+
+fn compaction(seen: &PartitionDescription) -> Option<(u64, String)> {
+    let status = seen.replica.as_ref()?.compaction.as_ref()?;
+    Some((status.dirty_bytes, status.message.clone()))
 }
 
 #[cfg(test)]

@@ -244,10 +244,11 @@ fn moving(facts: &PartitionFacts) -> Option<Verdict> {
 fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
     let leader = facts.leader.unwrap_or_default();
     let held = facts.end.saturating_sub(facts.start);
-    let records = match (held, facts.newest_ms) {
-        (0, _) => "it holds no records".to_owned(),
-        (_, None) => format!("it holds {held} records"),
-        (_, Some(newest_ms)) => {
+    let records = match (held, facts.newest_ms, &facts.compaction) {
+        (0, ..) => "it holds no records".to_owned(),
+        (.., Some((dirty_bytes, status))) => format!("{dirty_bytes} bytes are dirty and {status}"),
+        (_, None, _) => format!("it holds {held} records"),
+        (_, Some(newest_ms), _) => {
             let age = span(since(newest_ms, now_ms));
             format!("the newest of its {held} records is {age} old")
         }

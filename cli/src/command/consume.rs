@@ -21,6 +21,7 @@ use crate::failure::Failure;
 use crate::format_string::FormatString;
 use crate::group_names;
 use crate::interrupts::Interrupts;
+use crate::key_table::KeyTable;
 use crate::last_records;
 use crate::offset_spec::{self, OffsetSpec};
 use crate::output_pipe::{is_stdout_a_file, reader_gone};
@@ -91,6 +92,10 @@ pub(crate) struct Options {
     #[arg(short, long)]
     exit: bool,
 
+    /// Print only the last value of each key, then what changes; by default as '%k\t%v\n'
+    #[arg(long, conflicts_with = "group")]
+    table: bool,
+
     /// Step over batches of records that cannot be read, and say so, instead of ending there
     #[arg(long)]
     skip_unreadable: bool,
@@ -112,13 +117,14 @@ pub(crate) struct Options {
 
 /// Prints records until there are no more wanted, or to be read, or nobody reads them.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let what = format!("cannot consume topic \"{}\"", options.topic);
+    let topic = &options.topic;
+    let what = format!("cannot consume topic \"{topic}\"");
     let form = options.form(context)?;
     let client = context.connect(&what).await?;
     if let Some(group) = &options.group {
         let job = Job {
             group,
-            topic: &options.topic,
+            topic,
             offset: options.offset,
             count: options.count,
             exits_at_end: options.exit,
@@ -138,7 +144,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let positions = options.positions(&client, &what).await?;
     for position in &positions {
-        note_what_is_not_held(context, &options.topic, position);
+        note_what_is_not_held(context, topic, position);
     }
     let mut limits = ConsumeLimits::new(&positions, options.count, options.exit);
     let follows = options.partitions.is_empty() && !options.exit;
@@ -149,6 +155,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         return Ok(());
     }
     let building = options.consumer(&client, &positions, &limits, follows);
+    let table = options.table(&building, &positions, &what).await?;
     let consumer = building
         .build()
         .await
@@ -164,13 +171,14 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             false => counted(progress.position(), "record"),
         },
     };
+    let printing = print(consumer, topic, table, &mut limits, &mut printer, &progress);
     let printed = tokio::select! {
-        printed = print(consumer, &options.topic, &mut limits, &mut printer, &progress) => printed,
+        printed = printing => printed,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(())
         }
-        never = broker_watch::keep(context, &client, &options.topic, &progress, activity) => {
+        never = broker_watch::keep(context, &client, topic, &progress, activity) => {
             match never {}
         }
     };
@@ -205,6 +213,9 @@ fn progress(limits: &ConsumeLimits) -> Progress {
 impl Options {
     fn form(&self, context: &CommandContext) -> Result<Form, Failure> {
         let form = match (&self.template, context.format) {
+            (None, Format::Text) if self.table => {
+                Form::Text(r"%k\t%v\n".parse().expect("the template is valid"))
+            }
             (None, format) => format.into(),
             (Some(template), Format::Text) => self.form_of_template(template, context),
             (Some(_), _) => {
@@ -246,6 +257,22 @@ impl Options {
             last_records::extend_over_gaps(&consumer, topic, &mut found, count).await;
         }
         Ok(found)
+    }
+
+    /// With `--table`, finds the last record of each key.
+    async fn table(
+        &self,
+        consumer: &ConsumerBuilder,
+        positions: &[Position],
+        what: &str,
+    ) -> Result<Option<KeyTable>, Failure> {
+        if !self.table {
+            return Ok(None);
+        }
+        let scanned = KeyTable::scan(consumer.clone(), &self.topic, positions).await;
+        scanned
+            .map(Some)
+            .map_err(|error| explain_reading(what.to_owned(), &error))
     }
 
     fn consumer_in_rack(&self, client: &Client) -> ConsumerBuilder {
@@ -331,6 +358,7 @@ enum Error {
 async fn print(
     mut consumer: Consumer,
     topic: &str,
+    table: Option<KeyTable>,
     limits: &mut ConsumeLimits,
     printer: &mut Printer<impl io::Write>,
     progress: &Progress,
@@ -355,6 +383,11 @@ async fn print(
             limits.reach_all(|partition| position(partition).map(|offset| offset.0));
             continue;
         };
+        if table.as_ref().is_some_and(|table| !table.shows(&received)) {
+            limits.reach(received.partition, received.offset + 1);
+            tokio::task::coop::consume_budget().await;
+            continue;
+        }
         if !limits.take(received.partition, received.offset) {
             continue;
         }

@@ -70,6 +70,7 @@ fn brokers(view: &View, rows: usize) -> Table {
 }
 
 fn topics(view: &View, rows: usize) -> Table {
+    let has_compacted = view.topics.iter().any(|topic| topic.dirty_bytes.is_some());
     let mut table = Table::new([
         "TOPIC",
         "PARTITIONS",
@@ -77,6 +78,7 @@ fn topics(view: &View, rows: usize) -> Table {
         "RECORDS/S",
         "BYTES/S",
         "RECORDS",
+        if has_compacted { "DIRTY" } else { "" },
     ]);
     let mut topics: Vec<_> = view.topics.iter().collect();
     topics.sort_by_key(|topic| Reverse(topic.records_per_second));
@@ -88,6 +90,7 @@ fn topics(view: &View, rows: usize) -> Table {
             &topic.records_per_second,
             &human_bytes(topic.bytes_per_second),
             &topic.records,
+            &topic.dirty_bytes.map(human_bytes).unwrap_or_default(),
         ]);
     }
     table
@@ -149,6 +152,7 @@ mod tests {
             records_per_second,
             bytes_per_second: records_per_second * 100,
             records: 1_000,
+            dirty_bytes: None,
         };
         let broker = |broker, alive| BrokerView {
             broker,

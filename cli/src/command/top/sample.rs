@@ -44,6 +44,8 @@ pub(super) struct Log {
     pub(super) start: u64,
     pub(super) high_watermark: u64,
     pub(super) bytes: u64,
+    /// None unless it is compacted.
+    pub(super) dirty_bytes: Option<u64>,
 }
 
 /// A consumer group.

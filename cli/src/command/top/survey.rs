@@ -151,6 +151,9 @@ impl From<PartitionDescription> for Partition {
                 start: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
                 bytes: partition.log_bytes,
+                dirty_bytes: partition
+                    .replica
+                    .and_then(|replica| Some(replica.compaction?.dirty_bytes)),
             }),
         }
     }

@@ -42,6 +42,9 @@ pub(super) struct TopicView {
     pub(super) bytes_per_second: u64,
     /// Records that its partitions hold together.
     pub(super) records: u64,
+    /// Bytes that are not compacted yet; only for a compacted topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) dirty_bytes: Option<u64>,
 }
 
 /// A group, as JSON.
@@ -115,6 +118,11 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
             records_per_second: per_second(records, elapsed),
             bytes_per_second: per_second(bytes, elapsed),
             records: held,
+            dirty_bytes: topic
+                .partitions
+                .iter()
+                .filter_map(|each| each.log?.dirty_bytes)
+                .reduce(u64::saturating_add),
         }
     };
     after.topics.iter().map(view).collect()
@@ -179,6 +187,7 @@ mod tests {
             leader,
             replicas: vec![1, 2],
             log: leader.map(|_| Log {
+                dirty_bytes: None,
                 start,
                 high_watermark: end,
                 bytes,
@@ -239,6 +248,7 @@ mod tests {
         ];
         let seen = topics(vec![topic("t", 1, before)], vec![topic("t", 1, after)]);
         let expected = TopicView {
+            dirty_bytes: None,
             topic: "t".into(),
             partitions: 2,
             leaderless: 0,

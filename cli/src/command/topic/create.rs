@@ -12,6 +12,8 @@ use crate::explain::explain;
 use crate::failure::Failure;
 use crate::{bulk, config_value, pair};
 
+const CLEANUP_POLICY: &str = "cleanup.policy";
+
 /// Options of `highwater topic create`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -26,6 +28,10 @@ pub(crate) struct Options {
     /// Replicas of each partition [default: the broker's]
     #[arg(short, long, value_name = "COUNT", value_parser = parse_at_least_one)]
     replicas: Option<u32>,
+
+    /// Keep the last record of each key for ever, and remove older ones
+    #[arg(long)]
+    compact: bool,
 
     /// Configs, such as retention.ms=7d; may be repeated
     #[arg(
@@ -109,6 +115,19 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 impl Options {
+    /// `compact`, together with what `-c` says.
+    fn compacting_policy(&self) -> String {
+        match self
+            .configs
+            .iter()
+            .rfind(|(name, _)| name == CLEANUP_POLICY)
+        {
+            Some((_, policy)) if policy.contains("compact") => policy.clone(),
+            Some((_, policy)) => format!("compact,{policy}"),
+            None => "compact".to_owned(),
+        }
+    }
+
     fn topic(&self, name: &str) -> NewTopic {
         let mut topic = NewTopic::new(name);
         if let Some(partitions) = self.partitions {
@@ -119,6 +138,9 @@ impl Options {
         }
         for (name, value) in &self.configs {
             topic = topic.config(name, value);
+        }
+        if self.compact {
+            topic = topic.config(CLEANUP_POLICY, self.compacting_policy());
         }
         if self.dry_run {
             topic = topic.validate_only();

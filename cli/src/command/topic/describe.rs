@@ -10,6 +10,7 @@ use highwater_client::protocol::{
 use highwater_terminal::{Summary, Table, human_bytes, section};
 use serde::Serialize;
 
+use super::compaction::{self, Compaction};
 use super::selection::Selection;
 use super::{held_records, id_text, report_failures};
 use crate::bulk;
@@ -58,6 +59,8 @@ struct Partition {
     high_watermark: u64,
     log_bytes: u64,
     error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compaction: Option<Compaction>,
 }
 
 /// Describes the topics, each for itself.
@@ -129,6 +132,7 @@ impl From<PartitionDescription> for Partition {
     fn from(partition: PartitionDescription) -> Self {
         Self {
             partition: partition.partition,
+            compaction: Compaction::of(&partition),
             leader: partition.leader_broker_id,
             leader_epoch: partition.leader_epoch,
             replicas: partition.replica_broker_ids,
@@ -159,13 +163,18 @@ impl Described {
                 "SIZE",
                 human_bytes(self.partitions.iter().map(|each| each.log_bytes).sum()),
             );
+        let compacted = self
+            .partitions
+            .iter()
+            .filter_map(|one| Some((one.partition, one.compaction.as_ref()?)));
+        let compaction = compaction::text(compacted);
         let moves = if self.moves.is_empty() {
             String::new()
         } else {
             format!("\n{}{}", section("MOVES"), moving_table(&self.moves))
         };
         format!(
-            "{}{summary}\n{}{}\n{}{}{moves}",
+            "{}{summary}\n{}{}\n{}{}{compaction}{moves}",
             section("SUMMARY"),
             section("CONFIGS"),
             self.configs_table(),

@@ -2,6 +2,7 @@
 
 mod add_partitions;
 mod alter;
+mod compaction;
 mod create;
 mod delete;
 mod describe;
