@@ -23,11 +23,12 @@ fn main() -> ExitCode {
         match sim::run(seed, wanted.options) {
             Ok(summary) => println!(
                 "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too \
-                 old, {} leaders, {} s",
+                 old, {} records compacted, {} leaders, {} s",
                 summary.trace_hash,
                 summary.events,
                 summary.acked_batches,
                 summary.aged_batches,
+                summary.compacted_records,
                 summary.leaders,
                 summary.time
             ),

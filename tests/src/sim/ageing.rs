@@ -275,7 +275,7 @@ impl Process {
         }
     }
 
-    fn ask(&mut self, group: GroupId, command: PartitionCommand) {
+    pub(super) fn ask(&mut self, group: GroupId, command: PartitionCommand) {
         self.command(group, Command::Partition(command), COMMAND_BYTES, NOBODY);
     }
 }

@@ -77,7 +77,10 @@ impl Process {
     }
 
     fn begin(&mut self) -> Result<Stepped, Error> {
-        if self.store.checkpoint_pressure() == Pressure::None {
+        // A broker's cleaner asks for checkpoints until its work is durable.
+        let mut logs = self.hosted().values().map(|hosted| &hosted.reader);
+        let is_asked_for = logs.any(|log| log.durable_clean_offset() < log.cleaned().clean_offset);
+        if self.store.checkpoint_pressure() == Pressure::None && !is_asked_for {
             return Ok(Stepped::Nothing);
         }
         self.checkpoint = Checkpointing::Begun(self.store.begin_checkpoint()?);

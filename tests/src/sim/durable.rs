@@ -31,7 +31,9 @@ pub(super) fn holds(
     let read = found.log.reader().read(offset, offset.plus(1), 1);
     read.is_ok_and(|read| {
         read.frames.first().is_some_and(|frame| {
-            frame.base_offset == offset && frame.payload[SENT_FROM..] == batch[SENT_FROM..]
+            // A retry may be acknowledged after its batch was compacted.
+            frame.index < found.log.cleaned().rewritten_below
+                || frame.base_offset == offset && frame.payload[SENT_FROM..] == batch[SENT_FROM..]
         })
     })
 }

@@ -157,6 +157,15 @@ impl World {
             let Some(hosted) = hosted.cloned() else {
                 continue;
             };
+            if hosted.reader.cleaned().is_rewritten() {
+                if self.check_compacted(placed.group, &hosted)? {
+                    continue;
+                }
+                return broken(
+                    Check::NoAckedLoss,
+                    format!("replica {} cannot be read", placed.replica.0),
+                );
+            }
             let marks = (hosted.shared.log_start(), hosted.shared.high_watermark());
             let found = self.drain_one(placed.group, &hosted.reader, marks)?;
             self.ledger

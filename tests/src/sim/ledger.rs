@@ -320,6 +320,20 @@ impl Ledger {
         Ok(())
     }
 
+    /// The batches that are known to stand below `end`, as they were sent, with their offsets.
+    pub(super) fn placed_below(
+        &self,
+        group: GroupId,
+        end: Offset,
+    ) -> impl Iterator<Item = (u64, Bytes)> {
+        let placed = self
+            .groups
+            .get(&group)
+            .into_iter()
+            .flat_map(move |places| places.placed.range(..end.0));
+        placed.map(|(base, placed)| (*base, self.batch(placed.batch)))
+    }
+
     /// The bytes of a batch as it was sent.
     pub(super) fn batch(&self, number: BatchNumber) -> Bytes {
         self.sent[&number].batch.clone()

@@ -209,7 +209,7 @@ impl World {
             && !self.network.is_cut(giver.node, id)
     }
 
-    fn operate(
+    pub(super) fn operate(
         &mut self,
         id: NodeId,
         operation: ShardOperation<highwater_broker::replica::GroupMachine>,

@@ -14,7 +14,7 @@
 //!
 //! Some runs have a coordinator of consumer groups beside the partitions, to which a `committer`
 //! commits offsets. In some, records grow old and clocks are days off (`ageing`). Some have
-//! `transactions`.
+//! `transactions`, and some `compaction`, though not in the same partitions.
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `replica_repair`
 //! and `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
@@ -31,6 +31,7 @@ mod bug;
 mod chance;
 mod checkpointing;
 mod committer;
+mod compaction;
 mod damage;
 mod disk;
 mod durable;
@@ -74,6 +75,8 @@ pub struct Summary {
     pub aged_batches: u64,
     /// Transactions whose commit was acknowledged.
     pub transactions: u64,
+    /// Records that compaction removed, counted on each replica.
+    pub compacted_records: u64,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -104,6 +107,7 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             acked_batches: world.ledger.acked(),
             aged_batches: world.ageing.gone,
             transactions: world.transactions.acknowledged(),
+            compacted_records: world.compaction.removed,
             leaders: world.witness.leaders() as u64,
             time,
         }),

@@ -114,6 +114,8 @@ pub(super) struct Plan {
     /// How long perils last, in microseconds.
     pub(super) trouble: u64,
     pub(super) trims: bool,
+    /// Whether records have keys and the partitions are compacted.
+    pub(super) compacts: bool,
     /// For how long the topics keep records, by the clocks; in some runs, in which those go faster.
     pub(super) retention_ms: Option<u64>,
     pub(super) raft: raft::Config,
@@ -142,6 +144,7 @@ impl Plan {
             peril_gap: chance.within(300..=4_000) * MS,
             trouble: chance.within(8..=25) * SECOND,
             trims: chance.percent(40),
+            compacts: false,
             retention_ms: None,
             raft: Self::draw_raft(chance),
             storage: Self::draw_storage(chance),
@@ -181,6 +184,7 @@ impl Plan {
             let draw = |group: GroupId| Self::draw_group(&mut coordinator, self.nodes, group.0);
             self.transactional = TRANSACTIONAL_GROUPS.map(draw).into();
         }
+        self.compacts = chance.split().place(5) == 2;
     }
 
     /// Every group: the partitions, and the coordinator where there is one.
@@ -264,8 +268,8 @@ impl fmt::Display for Plan {
         }
         write!(
             f,
-            "{:?}, trims {}, retention.ms {:?}, {:?}",
-            self.network, self.trims, self.retention_ms, self.storage
+            "{:?}, trims {}, compacts {}, retention.ms {:?}, {:?}",
+            self.network, self.trims, self.compacts, self.retention_ms, self.storage
         )
     }
 }

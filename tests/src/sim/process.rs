@@ -13,7 +13,7 @@ use highwater_broker::raft::{
     Reply, ReplySink, Request, Shard, ShardOperation, Started, TurnReport,
 };
 use highwater_broker::replica::{Command, GroupMachine};
-use highwater_broker::topic::{TimestampType, TopicConfig};
+use highwater_broker::topic::{Compaction, TimestampType, TopicConfig};
 use highwater_proto::internal::v1::PartitionSnapshot;
 use highwater_storage::{AppliedState, LogReader, LogSpec, Pressure, RecoveredLog, Store};
 use prost::Message;
@@ -342,6 +342,11 @@ fn topic_config(segment_bytes: u64, retention_ms: Option<u64>) -> TopicConfig {
     TopicConfig {
         retention_ms,
         retention_bytes: None,
+        compaction: Compaction {
+            min_dirty_ratio: 0.2,
+            delete_retention_ms: 0,
+            ..Compaction::default()
+        },
         segment_bytes,
         segment_ms: u64::MAX,
         max_message_bytes: 1 << 20,

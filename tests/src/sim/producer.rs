@@ -10,7 +10,7 @@ use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
 
 use super::chance::Chance;
 use super::ledger::BatchNumber;
-use super::plan::NodeId;
+use super::plan::{NodeId, Plan};
 use super::schedule::Time;
 
 /// Batches from a producer's oldest that is not done to its newest, at most.
@@ -81,15 +81,18 @@ impl Producer {
         &mut self,
         number: BatchNumber,
         chance: &mut Chance,
-        max_value_bytes: u64,
+        plan: &Plan,
     ) -> (Bytes, BatchHeader) {
         let mut builder = BatchBuilder::new();
         for _ in 0..chance.within(1..=4) {
-            let bytes = usize::try_from(chance.within(1..=max_value_bytes)).unwrap_or(1);
+            let bytes = usize::try_from(chance.within(1..=plan.max_value_bytes)).unwrap_or(1);
             let filler = u8::try_from(chance.next() % 256).unwrap_or(0);
+            let (key, value) = ([filler % 50], vec![filler; bytes]);
+            let is_tombstone = plan.compacts && filler >= 200;
             let record = NewRecord {
                 timestamp_ms: number.0.cast_signed(),
-                value: Some(&vec![filler; bytes]),
+                key: plan.compacts.then_some(&key),
+                value: (!is_tombstone).then_some(&value),
                 ..NewRecord::default()
             };
             builder.append(&record).expect("small records fit");

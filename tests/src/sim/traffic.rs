@@ -83,8 +83,7 @@ impl World {
         }
         self.next_batch += 1;
         let batch_number = BatchNumber(self.next_batch);
-        let most = self.plan.max_value_bytes;
-        let (batch, header) = producer.make(batch_number, &mut self.clients, most);
+        let (batch, header) = producer.make(batch_number, &mut self.clients, &self.plan);
         let (group, records) = (producer.group, header.record_count);
         let floor = self
             .ledger
@@ -373,7 +372,12 @@ impl World {
                     let detail = format!("group {} has nothing at {from}, below {upto}", group.0);
                     return broken(Check::NoAckedLoss, detail);
                 }
-                for frame in &read.frames {
+                let intact_from = reader.cleaned().rewritten_below;
+                for frame in read
+                    .frames
+                    .iter()
+                    .filter(|frame| frame.index >= intact_from)
+                {
                     self.ledger.found(group, frame, Seen::Read)?;
                 }
                 self.note(format_args!(

@@ -37,6 +37,8 @@ pub enum Check {
     Atomicity,
     /// The last stable offset reaches the high watermark.
     NoHangingTransaction,
+    /// Compaction keeps the last record of each key, unchanged, and brings no deleted key back.
+    LastValueKept,
     /// A replica whose disk did not fail goes on.
     HealthyReplicasGoOn,
     /// A producer meets only errors that it can expect.
@@ -67,6 +69,7 @@ impl fmt::Display for Check {
             Self::FailedMeansFailed => "I18 failed means failed",
             Self::Atomicity => "I29 transactions are atomic",
             Self::NoHangingTransaction => "I31 no hanging transaction",
+            Self::LastValueKept => "I20 compaction keeps the last value",
             Self::HealthyReplicasGoOn => "I35 a healthy replica goes on",
             Self::ExpectedErrors => "a producer meets only errors that it can expect",
             Self::KeptForItsTime => "records stay for their time, whatever a clock says",

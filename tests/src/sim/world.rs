@@ -11,6 +11,7 @@ use super::attempt::Attempt;
 use super::bug::Bug;
 use super::chance::Chance;
 use super::committer::Committer;
+use super::compaction::{Cleaning, Compaction};
 use super::ledger::Ledger;
 use super::log_copy::Pulling;
 use super::membership::Move;
@@ -43,6 +44,8 @@ pub(super) enum Event {
     DiskRead(NodeId, u64, Box<DiskRead>),
     Pull(NodeId, u64, Box<Pulling>),
     Upkeep(NodeId, u64),
+    Clean(NodeId, u64, Box<Cleaning>),
+    LookForDirt,
     Restart(NodeId),
     EndShortage(NodeId),
     /// A pause is over.
@@ -97,6 +100,7 @@ pub(super) struct World {
     pub(super) jitter: Chance,
     pub(super) rot: Chance,
     pub(super) ageing: Ageing,
+    pub(super) compaction: Compaction,
     /// When the trouble was over, once it is.
     pub(super) calm_since: Option<Time>,
     pub(super) is_done: bool,
@@ -128,6 +132,7 @@ impl World {
             rot: chance.split(),
             // Runs without retention stay what they were before there was any.
             ageing: Ageing::new(chance.clone().split().split()),
+            compaction: Compaction::new(Chance::new(!seed)),
             schedule: Schedule::new(),
             trace: Trace::new(prints),
             calm_since: None,
@@ -145,6 +150,7 @@ impl World {
         world.add_committer(chance.split());
         world.begin_ageing();
         world.begin_transactions();
+        world.look_for_dirt();
         world
     }
 
@@ -183,6 +189,7 @@ impl World {
             | Event::Heartbeat(node, life, _)
             | Event::Checkpoint(node, life)
             | Event::Upkeep(node, life)
+            | Event::Clean(node, life, _)
             | Event::DiskRead(node, life, _)
             | Event::Pull(node, life, _) => self.happen_to(node, life, event),
             Event::Deliver(node, _) | Event::Request(node, _) if self.is_paused(node) => {
@@ -227,6 +234,10 @@ impl World {
                 Ok(())
             }
             Event::Read => self.read(),
+            Event::LookForDirt => {
+                self.look_for_dirt();
+                Ok(())
+            }
             Event::Trim => {
                 self.trim();
                 Ok(())
@@ -313,6 +324,7 @@ impl World {
                 self.finish_disk_read(id, *read);
                 Ok(())
             }
+            Event::Clean(_, _, cleaning) => self.step_cleaning(id, *cleaning),
             Event::Pull(_, _, pulling) => self.step_pull(id, *pulling),
             Event::Upkeep(..) => {
                 self.keep_up(id);

@@ -8,6 +8,7 @@ mod breaks;
 mod client;
 mod data;
 mod feature_level_2;
+mod format_2;
 mod lists;
 mod protos;
 mod releases;
