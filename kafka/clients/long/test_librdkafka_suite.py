@@ -17,7 +17,7 @@ RUNNER = INSTALLED / "librdkafka/build/tests/test-runner"
 
 SKIPPED = {
     "needs transactions": "0098 0103 0129",
-    "needs compaction": "0077",
+    "tests compaction, and was not tried yet": "0077",
     "needs ACLs": "0109 0115 0119",
     "needs SASL": "0126 0135 0142",
     "tests the client against its own mock broker": "0139 0150",
