@@ -1,7 +1,8 @@
 # Three brokers with TLS on every port, and logins. The first start makes certificates and passwords.
+# Needs Docker 26 or later.
 #
 #   docker compose -f docker-compose.secure.yml up --build --wait
-#   docker compose -f docker-compose.secure.yml cp broker-1:/etc/highwater/admin .
+#   docker compose -f docker-compose.secure.yml cp init:/var/lib/highwater/admin .
 #   highwater profile create secure --brokers localhost:9410 --tls-ca admin/ca.pem --user admin --password-file admin/password
 #
 # On the host: gRPC at localhost:9410 to 9412, Kafka's protocol at 9492 to 9494, metrics at 9420 to 9422.
@@ -15,6 +16,7 @@ x-image: &image
 
 x-broker: &broker
   <<: *image
+  working_dir: /etc/highwater
   command: ["--config", "broker.toml"]
   depends_on:
     init:
@@ -27,6 +29,13 @@ x-broker: &broker
     timeout: 3s
     retries: 12
     start_period: 60s
+
+# A broker sees its own directory only, without the keys of the authority and of the others.
+x-own-files: &own-files
+  type: volume
+  source: configuration
+  target: /etc/highwater
+  read_only: true
 
 services:
   init:
@@ -41,7 +50,6 @@ services:
 
   broker-1:
     <<: *broker
-    working_dir: /etc/highwater/broker-1
     environment:
       HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9410@localhost:9410
       HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9492@localhost:9492
@@ -50,12 +58,11 @@ services:
       - 127.0.0.1:9492:9492
       - 127.0.0.1:9420:7412
     volumes:
-      - configuration:/etc/highwater:ro
+      - { <<: *own-files, volume: { subpath: broker-1, nocopy: true } }
       - broker-1:/var/lib/highwater
 
   broker-2:
     <<: *broker
-    working_dir: /etc/highwater/broker-2
     environment:
       HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9411@localhost:9411
       HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9493@localhost:9493
@@ -64,12 +71,11 @@ services:
       - 127.0.0.1:9493:9493
       - 127.0.0.1:9421:7412
     volumes:
-      - configuration:/etc/highwater:ro
+      - { <<: *own-files, volume: { subpath: broker-2, nocopy: true } }
       - broker-2:/var/lib/highwater
 
   broker-3:
     <<: *broker
-    working_dir: /etc/highwater/broker-3
     environment:
       HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9412@localhost:9412
       HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9494@localhost:9494
@@ -78,7 +84,7 @@ services:
       - 127.0.0.1:9494:9494
       - 127.0.0.1:9422:7412
     volumes:
-      - configuration:/etc/highwater:ro
+      - { <<: *own-files, volume: { subpath: broker-3, nocopy: true } }
       - broker-3:/var/lib/highwater
 
 volumes:

@@ -118,6 +118,10 @@ async fn a_profile_logs_in_to_its_own_cluster_only() {
     );
     says("profile set token_file=token", "only one of");
     says("whoami --mechanism scram-sha-512", "User:admin");
+    let output = run("user passwd admin --new-password-file admin/metrics-token");
+    assert!(!output.contains("error"), "{output}");
+    says("whoami", "the password is wrong");
+    says("whoami --password-file admin/metrics-token", "User:admin");
     says("whoami --user other", "the password is missing");
     says("whoami --token-command false", "the token command failed");
     says(

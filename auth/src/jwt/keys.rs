@@ -47,6 +47,10 @@ impl KeySet {
         Ok(Self(keys))
     }
 
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.0.iter().any(|key| key.id.as_deref() == Some(id))
+    }
+
     pub(super) fn verify(
         &self,
         id: Option<&str>,

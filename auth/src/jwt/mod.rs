@@ -46,7 +46,10 @@ pub enum Error {
     /// It cannot be parsed, or has a critical extension.
     #[error("the token is not a signed JWT that this broker can read")]
     Malformed,
-    /// Fetching the keys again may help.
+    /// No key has the token's key id. Fetching the keys again may help.
+    #[error("the token's key is not in auth.token.keys")]
+    UnknownKey,
+    /// No key verifies the signature.
     #[error("the token is not signed by a key in auth.token.keys")]
     Signature,
     /// A claim is missing or has another value.
@@ -111,6 +114,9 @@ fn signed_claims(token: &str, keys: &KeySet) -> Result<Value, Error> {
     let (Some(algorithm), None) = (header["alg"].as_str(), header.get("crit")) else {
         return Err(Error::Malformed);
     };
+    if header["kid"].as_str().is_some_and(|id| !keys.has(id)) {
+        return Err(Error::UnknownKey);
+    }
     if !keys.verify(
         header["kid"].as_str(),
         algorithm,

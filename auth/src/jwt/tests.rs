@@ -42,7 +42,7 @@ fn tokens_that_openssl_signed_are_accepted_with_each_algorithm() {
     ] {
         let token = parsed["tokens"][algorithm].as_str().unwrap().into();
         assert_eq!(verify_with(vectors, &token).expect(algorithm).user, "ada");
-        assert_eq!(verify(&token), Err(Error::Signature));
+        assert_eq!(verify(&token), Err(Error::UnknownKey));
     }
 }
 

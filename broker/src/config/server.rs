@@ -114,8 +114,8 @@ settings! {
         pub address: String = "127.0.0.1:7412".to_owned();
         /// Takes connections with TLS only (`server.tls`).
         pub tls: bool = false;
-        /// File with the bearer token that the metrics and the findings of `/readyz` require; empty:
-        /// they are open.
+        /// File with the bearer token that the metrics and the findings of `/readyz` require;
+        /// empty: they are open.
         pub token_file: PathBuf = PathBuf::new();
         /// Allows this listener, and no other, beyond loopback without TLS and a token.
         pub insecure: bool = false;

@@ -199,6 +199,8 @@ impl Connection {
             memory.merge(frames::charge(budget, limits, decoded_bytes).await?);
             (dispatch::answer(operations, request), Some(memory))
         };
+        // Users who change their own password end their session, and must still get the answer.
+        let session = session.filter(|_| head.api != ApiKey::AlterUserScramCredentials);
         Ok(Box::pin(async move {
             let response = during(session.as_deref(), answering).await;
             drop((turn, memory));

@@ -1,7 +1,7 @@
 //! The login of a connection: SaslHandshake and SaslAuthenticate, at its start and again before the
 //! session expires (KIP-368).
 //!
-//! One port serves clients with certificates and with SASL. A SASL login replaces the certificate's.
+//! One port serves clients with certificates and with SASL. With both, SASL counts.
 
 use std::sync::Arc;
 

@@ -86,7 +86,6 @@ impl Authenticator {
         let checking = async {
             let mut images = self.sources.cluster.watch();
             while self.is_on() {
-                // At once after a change: a deleted user may be created again a moment later.
                 drop(tokio::time::timeout(CHECK_INTERVAL, images.changed()).await);
                 // Locked first, so that no session is newer than the image.
                 let mut sessions = lock(&self.sessions);
@@ -179,7 +178,8 @@ impl Authenticator {
             .and_then(|identity| self.open(origin, method, identity))
             .map_err(|failure| self.refuse(origin, method, failure));
         let now_ms = self.sources.clock.read().steady_ms;
-        let attempt = |address| lock(&self.penalties).attempt(address, outcome.is_err(), now_ms);
+        let is_wrong = outcome.as_ref().is_err_and(|error| !error.is_retriable());
+        let attempt = |address| lock(&self.penalties).attempt(address, is_wrong, now_ms);
         if let Some(delay) = origin.address.and_then(attempt) {
             tokio::time::sleep(delay).await;
         }

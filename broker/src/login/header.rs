@@ -89,7 +89,6 @@ impl Authenticator {
         if let Some(last) = &*last
             && last.fingerprint == fingerprint
             && self.is_valid(&last.session)
-            && self.has_current_password(&last.session)
         {
             return Ok(Some(Arc::clone(&last.session)));
         }
@@ -105,13 +104,6 @@ impl Authenticator {
             session,
         });
         Ok(session)
-    }
-
-    fn has_current_password(&self, session: &Session) -> bool {
-        session.verifier.as_ref().is_none_or(|verifier| {
-            let account = self.account(session.login.principal.name(), &[verifier.hash]);
-            account.verifiers.contains(verifier)
-        })
     }
 
     async fn check_header(&self, header: &str) -> (Method, Result<Identity, Failure>) {

@@ -95,16 +95,28 @@ impl PlainPasswords {
         let user_key = Hash::Sha256.sign(self.cache_key.expose().as_bytes(), &account.name);
         let key = Hash::Sha256.sign(&user_key, password.expose());
         let fitting = |hashed: &Verifier| account.verifiers.iter().find(|one| one.matches(hashed));
-        if let Some(verifier) = lock(&self.cache).get(&key).and_then(fitting) {
+        let cached = || lock(&self.cache).get(&key).and_then(fitting);
+        if let Some(verifier) = cached() {
             return account.outcome(Some(verifier));
         }
-        let hashed = self
-            .hash(password, account.verifiers[0].clone())
+        let _queued = self.queue.try_acquire().map_err(busy)?;
+        let thread = Arc::clone(&self.threads)
+            .acquire_owned()
             .await
-            .ok_or_else(|| {
-                let message = "too many passwords are being checked: try again, or use SCRAM";
-                Failure::temporary("busy", Reason::Throttled, message)
-            })?;
+            .map_err(busy)?;
+        // After a restart, many clients queue up with the same password.
+        if let Some(verifier) = cached() {
+            return account.outcome(Some(verifier));
+        }
+        let like = account.verifiers[0].clone();
+        // The permit goes along, because the work goes on when the client leaves.
+        let hashing = tokio::task::spawn_blocking(move || {
+            (
+                Verifier::from_password(like.hash, &password, &like.salt, like.iterations),
+                thread,
+            )
+        });
+        let (hashed, _thread) = hashing.await.map_err(busy)?;
         let identity = account.outcome(fitting(&hashed))?;
         let mut cache = lock(&self.cache);
         if cache.len() >= MAX_CACHED {
@@ -113,16 +125,9 @@ impl PlainPasswords {
         cache.insert(key, hashed);
         Ok(identity)
     }
+}
 
-    /// `None` if the queue is full.
-    async fn hash(&self, password: Secret, like: Verifier) -> Option<Verifier> {
-        let _queued = self.queue.try_acquire().ok()?;
-        let thread = Arc::clone(&self.threads).acquire_owned().await.ok()?;
-        let hashing = tokio::task::spawn_blocking(move || {
-            // Held here, because the work goes on when the client leaves.
-            let _thread = thread;
-            Verifier::from_password(like.hash, &password, &like.salt, like.iterations)
-        });
-        hashing.await.ok()
-    }
+fn busy(_: impl std::error::Error) -> Failure {
+    let message = "too many passwords are being checked: try again, or use SCRAM";
+    Failure::temporary("busy", Reason::Throttled, message)
 }

@@ -1,4 +1,5 @@
-//! Sessions: a login lasts until it expires, or until its user is blocked or deleted.
+//! Sessions: a login lasts until it expires, its password is no longer valid, or its user
+//! is blocked or deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -42,7 +43,7 @@ impl Identity {
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) login: Arc<Login>,
-    pub(super) verifier: Option<Verifier>,
+    verifier: Option<Verifier>,
     expiry_ms: AtomicI64,
     ended: CancellationToken,
     close_connection: CancellationToken,
@@ -81,10 +82,10 @@ impl Session {
         }
     }
 
-    /// Takes over the expiry of `newer` if both have the same rights, and ends otherwise. Returns
-    /// whether this session goes on.
+    /// Takes over the expiry of `newer` if both have the same rights and password, and ends
+    /// otherwise. Returns whether this session goes on.
     pub(super) fn extend_by(&self, newer: &Self) -> bool {
-        if self.login == newer.login {
+        if self.login == newer.login && self.verifier == newer.verifier {
             self.expiry_ms
                 .store(newer.expiry_ms.load(Ordering::Relaxed), Ordering::Relaxed);
         } else {
@@ -99,12 +100,17 @@ impl Session {
             return true;
         }
         let is_expired = now_ms >= self.expiry_ms.load(Ordering::Relaxed);
-        let lost_user = match policy.user(self.login.principal.name()) {
+        let user = policy.user(self.login.principal.name());
+        let lost_password = user.zip(self.verifier.as_ref()).is_some_and(|(user, own)| {
+            let mut valid = user.valid_verifiers(own.hash.into(), now_ms);
+            !valid.any(|stored| stored.stored_key == own.stored_key)
+        });
+        let lost_user = match user {
             Some(user) => user.is_blocked,
             // Certificates and tokens need no stored user.
             None => self.verifier.is_some(),
         };
-        if lost_user || is_expired {
+        if lost_user || lost_password || is_expired {
             self.ended.cancel();
         }
         // A certificate can be shown again only on a new connection.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use highwater_access::Principal;
 use highwater_auth::Secret;
+use highwater_auth::jwt::Error::{Expired, Signature, UnknownKey};
 use highwater_auth::jwt::{self, Claims, KeySet};
 use highwater_consensus::Clock;
 use highwater_proto::Reason;
@@ -69,12 +70,11 @@ impl Tokens {
         let may_fetch = fetches
             .borrow_and_update()
             .has_waited(PAUSE_MS, self.now_ms());
-        let mut outcome = self.verify(token);
-        if may_fetch && matches!(outcome, None | Some(Err(jwt::Error::Signature))) {
+        let (mut outcome, mut has_fresh_keys) = (self.verify(token), false);
+        if may_fetch && matches!(outcome, None | Some(Err(UnknownKey | Signature))) {
             self.wanted.notify_one();
-            if fetches.changed().await.is_ok() {
-                outcome = self.verify(token);
-            }
+            has_fresh_keys = fetches.changed().await.is_ok() && fetches.borrow().problem.is_none();
+            outcome = self.verify(token);
         }
         let outcome = outcome.ok_or_else(|| {
             let message = "the broker cannot read the keys of the token's issuer, and its log says \
@@ -82,7 +82,12 @@ impl Tokens {
             Failure::temporary("no_keys", Reason::BrokerNotAvailable, message)
         })?;
         let mut claims = outcome.map_err(|error| match error {
-            jwt::Error::Expired(_) => Failure::new("expired", error),
+            // The issuer may have rotated its keys, and clients give up after a refusal.
+            UnknownKey if !has_fresh_keys => {
+                let message = "the broker does not know the token's key yet: try again in 10 s";
+                Failure::temporary("no_keys", Reason::BrokerNotAvailable, message)
+            }
+            Expired(_) => Failure::new("expired", error),
             _ => Failure::new("invalid_token", error),
         })?;
         claims.groups.sort();

@@ -21,6 +21,9 @@ use super::connection::ConnectionInfo;
 use super::gate::Answer;
 use crate::login::{Authenticator, Session, session_expired};
 
+/// Users who change their own password end their session, and must still get the answer.
+const ALTER_USER: &str = "/highwater.v1.AccessService/AlterUser";
+
 /// Whether anybody may call the method at this path.
 pub(super) fn needs_no_login(path: &str) -> bool {
     matches!(
@@ -74,8 +77,12 @@ where
             request
                 .extensions_mut()
                 .insert(Verdict(Ok(Arc::clone(&session.login))));
+            let may_change_password = request.uri().path() == ALTER_USER;
             // Both directions end: a client that reads no answers could otherwise go on writing.
             let answer = gate.oneshot(request.map(|body| SessionBody::wrap(body, &session, Err)));
+            if may_change_password {
+                return answer.await;
+            }
             Ok(match session.ended().run_until_cancelled(answer).await {
                 Some(response) => response?.map(|body| SessionBody::wrap(body, &session, trailers)),
                 None => session_expired().into_status().into_http(),

@@ -44,9 +44,14 @@ pub(super) async fn run(peers: Peers, health: Arc<Health>) {
             .flatten()
             .find(|other| other.client_auth != *own);
         health.set_auth_differs(different.map(|other| {
-            let theirs = if other.client_auth.is_empty() { "no auth.methods" } else { &other.client_auth };
+            let theirs = if other.client_auth.is_empty() {
+                "no auth.methods"
+            } else {
+                &other.client_auth
+            };
             let message = format!(
-                "this broker has {own}, and broker {} has {theirs}: give all brokers the same settings",
+                "this broker has {own}, and broker {} has {theirs}: give all brokers the same \
+                 settings",
                 other.broker_id
             );
             finding(HealthState::Warning, "AUTH_DIFFERS", message)

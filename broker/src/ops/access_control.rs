@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::{Authorizer, Caller, Permission, Resource};
 use crate::api_error;
-use crate::audit::Audit;
+use crate::audit::{Audit, Event};
 use crate::cluster::{ControllerClient, unexpected};
 use crate::config::{AuthMethod, Config};
 use crate::controller::{Command, Feature, Response};
@@ -172,6 +172,8 @@ impl AccessControl {
                 ..Actor::default()
             };
             self.store(&change, by).await?;
+            self.audit
+                .record(Event::new("first_admin").with("user", name));
         }
         Ok(())
     }

@@ -370,14 +370,8 @@ impl Opening<'_> {
             node.health.watch_certificate(tls.clone());
         }
         listeners.prepare_logins(config, &self.metrics, self.abort);
-        let budget = Budget::new(config.requests.memory_bytes);
-        let stalls = Stalls::new();
-        let partitions = Partitions::new(
-            BrokerId(config.broker_id),
-            Arc::clone(&node.cluster),
-            Arc::clone(&node.hosted),
-            &node.peers,
-        );
+        let (budget, stalls) = (Budget::new(config.requests.memory_bytes), Stalls::new());
+        let partitions = partitions(config, node);
         let services = Services {
             config,
             node,
@@ -454,6 +448,15 @@ impl Opening<'_> {
             tokio::join!(stalls, audit, rules, sessions);
         })
     }
+}
+
+fn partitions(config: &Config, node: &Node) -> Partitions {
+    Partitions::new(
+        BrokerId(config.broker_id),
+        Arc::clone(&node.cluster),
+        Arc::clone(&node.hosted),
+        &node.peers,
+    )
 }
 
 async fn serve_clients(

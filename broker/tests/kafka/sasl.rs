@@ -41,17 +41,12 @@ impl Stage {
     }
 
     /// With a token that is valid for an hour.
-    async fn log_in(
-        &self,
-        connection: &mut Connection,
-        key: Issuer,
-        user: &str,
-    ) -> SaslAuthenticateResponse {
+    async fn log_in(&self, connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
         assert_eq!(
             connection.ask(1, handshake("OAUTHBEARER")).await.error_code,
             ErrorCode::None
         );
-        let token = key.token(user, self.clock.now_ms() + i64::from(HOUR_MS));
+        let token = KEY.token(user, self.clock.now_ms() + i64::from(HOUR_MS));
         connection
             .ask(2, step(encode_bearer(&token).expose()))
             .await
@@ -103,7 +98,7 @@ async fn a_failed_login_is_answered_before_the_connection_closes() {
     }
     for confirms in [true, false] {
         let mut connection = Connection::to(&stage.broker).await;
-        let response = stage.log_in(&mut connection, Issuer("other"), "ada").await;
+        let response = stage.log_in(&mut connection, "*").await;
         assert_eq!(response.auth_bytes, r#"{"status":"invalid_token"}"#);
         if confirms {
             let response = connection.ask(2, step("\x01")).await;
@@ -122,7 +117,7 @@ async fn an_expired_session_ends_a_waiting_fetch_and_can_be_renewed_by_the_same_
     let connect = async || {
         let mut connection = Connection::to(&stage.broker).await;
         let lifetime_ms = stage
-            .log_in(&mut connection, KEY, "ada")
+            .log_in(&mut connection, "ada")
             .await
             .session_lifetime_ms;
         assert!((1..=HOUR_MS.into()).contains(&lifetime_ms));
@@ -136,8 +131,8 @@ async fn an_expired_session_ends_a_waiting_fetch_and_can_be_renewed_by_the_same_
     assert_eq!(waiting.frame().await, None);
     late.send(12, MetadataRequest::default()).await;
     assert_eq!(late.frame().await, None);
-    stage.log_in(&mut renewing, KEY, "ada").await;
+    stage.log_in(&mut renewing, "ada").await;
     assert_eq!(renewing.append(batch(&[1])).await, Ok(0));
-    let other = stage.log_in(&mut renewing, KEY, "bob").await;
+    let other = stage.log_in(&mut renewing, "bob").await;
     assert_eq!(other.error_code, ErrorCode::SaslAuthenticationFailed);
 }

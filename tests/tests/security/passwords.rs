@@ -92,8 +92,16 @@ async fn both_passwords_log_in_during_a_rotation_and_one_after_it() {
 }
 
 #[tokio::test]
-async fn blocking_and_deleting_a_user_end_its_streams() {
-    for action in [Action::SetBlocked(true), Action::Delete(Delete {})] {
+async fn blocking_deleting_and_a_new_password_end_a_users_streams() {
+    let reset = SetPassword {
+        verifiers: verifiers("new"),
+        grace_ms: 0,
+    };
+    for action in [
+        Action::SetBlocked(true),
+        Action::Delete(Delete {}),
+        Action::SetPassword(reset),
+    ] {
         let broker = builder("scram,plain").start().await.unwrap();
         create_ada(&broker, "old").await;
         let client = log_in(&broker, Credentials::scram("ada", "old"))

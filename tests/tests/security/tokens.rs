@@ -96,9 +96,11 @@ async fn keys_rotate_and_unknown_ones_do_not_flood_the_issuer() {
 
     provider.clock.pass_ms(10_000);
     for outcome in join_all((0..100).map(|_| provider.log_in(&broker, FIRST))).await {
-        refusal(outcome);
+        outcome.unwrap_err();
     }
     assert!(provider.fetches.load(SeqCst) as u64 <= 3 + began.elapsed().as_secs() / 10);
+    provider.clock.pass_ms(10_000);
+    refusal(provider.log_in(&broker, FIRST).await);
 }
 
 #[tokio::test]
@@ -119,6 +121,13 @@ async fn known_keys_outlast_a_broken_issuer_by_a_day() {
         wait_for_text(&broker, "/readyz", finding).await;
         provider.log_in(&broker, FIRST).await.unwrap();
     }
+    assert!(
+        provider
+            .log_in(&broker, SECOND)
+            .await
+            .unwrap_err()
+            .is_retriable()
+    );
     provider.clock.pass_ms(24 * HOUR_MS);
     assert!(
         provider
