@@ -156,10 +156,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let building = options.consumer(&client, &positions, &limits, follows);
     let table = options.table(&building, &positions, &what).await?;
-    let consumer = building
-        .build()
-        .await
-        .map_err(|error| explain(&what, &error))?;
+    let built = building.build().await;
+    let consumer = built.map_err(|error| explain(&what, &error))?;
     let (progress, has_total) = (progress(&limits), limits.total().is_some());
     let mut interrupts = Interrupts::listen()?;
     let mut printer = Printer::new(io::stdout().lock(), form);

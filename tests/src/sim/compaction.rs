@@ -17,7 +17,6 @@ use highwater_storage::{FrameKind, Offset, Rewrite};
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::chance::Chance;
-use super::ledger::Seen;
 use super::plan::NodeId;
 use super::process::Hosted;
 use super::schedule::MS;
@@ -148,12 +147,7 @@ impl World {
             return Ok(false);
         }
         let (cleaned, horizon) = (reader.cleaned(), shared.delete_horizon());
-        for frame in frames
-            .iter()
-            .filter(|frame| frame.index >= cleaned.rewritten_below)
-        {
-            self.ledger.found(group, frame, Seen::Read)?;
-        }
+        self.ledger.read(group, &frames, reader)?;
         let batches = frames
             .into_iter()
             .filter(|frame| frame.kind == FrameKind::Batch);

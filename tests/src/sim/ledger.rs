@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_broker::raft::GroupId;
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::{ProducerId, Sequence};
-use highwater_storage::{Frame, FrameKind, Offset};
+use highwater_storage::{Frame, FrameKind, LogReader, Offset};
 
 use super::ageing::seconds_since;
 use super::schedule::Time;
@@ -185,6 +185,15 @@ impl Ledger {
         }
         self.place(group, offset, number, seen)?;
         Ok(number)
+    }
+
+    /// Frames were read from `log`. Those that compaction has rewritten are checked elsewhere.
+    pub(super) fn read(&mut self, group: GroupId, frames: &[Frame], log: &LogReader) -> Checked {
+        let intact_from = log.cleaned().rewritten_below;
+        for frame in frames.iter().filter(|frame| frame.index >= intact_from) {
+            self.found(group, frame, Seen::Read)?;
+        }
+        Ok(())
     }
 
     /// Notes where a batch stands; a place once taken stays as it is, and so does a batch.

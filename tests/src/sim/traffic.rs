@@ -11,7 +11,7 @@ use highwater_storage::{Error as StorageError, Offset};
 use super::attempt::Attempt;
 use super::bug::Bug;
 use super::durable;
-use super::ledger::{BatchNumber, Seen};
+use super::ledger::BatchNumber;
 use super::plan::{COORDINATOR_GROUP, NodeId, TRANSACTIONAL_GROUPS};
 use super::process::Hosted;
 use super::producer::{AttemptId, Producer};
@@ -372,14 +372,7 @@ impl World {
                     let detail = format!("group {} has nothing at {from}, below {upto}", group.0);
                     return broken(Check::NoAckedLoss, detail);
                 }
-                let intact_from = reader.cleaned().rewritten_below;
-                for frame in read
-                    .frames
-                    .iter()
-                    .filter(|frame| frame.index >= intact_from)
-                {
-                    self.ledger.found(group, frame, Seen::Read)?;
-                }
+                self.ledger.read(group, &read.frames, reader)?;
                 self.note(format_args!(
                     "{id} group {} read from {from}: {count}",
                     group.0
