@@ -53,6 +53,30 @@ func TestFranzGroupReadsEveryCodec(t *testing.T) {
 	expect(t, "lag", lags[name].Lag.Total(), 2)
 }
 
+func TestFranzSkipsAbortedRecords(t *testing.T) {
+	ctx, name := patience(t), uniqueName()
+	producer := franzClient(t, kgo.TransactionalID(name), kgo.DefaultProduceTopic(name))
+	_, err := kadm.NewClient(producer).CreateTopic(ctx, 1, -1, nil, name)
+	check(t, err)
+	for _, value := range []string{"first", "aborted", "second"} {
+		check(t, producer.BeginTransaction())
+		check(t, producer.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr())
+		check(t, producer.EndTransaction(ctx, value != "aborted"))
+	}
+
+	consumer := franzClient(t, kgo.ConsumeTopics(name),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	var values []string
+	for len(values) < 2 {
+		fetches := consumer.PollFetches(ctx)
+		check(t, fetches.Err())
+		for _, record := range fetches.Records() {
+			values = append(values, string(record.Value))
+		}
+	}
+	expect(t, "values", strings.Join(values, " "), "first second")
+}
+
 // Redpanda Console and kminion are built on these calls.
 func TestFranzDescribesTheCluster(t *testing.T) {
 	ctx, name := patience(t), uniqueName()

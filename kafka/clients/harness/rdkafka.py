@@ -113,6 +113,19 @@ class Client:
         reports = self.send(topic, ({"key": text, "value": text} for text in texts), settings)
         assert [report.error() for report in reports if report.error()] == []
 
+    def transact(self, topic: str, texts: Iterable[str]) -> None:
+        """Stores each text in a transaction of its own, and aborts those that say `aborted`."""
+        producer = Producer({**self.settings, "transactional.id": topic})
+        producer.init_transactions(TIMEOUT_S)
+        for text in texts:
+            producer.begin_transaction()
+            producer.produce(topic, text)
+            assert producer.flush(TIMEOUT_S) == 0
+            if text == "aborted":
+                producer.abort_transaction(TIMEOUT_S)
+            else:
+                producer.commit_transaction(TIMEOUT_S)
+
     def consumer(self, group: str, settings: Settings | None = None) -> Consumer:
         defaults = {"group.id": group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100}
         return Consumer({**self.settings, **defaults, **(settings or {})})

@@ -1,8 +1,9 @@
-"""Kafka Streams, Kafka Connect, Spark and Flink, all with at-least-once delivery."""
+"""Kafka Streams, Kafka Connect, Spark and Flink."""
 
 import json
 from collections.abc import Iterator
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -30,6 +31,31 @@ def test_a_job_copies_a_topic(bootstrap: str, client: Client, tmp_path: Path, en
     assert sorted(values(client.read("uppercase"))) == [text.upper() for text in texts]
 
 
+def test_flink_writes_exactly_once_across_kills(
+    bootstrap: str, client: Client, tmp_path: Path
+) -> None:
+    client.create_topic(2, name="events")
+    client.create_topic(2, name="uppercase")
+    checkpoints = tmp_path / "checkpoints"
+    expected: list[str] = []
+
+    def copy_more(isolation: str) -> None:
+        texts = [f"event {len(expected) + number:03}" for number in range(50)]
+        client.produce("events", texts)
+        expected.extend(text.upper() for text in texts)
+        settings = {"isolation.level": isolation}
+        wait_for("copies", lambda: set(values(client.read("uppercase", settings))) == set(expected))
+
+    for _ in range(3):
+        complete = sorted(checkpoints.glob("*/chk-*/_metadata"), key=lambda f: f.stat().st_mtime)
+        start = complete[-1].parent if complete else ""
+        command = [*java("Uppercase", "flink"), bootstrap, checkpoints, start]
+        with Process(tmp_path / "flink.log", *command):
+            copy_more("read_committed")
+            assert sorted(values(client.read("uppercase"))) == expected
+            copy_more("read_uncommitted")
+
+
 def test_streams_restores_its_state_from_the_changelog(
     bootstrap: str, client: Client, tmp_path: Path
 ) -> None:
@@ -51,7 +77,10 @@ def test_streams_restores_its_state_from_the_changelog(
     count("not to", {b"to": b"3", b"be": b"2", b"or": b"1", b"not": b"2"})
 
 
-def test_the_smoke_test_of_streams_passes(bootstrap: str, client: Client, tmp_path: Path) -> None:
+@pytest.mark.parametrize("guarantee", ["at_least_once", "exactly_once_v2"])
+def test_the_smoke_test_of_streams_passes(
+    bootstrap: str, client: Client, tmp_path: Path, guarantee: str
+) -> None:
     """Kafka's own system test of aggregations, windows and joins, from the test jar of Streams."""
     plain = ("data", "echo", "max", "min", "sum", "dif", "cnt", "avg", "tagg", "fk")
     for name in (*plain, "min-raw", "min-suppressed", "sws-raw", "sws-suppressed"):
@@ -60,15 +89,27 @@ def test_the_smoke_test_of_streams_passes(bootstrap: str, client: Client, tmp_pa
         tmp_path / "streams.properties",
         {
             "bootstrap.servers": bootstrap,
-            "processing.guarantee": "at_least_once",
+            "processing.guarantee": guarantee,
             "state.dir": tmp_path / "state",
             "commit.interval.ms": 1000,
+            "session.timeout.ms": 10_000,
         },
     )
     smoke_test = [*java("org.apache.kafka.streams.tests.StreamsSmokeTest", "streams"), config]
-    with Process(tmp_path / "streams.log", *smoke_test, "process") as application:
+    with ExitStack() as stack:
+
+        def start() -> Process:
+            return stack.enter_context(Process(tmp_path / "streams.log", *smoke_test, "process"))
+
+        application = start()
         application.wait_for_output("REBALANCING -> RUNNING")
-        verdict = run(*smoke_test, "run", timeout_s=450)
+        pool = stack.enter_context(ThreadPoolExecutor())
+        driver = pool.submit(run, *smoke_test, "run", timeout_s=450)
+        if guarantee == "exactly_once_v2":
+            wait_for("the first sums", lambda: client.read("sum"))
+            application.kill()
+            start()
+        verdict = driver.result()
         assert {"ALL-RECORDS-DELIVERED", "SUCCESS"} <= set(verdict.split()), verdict[-3000:]
 
 

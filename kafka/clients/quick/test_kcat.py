@@ -79,3 +79,11 @@ def test_a_consumer_is_listed_without_its_control_characters(
 
     with Process(tmp_path / "kcat.log", *consume.split()):
         assert wait_for("the consumer's row", row)[2:4] == ["kafka", "red\ufffd[31m"]
+
+
+def test_reading_ends_after_an_abort_at_the_end(bootstrap: str, client: Client, topic: str) -> None:
+    texts = ["first", "aborted", "second", "aborted"]
+    client.transact(topic, texts)
+    read = f"-C -e -t {topic} -X isolation.level="
+    assert kcat(bootstrap, read + "read_committed").split() == ["first", "second"]
+    assert kcat(bootstrap, read + "read_uncommitted").split() == texts

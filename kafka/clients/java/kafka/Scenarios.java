@@ -56,6 +56,30 @@ public record Scenarios(String bootstrap, String topic, Admin admin) {
         }
     }
 
+    public void abortedRecordsAreSkipped() throws Exception {
+        try (var producer = producer(Map.of("transactional.id", topic))) {
+            producer.initTransactions();
+            for (var value : List.of("first", "aborted", "second", "aborted")) {
+                producer.beginTransaction();
+                producer.send(new ProducerRecord<>(topic, value)).get();
+                if (value.equals("aborted")) {
+                    producer.abortTransaction();
+                } else {
+                    producer.commitTransaction();
+                }
+            }
+        }
+        try (var consumer = consumer(Map.of("isolation.level", "read_committed"))) {
+            consumer.assign(Set.of(partition()));
+            var values = new ArrayList<String>();
+            long end = consumer.endOffsets(Set.of(partition())).get(partition());
+            while (consumer.position(partition()) < end) {
+                consumer.poll(Duration.ofMillis(100)).forEach(record -> values.add(record.value()));
+            }
+            expect("values", values, List.of("first", "second"));
+        }
+    }
+
     public void aTimeWithoutRecordsHasNoOffset() throws Exception {
         long now = System.currentTimeMillis();
         try (var consumer = consumer(Map.of())) {

@@ -1,0 +1,65 @@
+"""Transactions of Kafka's clients: read over gRPC, and exactly once under faults."""
+
+import os
+import signal
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from harness.brokers import Highwater
+from harness.java import java
+from harness.processes import SOURCES, Process, wait_for
+from harness.rdkafka import Client, result, values
+
+
+def test_a_commit_leaves_no_lag(highwater: Highwater, client: Client, topic: str) -> None:
+    client.transact(topic, ["first", "aborted", "second"])
+    assert highwater.cli(f"consume {topic} -n 2").split() == ["first", "second"]
+    client.commit(topic, topic, (client.read(topic)[-1].offset() or 0) + 1)
+    assert highwater.cli_json(f"group describe {topic}")[0]["lag"] == 0
+
+
+@pytest.mark.parametrize("library", ["librdkafka", "java"])
+def test_each_record_is_copied_exactly_once(tmp_path: Path, library: str) -> None:
+    script = str(SOURCES / "harness/copier.py")
+    program = java("Copier") if library == "java" else [sys.executable, script]
+    texts: list[str] = []
+    with Highwater(tmp_path, size=3) as cluster, ExitStack() as stack:
+        client = Client(cluster.bootstrap)
+        client.wait_for_brokers(3)
+        for topic in ("input", "output"):
+            client.create_topic(4, name=topic)
+
+        def start(name: str) -> Process:
+            log = tmp_path / f"{name}.log"
+            return stack.enter_context(Process(log, *program, cluster.bootstrap, name))
+
+        def members() -> int:
+            return len(result(client.admin.describe_consumer_groups(["copy"])).members)
+
+        def make_busy(copier: Process) -> None:
+            before = copier.output().count("copied")
+            texts.extend([f"{len(texts) + number:04}" for number in range(16)])
+            client.produce("input", texts[-16:])
+            wait_for("a commit", lambda: copier.output().count("copied") > before)
+
+        first = start("first")
+        make_busy(first)
+        first.kill()
+        first = start("first")
+        for broker in (1, 2, 3):
+            make_busy(first)
+            cluster.kill(broker)
+            cluster.start(broker)
+        make_busy(first)
+        os.kill(first.pid, signal.SIGSTOP)
+        second = start("second")
+        make_busy(second)
+        os.kill(first.pid, signal.SIGCONT)
+        wait_for("the frozen member to come back", lambda: members() == 2)
+        make_busy(first)
+        wait_for("all offsets", lambda: cluster.cli_json("group describe copy")[0]["lag"] == 0)
+        wait_for("all copies", lambda: len(set(values(client.read("output")))) == len(texts))
+        assert sorted(values(client.read("output"))) == texts
