@@ -287,6 +287,28 @@ impl Admin {
         }
     }
 
+    /// Like [`Admin::describe_topic`], for a caller that cannot do without the topic's configs.
+    ///
+    /// # Errors
+    /// Also `TOPIC_AUTHORIZATION_FAILED` if the broker withholds them from this user.
+    #[doc(hidden)]
+    pub async fn describe_topic_with_configs(
+        &self,
+        name: &str,
+    ) -> Result<v1::DescribeTopicResponse, Error> {
+        let topic = self.describe_topic(name).await?;
+        if topic.configs.is_empty() {
+            let message = format!(
+                "this user may not read the configs of topic {name}. To allow it: `highwater \
+                 grant USER describe-configs topic {name}`"
+            );
+            return Err(
+                crate::ApiError::new(crate::Reason::TopicAuthorizationFailed, message).into(),
+            );
+        }
+        Ok(topic)
+    }
+
     /// Describes a topic as [`Admin::topic`] does, in the protocol's message. Use it for details
     /// that only the message has.
     ///

@@ -282,7 +282,7 @@ impl From<Silence> for ReplicaHealth {
         let why = silence.why().to_owned();
         match silence {
             Silence::Refusing(_) => Self::Refusing(why),
-            Silence::Mute | Silence::Failed(_) => Self::Silent(why),
+            Silence::Mute | Silence::Forbidden(_) | Silence::Failed(_) => Self::Silent(why),
         }
     }
 }

@@ -28,6 +28,8 @@ pub enum Silence {
     Mute,
     /// It answered that it has no memory left for requests.
     Refusing(String),
+    /// It answered that the user may not ask this.
+    Forbidden(String),
     /// It cannot be reached or talked to, or it refused.
     Failed(String),
 }
@@ -38,6 +40,9 @@ impl Silence {
         let error = error.filter(|error| error.reason() != Reason::RequestTimedOut);
         match error {
             Some(error) if error.reason() == Reason::Throttled => Self::Refusing(error.to_string()),
+            Some(error) if error.reason() == Reason::ClusterAuthorizationFailed => {
+                Self::Forbidden(error.to_string())
+            }
             _ if takes_connections => Self::Mute,
             Some(Error::Api(error)) => {
                 Self::Failed(without_error_number(&error.message).to_owned())
@@ -51,7 +56,7 @@ impl Silence {
     pub fn why(&self) -> &str {
         match self {
             Self::Mute => "it takes connections and does not answer",
-            Self::Refusing(problem) | Self::Failed(problem) => problem,
+            Self::Refusing(problem) | Self::Forbidden(problem) | Self::Failed(problem) => problem,
         }
     }
 }
@@ -61,6 +66,7 @@ impl fmt::Display for Silence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mute => f.write_str("takes connections and does not answer"),
+            Self::Forbidden(problem) => write!(f, "refuses: {problem}"),
             Self::Refusing(problem) | Self::Failed(problem) => {
                 write!(f, "does not answer ({problem})")
             }

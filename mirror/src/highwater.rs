@@ -49,7 +49,7 @@ impl Cluster for HighwaterCluster {
     }
 
     async fn configs(&self, name: &str) -> Result<BTreeMap<String, Config>> {
-        let configs = self.admin.describe_topic(name).await?.configs;
+        let configs = self.admin.describe_topic_with_configs(name).await?.configs;
         let configs = configs.into_iter().map(|config| {
             let is_override = config.source() == v1::ConfigSource::Topic;
             let value = config.value;

@@ -233,8 +233,6 @@ reasons! {
     TransactionalIdAuthorizationFailed "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"
         PermissionDenied No None
         "The principal may not use the transactional id."
-    TransactionCoordinatorFenced "TRANSACTION_COORDINATOR_FENCED" FailedPrecondition No None
-        "A newer coordinator has taken over the transaction."
     UnstableOffsetCommit "UNSTABLE_OFFSET_COMMIT" Unavailable Yes None
         "A transaction that commits this offset is not complete yet; try again."
 }

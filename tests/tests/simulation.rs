@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use highwater_tests::sim::{self, Bug, Failure, Options, Summary};
 
-/// Seeds that were red once.
+/// Seeds that were red once, all without transactions and compaction.
 const KEPT: [u64; 3] = [1307, 1491, 1637];
 /// A seed that finds each bug soon. It is tried first, and may be another one after a change of the
 /// simulator.
@@ -33,7 +33,11 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Vec<Result<Summary, Box<F
         for _ in 0..cores {
             scope.spawn(|| {
                 while let Some(seed) = next() {
-                    let outcome = sim::run(seed, Options::default());
+                    let options = Options {
+                        is_plain: KEPT.contains(&seed),
+                        ..Options::default()
+                    };
+                    let outcome = sim::run(seed, options);
                     outcomes.lock().unwrap().push(outcome);
                 }
             });

@@ -90,6 +90,8 @@ pub struct Options {
     pub prints: bool,
     /// A bug to plant.
     pub bug: Option<Bug>,
+    /// Leaves out transactions and compaction, for a seed that was red without them.
+    pub is_plain: bool,
 }
 
 /// Runs one seed.
@@ -97,7 +99,7 @@ pub struct Options {
 /// # Errors
 /// The first promise that was broken.
 pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
-    let mut world = World::new(seed, options.bug, options.prints);
+    let mut world = World::new(seed, options);
     let outcome = world.run();
     let time = world.now();
     match outcome {

@@ -107,9 +107,18 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, bug: Option<Bug>, prints: bool) -> Self {
+    pub(super) fn new(seed: u64, options: super::Options) -> Self {
+        let super::Options {
+            prints,
+            bug,
+            is_plain,
+        } = options;
         let mut chance = Chance::new(seed);
-        let plan = Plan::draw(&mut chance);
+        let mut plan = Plan::draw(&mut chance);
+        if is_plain {
+            plan.transactional.clear();
+            plan.compacts = false;
+        }
         let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
         let mut world = Self {
             nodes: nodes.collect(),

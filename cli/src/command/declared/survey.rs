@@ -56,7 +56,7 @@ async fn look(admin: &Admin, declared: &[Declared], all: bool) -> Result<Vec<Exi
     let names = topics.into_iter().map(|topic| topic.name);
     let names = names.filter(|name| all || declared.contains(name.as_str()));
     let asked = names.map(|name| async move {
-        let described = admin.describe_topic(&name).await?;
+        let described = admin.describe_topic_with_configs(&name).await?;
         Ok(Existing::from(described))
     });
     let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);

@@ -1,4 +1,4 @@
-//! The examples give the results that docs/streams-examples.md shows, in the driver and on a broker.
+//! The examples give the results in docs/streams-examples.md, in the driver and on a broker.
 
 mod browser;
 #[path = "../../../examples/dashboard/app.rs"]
