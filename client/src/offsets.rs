@@ -18,7 +18,7 @@ use crate::{Error, Isolation};
 pub enum StartOffset {
     /// The first record that the partition still holds.
     Earliest,
-    /// After the last committed record: only new records.
+    /// At the end: only new records. By default the end is before the oldest open transaction.
     Latest,
     /// This offset.
     Offset(Offset),

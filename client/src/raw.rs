@@ -71,6 +71,7 @@ impl RawClient {
         max_bytes: u32,
     ) -> Result<v1::FetchedPartition, Error> {
         let message = &v1::FetchRequest {
+            accepts_gaps: true,
             partitions: vec![v1::FetchPartition {
                 partition: Some(from.clone()),
                 offset: offset.0,

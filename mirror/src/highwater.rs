@@ -81,10 +81,11 @@ impl Cluster for HighwaterCluster {
         let Partition { topic, index, .. } = partition;
         let find = |start| self.admin.find_offset(topic, *index, start);
         let start = find(StartOffset::Earliest).await?.offset.0;
-        let end = find(StartOffset::Latest).await?.offset.0;
+        let stable_end = find(StartOffset::Latest).await?.offset.0;
+        let end = self.admin.high_watermark(topic, *index).await?.0;
         Ok(Bounds {
             start,
-            stable_end: end,
+            stable_end,
             end,
         })
     }

@@ -16,10 +16,8 @@ SUITE = INSTALLED / "librdkafka/source/librdkafka/tests"
 RUNNER = INSTALLED / "librdkafka/build/tests/test-runner"
 
 SKIPPED = {
-    "needs transactions": "0098 0103 0129",
-    "tests compaction, and was not tried yet": "0077",
-    "needs ACLs": "0109 0115 0119",
-    "needs SASL": "0126 0135 0142",
+    "tests compaction or transactions, and is untried": "0077 0098 0103 0129",
+    "needs a cluster with logins": "0109 0115 0119 0126 0135 0142",
     "tests the client against its own mock broker": "0139 0150",
     "needs RapidJSON in librdkafka's build": "0053 0101 0110",
     "needs the certificates of librdkafka's own cluster tool": "0097",

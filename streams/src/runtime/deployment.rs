@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_client::{Admin, NewTopic, StartOffset, TopicId};
+use highwater_client::{Admin, NewTopic, StartOffset, TopicDescription, TopicId};
 use highwater_streams_plan::{self as stored, topics};
 
 use super::plan_topic::{self, PlanWriter};
@@ -104,7 +104,7 @@ async fn pin_input(
         return Ok(());
     };
     if reading.topic.clock == Clock::Ingestion {
-        let configs = admin.topic(name).await?.configs;
+        let configs = describe(admin, name).await?.configs;
         if configs
             .get("message.timestamp.type")
             .is_none_or(|kind| kind != "LogAppendTime")
@@ -201,7 +201,7 @@ async fn create_topics(
                 )
                 .await?;
         }
-        let topic = admin.topic(&name).await?;
+        let topic = describe(admin, &name).await?;
         if is_owned && topic.configs.get("owner") != Some(&plan.app) {
             return Err(Error::Invalid(format!(
                 "it needs the topic {name}, which exists and is not its own. Rename the app"
@@ -240,4 +240,9 @@ fn limits(configs: &BTreeMap<String, String>) -> Limits {
             .get("cleanup.policy")
             .is_some_and(|policy| policy.contains("compact")),
     }
+}
+
+/// Fails if the user may not see the topic's configs, which say what the app can write there.
+async fn describe(admin: &Admin, topic: &str) -> Result<TopicDescription> {
+    Ok(admin.describe_topic_with_configs(topic).await?.try_into()?)
 }

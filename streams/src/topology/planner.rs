@@ -46,7 +46,8 @@ pub(super) fn place(
     {
         let name = &missing.name;
         return Err(Error::Invalid(format!(
-            "its input topic {name} does not exist. Create it with `highwater topic create {name}`"
+            "its input topic {name} does not exist, or this user may not read it. \
+                 Create it with `highwater topic create {name}`"
         )));
     }
     let mut planner = Planner {

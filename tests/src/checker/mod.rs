@@ -15,7 +15,7 @@
 //! - `progress`: high watermark, log start and leader epoch never go back, and the log start rises
 //!   for a reason.
 //!
-//! Left out: consumer groups, transactions and compaction, which do not exist yet, and the state of
+//! Left out: consumer groups, transactions and compaction, and the state of
 //! topics, which
 //! [`crate::topic_model`] follows.
 

@@ -351,8 +351,8 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
 
 /// Names from Kafka that are no topic configs in Kafka 4, with the reason.
 pub(super) static UNSUPPORTED: &[(&str, &str)] = &[
-    ("consumer_byte_rate", "there are no quotas"),
-    ("controller_mutation_rate", "there are no quotas"),
+    ("consumer_byte_rate", "see `highwater quota`"),
+    ("controller_mutation_rate", "see `highwater quota`"),
     (
         "message.downconversion.enable",
         "there is one message format",
@@ -362,8 +362,8 @@ pub(super) static UNSUPPORTED: &[(&str, &str)] = &[
         "message.timestamp.difference.max.ms",
         "use message.timestamp.before.max.ms and message.timestamp.after.max.ms",
     ),
-    ("producer_byte_rate", "there are no quotas"),
-    ("request_percentage", "there are no quotas"),
+    ("producer_byte_rate", "see `highwater quota`"),
+    ("request_percentage", "see `highwater quota`"),
 ];
 
 const fn stored_only(

@@ -122,7 +122,8 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
          controllers: brokers {}; other brokers: {}\n\
          What other controllers acknowledged after that entry is lost: topics that were created, \
          changed or deleted since, replicas that \
-         were moved, brokers that came or went. Of several brokers that are left, go on with the \
+         were moved, brokers that came or went, and changes of users, passwords, access rules \
+         and quotas. Of several brokers that are left, go on with the \
          one whose entry has the highest term, and of \
          these the highest number. Stop all others first, and never start one again that does not \
          follow: together they could still be \

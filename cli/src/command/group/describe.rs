@@ -8,7 +8,7 @@ use futures::future::join_all;
 use highwater_client::protocol::{
     CommittedOffset, DescribedGroup, GroupMember, MemberState, TopicPartitions,
 };
-use highwater_client::{Admin, Error, Offset, StartOffset};
+use highwater_client::{Admin, Error, Isolation, Offset, StartOffset};
 use highwater_diagnosis::age::{since, span};
 use highwater_diagnosis::now_ms;
 use highwater_terminal::{Summary, Table, section};
@@ -138,6 +138,8 @@ async fn partitions(
             committed.insert((named.topic, named.partition), offset);
         }
     }
+    // Records behind an open transaction are lag too.
+    let admin = &admin.isolation(Isolation::Uncommitted);
     let places: BTreeSet<_> = members.keys().chain(committed.keys()).cloned().collect();
     let described = places.into_iter().map(|(topic, partition)| {
         let place = (topic.clone(), partition);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use highwater_client::protocol::CommittedOffset;
-use highwater_client::{Admin, Offset};
+use highwater_client::{Admin, Isolation, Offset};
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -162,6 +162,7 @@ async fn plan_by_file(
 ) -> Result<Vec<Sought>, Failure> {
     let file = text_file::read(file, FILE_BYTES_MAX)?;
     let offsets = offsets_file::parse(&file.name, &file.text)?;
+    let admin = &admin.isolation(Isolation::Uncommitted);
     let is_meant = |topic: &String| options.topics.is_empty() || options.topics.contains(topic);
     let mut plan = Vec::new();
     for (topic, offsets) in offsets.into_iter().filter(|(topic, _)| is_meant(topic)) {
