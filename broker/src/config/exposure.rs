@@ -84,12 +84,12 @@ mod tests {
         for (port, name) in (1..).zip(["client", "kafka", "peer", "http"]) {
             layers = layers.flag(
                 "--set",
-                &format!("server.{name}.address"),
-                &format!("10.0.0.1:{port}"),
+                format!("server.{name}.address"),
+                format!("10.0.0.1:{port}"),
             );
         }
         for file in ["certificate", "key", "peer_ca"] {
-            layers = layers.flag("--set", &format!("server.tls.{file}"), file);
+            layers = layers.flag("--set", format!("server.tls.{file}"), file);
         }
         for (key, on, _) in protections {
             layers = layers.flag("--set", key, on);

@@ -263,7 +263,7 @@ impl Authenticator {
         let principal = failure.user.map(|name| format!("User:{name}"));
         let event = event("login_failed", method, origin).with_some("principal", principal);
         audit.record_repeated(event.with("cause", failure.cause));
-        failure.error
+        *failure.error
     }
 
     fn now_ms(&self) -> i64 {

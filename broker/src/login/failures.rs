@@ -24,7 +24,7 @@ pub(super) struct Failure {
     /// For metrics and the audit log. It may say more than the client is told.
     pub(super) cause: &'static str,
     pub(super) user: Option<String>,
-    pub(super) error: ApiError,
+    pub(super) error: Box<ApiError>,
 }
 
 impl Failure {
@@ -33,7 +33,7 @@ impl Failure {
         Self {
             cause,
             user: None,
-            error,
+            error: Box::new(error),
         }
     }
 
@@ -43,7 +43,7 @@ impl Failure {
         Self {
             cause,
             user: None,
-            error,
+            error: Box::new(error),
         }
     }
 

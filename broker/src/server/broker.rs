@@ -389,9 +389,8 @@ impl Opening<'_> {
         let authenticator = Arc::clone(&operations.authenticator);
         let watching = self.watch(&operations, &stalls);
         if let Some(admin) = self.first_admin {
-            admin
-                .create(operations.access.clone(), self.stop.clone())
-                .await;
+            let access = operations.access.clone();
+            admin.create(access, self.stop.clone()).await;
         }
         let first_method = self.schema.method_names().len();
         let kafka = kafka::serve(listeners.kafka, operations, first_method, self.stop.clone());

@@ -161,14 +161,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let (progress, has_total) = (progress(&limits), limits.total().is_some());
     let mut interrupts = Interrupts::listen()?;
     let mut printer = Printer::new(io::stdout().lock(), form);
-    let activity = || Activity {
-        done: progress.position(),
-        owed: None,
-        message: match has_total {
-            true => "records".into(),
-            false => counted(progress.position(), "record"),
-        },
-    };
+    let activity = || activity(&progress, has_total);
     let printing = print(consumer, topic, table, &mut limits, &mut printer, &progress);
     let printed = tokio::select! {
         printed = printing => printed,
@@ -187,6 +180,17 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         Ok(()) => Ok(()),
         Err(Error::Read(error)) => Err(explain_reading(what, &error)),
         Err(Error::Write(error)) => Err(Failure::new("cannot write to stdout", error)),
+    }
+}
+
+fn activity(progress: &Progress, has_total: bool) -> Activity {
+    Activity {
+        done: progress.position(),
+        owed: None,
+        message: match has_total {
+            true => "records".into(),
+            false => counted(progress.position(), "record"),
+        },
     }
 }
 

@@ -186,11 +186,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if counts.acknowledged.get() > 0 || refusal.is_none() {
         context.note(&format!("{acknowledged} produced"));
     }
-    sending
-        .early
-        .note()
-        .iter()
-        .for_each(|note| context.note(note));
+    if let Some(note) = sending.early.note() {
+        context.note(&note);
+    }
     if let Some(status) = interrupted {
         context.note(&counts.where_it_stopped(sending.is_sent_whole));
         context.end_with(status);

@@ -112,7 +112,7 @@ impl Pass {
         secret: u128,
     ) -> Result<Self, Error> {
         let state = State::decode(&rewritable.snapshot)?;
-        let survey = survey.as_of(&state, rewritable.below);
+        let survey = survey.at_capture(&state, rewritable.below);
         let plan = survey.plan().map_err(Error::NotDue)?;
         let aborted = &state.transactions.view().aborted;
         let filter = Filter {

@@ -81,7 +81,7 @@ impl Survey {
     }
 
     /// The same as of a state that the replica has captured.
-    pub(super) fn as_of(self, state: &State, rewritable_below: RaftIndex) -> Self {
+    pub(super) fn at_capture(self, state: &State, rewritable_below: RaftIndex) -> Self {
         Self {
             log_start: state.log_start,
             stable_offset: state.last_stable_offset(),
