@@ -111,6 +111,8 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-diagnosis",
             "highwater-mirror",
             "highwater-proto",
+            // Only in tests.
+            "highwater-streams",
             "highwater-streams-plan",
             "highwater-terminal",
         ],

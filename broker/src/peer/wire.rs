@@ -139,6 +139,11 @@ pub(super) fn decode(message: v1::RaftMessage, limits: &Limits) -> Result<PeerMe
     if (count > 0 && !is_append) || count > MAX_ENTRIES || last.is_none() {
         return Err(Refused::Entries);
     }
+    // Only the copy of a log holds fillers.
+    let is_filler = |entry: &v1::LogEntry| entry.kind() == v1::LogEntryKind::Filler;
+    if message.entries.iter().any(is_filler) {
+        return Err(Refused::EntryKind);
+    }
     let mut decoded = Message {
         from,
         to,
@@ -526,6 +531,7 @@ mod tests {
         assert_eq!(refused(|m| m.entries[0].data = large), Refused::EntryBytes);
         assert_eq!(refused(|m| m.entries[0].kind = 0), Refused::EntryKind);
         assert_eq!(refused(|m| m.entries[0].kind = 6), Refused::EntryKind);
+        assert_eq!(refused(|m| m.entries[0].kind = 7), Refused::EntryKind);
         assert_eq!(refused(|m| m.entries[0].checksum ^= 1), Refused::Damaged);
         let no_op = v1::LogEntryKind::NoOp;
         assert_eq!(refused(|m| m.entries[0].set_kind(no_op)), Refused::Damaged);
