@@ -437,3 +437,16 @@ fn a_terminal_that_was_watched_on_is_given_back() {
     drop(keys);
     assert!(terminal.wait().unwrap().success());
 }
+
+#[test]
+fn the_slow_log_is_listed_with_the_default_options() {
+    let broker = DevBroker::ephemeral();
+    let listed = run(
+        broker.address(),
+        &["cluster", "slowlog", "--format", "json"],
+    );
+    assert!(
+        listed.stdout.starts_with(b"[") && listed.stderr.is_empty(),
+        "{listed:?}"
+    );
+}

@@ -63,6 +63,7 @@ impl FromStr for Time {
             "ms" => 1,
             "" | "s" => 1_000,
             "m" => 60_000,
+            "h" => 3_600_000,
             _ => return Err(FORMS),
         };
         let number = digits.parse::<u64>().map_err(|_| FORMS)?;
@@ -120,11 +121,12 @@ mod tests {
             ("10s", 10_000),
             ("250ms", 250),
             ("2m", 120_000),
+            ("1h", 3_600_000),
         ] {
             let time = Time(Duration::from_millis(milliseconds));
             assert_eq!(text.parse(), Ok(time), "{text}");
         }
-        for text in ["", "s", "1h", "-1s", "1.5s"] {
+        for text in ["", "s", "1y", "-1s", "1.5s"] {
             assert!(text.parse::<Time>().is_err(), "{text}");
         }
     }
