@@ -280,8 +280,18 @@ impl Admin {
     /// # Errors
     /// As [`Admin::create_topic`], without `TOPIC_ALREADY_EXISTS`.
     pub async fn ensure_topic(&self, topic: NewTopic) -> Result<bool, Error> {
+        let name = topic.request.name.clone();
         match self.create_topic(topic).await {
             Ok(_) => Ok(true),
+            // A user may be allowed to use a topic without being allowed to create it.
+            Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
+                let existing = self.linearizable_metadata(&[name]).await?.topics;
+                if existing.is_empty() {
+                    Err(error)
+                } else {
+                    Ok(false)
+                }
+            }
             Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
             Err(error) => Err(error),
         }
@@ -302,9 +312,7 @@ impl Admin {
                 "this user may not read the configs of topic {name}. To allow it: `highwater \
                  grant USER describe-configs topic {name}`"
             );
-            return Err(
-                crate::ApiError::new(crate::Reason::TopicAuthorizationFailed, message).into(),
-            );
+            return Err(crate::ApiError::new(Reason::TopicAuthorizationFailed, message).into());
         }
         Ok(topic)
     }

@@ -67,6 +67,18 @@ async fn a_producer_is_refused_while_it_has_no_rule_and_goes_on_when_it_has() {
 }
 
 #[tokio::test]
+async fn a_topic_that_exists_is_ensured_without_the_right_to_create_it() {
+    let (_broker, admin, ada) = start().await;
+    let ensure = async || ada.admin().ensure_topic(NewTopic::new("orders")).await;
+    assert_eq!(
+        ensure().await.unwrap_err().reason(),
+        Reason::TopicAuthorizationFailed
+    );
+    admin.grant(on_orders(Operation::Write)).await.unwrap();
+    assert!(!ensure().await.unwrap());
+}
+
+#[tokio::test]
 async fn consumers_need_read_and_are_told_when_they_lose_it() {
     let (_broker, admin, ada) = start().await;
     admin
