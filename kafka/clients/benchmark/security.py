@@ -34,7 +34,7 @@ def add_rules(broker: Secured) -> None:
         rules = [{**rule, "name": f"lo{number}" + "*" * (number % 2)} for number in range(count)]
         (broker.folder / "rules").write_text(json.dumps(rules))
         cli(broker, "admin", f"rules apply {broker.folder}/rules")
-    cli(broker, "admin", "grant app read,write topic load")
+    cli(broker, "admin", "grant app read,write,create topic load")
 
 
 def compare(plain: Highwater, broker: Secured, process: Process, pairs: int) -> None:
