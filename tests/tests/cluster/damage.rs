@@ -84,7 +84,8 @@ pub(crate) fn assert_equal_replicas(scene: &Scene, places: &[Place]) {
     for place in places {
         let end = scene.wait_for("the end", || {
             let asked = async { router.leader(*place).await.latest(*place).await };
-            scene.runtime.block_on(asked).ok()
+            let end = scene.runtime.block_on(asked);
+            end.inspect_err(|_| router.failed(*place)).ok()
         });
         let mut all = scene.cluster.numbers().map(|broker| {
             let held = || held(scene, broker, *place, end);
