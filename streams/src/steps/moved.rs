@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::source::source;
 use crate::error::{Error, Result};
 use crate::state::Format;
-use crate::task::{Decoded, Occasion, Pass, Step, TopicWriter};
+use crate::task::{Announce, Decoded, Occasion, Pass, Step, TopicWriter};
 use crate::time::Mark;
 use crate::topic::key_bytes;
 use crate::topology::Mover;
@@ -140,8 +140,10 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             is_idle: pass.is_idle,
         };
         let (now, sender) = (pass.now.wall, pass.partition());
+        let repeats =
+            mark.is_idle && pass.occasion == Occasion::Commit(Announce::ChangesAndIdleness);
         for (partition, sent) in (0..).zip(&mut self.sent) {
-            if sent.replace(mark) != Some(mark) {
+            if sent.replace(mark) != Some(mark) || repeats {
                 write_mark(pass.target().0, sender, partition, mark, now)?;
                 pass.count_mark();
             }
@@ -159,7 +161,9 @@ impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
         if pass.watermark != Time::MAX {
             self.watermark = pass.watermark;
         }
-        if pass.step().time_matters && pass.occasion == (Occasion::Commit { announce: true }) {
+        let announces =
+            matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing);
+        if pass.step().time_matters && announces {
             self.announce(pass)
                 .map_err(|error| Error::step("move", error))?;
         }

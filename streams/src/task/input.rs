@@ -64,6 +64,8 @@ pub(crate) struct Input {
     received: u64,
     /// The leader had nothing more after the last batch.
     is_caught_up: bool,
+    /// The leader has confirmed the end since [`Input::await_confirmation`].
+    is_end_confirmed: bool,
     /// The offset at which a bounded run stops.
     end: u64,
 }
@@ -112,6 +114,7 @@ impl Input {
             buffered_bytes: 0,
             received: progress.offset,
             is_caught_up: false,
+            is_end_confirmed: false,
             end: u64::MAX,
         })
     }
@@ -153,6 +156,23 @@ impl Input {
             && self.position >= high_watermark
         {
             time.confirm_end(asked);
+            self.is_end_confirmed = true;
+        }
+    }
+
+    /// For an idle input: whether that was confirmed since [`Input::await_confirmation`].
+    pub(super) fn is_confirmed(&self) -> bool {
+        match &self.timing {
+            _ if self.has_ended() => true,
+            Timing::Moved { senders, .. } => senders.have_all_reported(),
+            _ => self.is_end_confirmed,
+        }
+    }
+
+    pub(super) fn await_confirmation(&mut self) {
+        self.is_end_confirmed = false;
+        if let Timing::Moved { senders, .. } = &mut self.timing {
+            senders.await_marks();
         }
     }
 
@@ -240,47 +260,49 @@ impl Input {
         (record, decoded)
     }
 
-    /// Lets a consumed record move the watermark.
-    pub(super) fn observe(&mut self, decoded: &Decoded, now: Now) {
-        match (&mut self.timing, decoded) {
-            (Timing::Partition(partition), Decoded::Event(time)) => partition.observe(*time, now),
-            (
-                Timing::Moved {
-                    senders,
-                    is_changed,
-                },
-                Decoded::Mark { sender, mark },
-            ) => {
-                senders.observe(*sender, *mark);
-                *is_changed = true;
-            }
-            _ => {}
+    /// Lets a consumed event move the watermark.
+    #[inline]
+    pub(super) fn observe_event(&mut self, time: Time, now: Now) {
+        if let Timing::Partition(partition) = &mut self.timing {
+            partition.observe(time, now);
         }
     }
 
+    pub(super) fn observe_mark(&mut self, sender: u16, mark: Mark) {
+        if let Timing::Moved {
+            senders,
+            is_changed,
+        } = &mut self.timing
+        {
+            *is_changed |= senders.observe(sender, mark);
+        }
+    }
+
+    /// See [`Senders::allow`].
+    pub(super) fn allow(&mut self, sender: u16, watermark: Time, sent_at: Time, now: Now) {
+        if let Timing::Moved { senders, .. } = &mut self.timing {
+            senders.allow(sender, watermark, sent_at, now);
+        }
+    }
+
+    #[inline]
     pub(super) fn bounds(&self, now: Now) -> Bounds {
         let bounds = match &self.timing {
             Timing::Partition(time) => time.bounds(now),
-            Timing::Processing(clock) => Bounds {
-                hold: *clock,
-                reach: *clock,
-            },
+            Timing::Processing(clock) => Bounds::of(*clock, false),
             Timing::Moved { senders, .. } => senders.bounds(),
         };
         if self.has_ended() {
-            Bounds {
-                hold: Time::MAX,
-                ..bounds
-            }
+            Bounds::of(bounds.reach, true)
         } else {
             bounds
         }
     }
 
-    pub(super) fn hold_reason(&self, now: Now) -> HoldReason {
+    pub(super) fn hold_reason(&self, task: Bounds, now: Now) -> HoldReason {
         match &self.timing {
             Timing::Partition(time) if self.head.is_none() => time.hold_reason(now),
-            Timing::Moved { senders, .. } if self.head.is_none() => senders.hold_reason(),
+            Timing::Moved { senders, .. } if self.head.is_none() => senders.hold_reason(task),
             _ => HoldReason::Oldest,
         }
     }
@@ -304,7 +326,7 @@ impl Input {
         } = &mut self.timing
             && std::mem::take(is_changed)
         {
-            let marks = postcard::to_stdvec(senders.marks())?;
+            let marks = postcard::to_stdvec(&senders.marks())?;
             log.write(&marks_key(&self.topic), Some(&marks))?;
         }
         Ok(())

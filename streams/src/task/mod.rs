@@ -26,7 +26,7 @@ use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
 pub(crate) use self::progress::Progress;
 use self::step::Outlet;
-pub(crate) use self::step::{Occasion, Pass, Setup, Step};
+pub(crate) use self::step::{Announce, Occasion, Pass, Setup, Step};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
 use crate::state::{Change, Persist, Store};
@@ -241,11 +241,19 @@ impl Task {
         if let Some((step, cause)) = panic.cloned() {
             return self.effects.dead(&step, &letter, &cause, now.wall);
         }
-        match &decoded {
-            Decoded::Unreadable(cause) => self.effects.dead("read", &letter, cause, now.wall)?,
-            Decoded::Mark { .. } => {}
+        match decoded {
+            Decoded::Unreadable(cause) => self.effects.dead("read", &letter, &cause, now.wall)?,
+            Decoded::Mark { sender, mark } => {
+                input.observe_mark(sender, mark);
+                if mark.is_idle {
+                    let watermark = self.bounds(now).unlimited();
+                    let sent_at = Time::from_millis(record.timestamp_ms);
+                    self.inputs[index].allow(sender, watermark, sent_at, now);
+                }
+            }
             Decoded::Event(time) => {
-                input.source.accept(*time, Origin(self.arrivals.len()));
+                input.observe_event(time, now);
+                input.source.accept(time, Origin(self.arrivals.len()));
                 self.arrivals.push(Arrival {
                     input: index,
                     record,
@@ -253,7 +261,6 @@ impl Task {
                 });
             }
         }
-        input.observe(&decoded, now);
         Ok(())
     }
 
@@ -340,9 +347,16 @@ impl Task {
         &mut self,
         store: &Store,
         now: Now,
-        announce: bool,
+        mut announce: Announce,
     ) -> Result<Option<Commit>> {
-        self.run_steps(store, now, Occasion::Commit { announce })?;
+        if announce == Announce::ChangesAndIdleness {
+            if self.inputs.iter().all(Input::is_confirmed) {
+                self.inputs.iter_mut().for_each(Input::await_confirmation);
+            } else {
+                announce = Announce::Changes;
+            }
+        }
+        self.run_steps(store, now, Occasion::Commit(announce))?;
         let (mut state, mut changes) = (Vec::new(), Vec::new());
         if let Some(topic) = self.effects.plan.state_topic(self.id.stage) {
             let mut log = StateLog {
@@ -419,15 +433,16 @@ impl Task {
 
     pub(crate) fn held_by(&self, now: Now) -> Option<Hold> {
         let stage = &self.effects.plan.stages[self.id.stage];
+        let bounds = self.bounds(now);
         let slowest = self
             .inputs
             .iter()
-            .min_by_key(|input| (!input.is_awaited(), input.bounds(now).hold))?;
+            .min_by_key(|input| (!input.is_awaited(), input.bounds(now).hold_on(bounds)))?;
         stage.time_matters().then(|| Hold {
             topic: slowest.topic.to_string(),
             partition: self.id.partition,
             since_ms: self.watermark_rose_at.as_millis(),
-            reason: slowest.hold_reason(now),
+            reason: slowest.hold_reason(bounds, now),
         })
     }
 }

@@ -45,10 +45,17 @@ impl<'a> Setup<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occasion {
     Chunk,
-    /// A commit follows. With `announce`, watermarks are written to moved topics.
-    Commit {
-        announce: bool,
-    },
+    /// A commit follows.
+    Commit(Announce),
+}
+
+/// Which watermarks a commit writes to moved topics.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Announce {
+    Nothing,
+    Changes,
+    /// A task that is still idle also repeats that.
+    ChangesAndIdleness,
 }
 
 /// What a step hands to the steps after it.

@@ -10,7 +10,7 @@ use highwater_proto::batch::{Compression, Record, Records, set_position};
 use crate::Time;
 use crate::error::{Error, Result};
 use crate::state::Store;
-use crate::task::{Batch, MAX_BATCH_BYTES, Progress, Task, TaskId, Worked};
+use crate::task::{Announce, Batch, MAX_BATCH_BYTES, Progress, Task, TaskId, Worked};
 use crate::time::Now;
 use crate::topology::Plan;
 
@@ -148,27 +148,45 @@ impl Simulation {
 
     /// Works and commits until nothing more happens.
     pub(super) fn settle(&mut self) -> Result<()> {
-        let mut has_committed = true;
-        while std::mem::take(&mut has_committed) {
-            self.work()?;
-            for simulated in &mut self.tasks {
-                let commit = simulated.task.seal(&simulated.store, self.now, true)?;
-                simulated.is_finished = simulated.task.is_finished();
-                let Some(commit) = commit else { continue };
-                for batch in commit.output {
-                    self.topics.append(batch);
-                }
-                commit
-                    .changes
-                    .into_iter()
-                    .for_each(|change| simulated.store.apply(change));
-                simulated.committed = commit.progress.iter().map(|(_, at)| *at).collect();
-                // Evicting makes a test read its state back, as a large app does.
-                simulated.task.committed(true);
-                has_committed = true;
+        let watermarks = |tasks: &[SimulatedTask]| {
+            Vec::from_iter(tasks.iter().map(|simulated| simulated.task.watermark()))
+        };
+        let mut before = Vec::new();
+        loop {
+            while self.commit(Announce::Changes)? {}
+            let after = watermarks(&self.tasks);
+            if before == after {
+                return Ok(());
+            }
+            before = after;
+            // Idle tasks would repeat their marks for ever. Each round takes them a stage further.
+            for _ in 1..self.plan.stages.len() {
+                self.commit(Announce::ChangesAndIdleness)?;
             }
         }
-        Ok(())
+    }
+
+    /// Lets each task work and commit once, and returns whether any had something to commit.
+    fn commit(&mut self, announce: Announce) -> Result<bool> {
+        let mut has_committed = false;
+        self.work()?;
+        for simulated in &mut self.tasks {
+            let commit = simulated.task.seal(&simulated.store, self.now, announce)?;
+            simulated.is_finished = simulated.task.is_finished();
+            let Some(commit) = commit else { continue };
+            for batch in commit.output {
+                self.topics.append(batch);
+            }
+            commit
+                .changes
+                .into_iter()
+                .for_each(|change| simulated.store.apply(change));
+            simulated.committed = commit.progress.iter().map(|(_, at)| *at).collect();
+            // Evicting makes a test read its state back, as a large app does.
+            simulated.task.committed(true);
+            has_committed = true;
+        }
+        Ok(has_committed)
     }
 
     pub(super) fn raise_watermark(&mut self, topic: &str, watermark: Time) -> Result<()> {
@@ -210,5 +228,72 @@ impl Simulation {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::{App, HoldReason, Topic, Tumbling, Within, at};
+
+    /// The task that reads `payments` is idle when it is killed, and gets an event before it runs
+    /// again. Meanwhile the orders pass the time up to which that event can be joined.
+    fn kill_an_idle_task(has_stage_between: bool) {
+        let [payments, orders] = ["payments", "orders"].map(Topic::<String, String>::text);
+        let (app, out) = (App::new("app"), Topic::json("out"));
+        let mut paid = app.stream(&payments).key_by(String::clone);
+        if has_stage_between {
+            let counts = paid.window(Tumbling::of(Duration::from_secs(1))).count();
+            paid = counts
+                .map_events(|order, _, _| order.clone())
+                .key_by(String::clone);
+        }
+        let joined = app
+            .stream(&orders)
+            .join(&paid, Within::after(Duration::from_mins(1)));
+        joined.left(|_, payment| payment.is_some()).to(&out);
+        let driver = app.test();
+        let send = |topic, order: &str, time| {
+            driver
+                .input(topic)
+                .send(order.into(), order.into(), at(time));
+            driver.advance_clock(Duration::from_secs(5));
+            driver.commit();
+        };
+        send(&orders, "a", "10:00");
+        send(&orders, "b", "10:02");
+        assert_eq!(driver.output(&out).take(), [("a".to_owned(), false)]);
+
+        let mut killed = driver.run(|simulation| Ok(simulation.tasks.remove(0)));
+        assert_eq!(&*killed.task.inputs[0].topic, "payments");
+        send(&payments, "b", "10:02:30");
+        send(&orders, "c", "10:04");
+        driver.run(|simulation| {
+            let mut holds = simulation
+                .tasks
+                .iter()
+                .filter_map(|other| other.task.held_by(simulation.now));
+            assert!(holds.any(|hold| hold.reason == HoldReason::Upstream { task: 0 }));
+            killed.reopen(&simulation.plan, simulation.now)?;
+            simulation.tasks.insert(0, killed);
+            Ok(())
+        });
+        driver.finish();
+        assert_eq!(driver.late(), []);
+        assert_eq!(
+            driver.output(&out).take(),
+            [("b".to_owned(), true), ("c".to_owned(), false)]
+        );
+    }
+
+    #[test]
+    fn the_next_stage_waits_for_an_idle_task_that_was_killed() {
+        kill_an_idle_task(false);
+    }
+
+    #[test]
+    fn a_stage_behind_an_idle_one_waits_too() {
+        kill_an_idle_task(true);
     }
 }

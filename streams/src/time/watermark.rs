@@ -17,6 +17,8 @@ const RECOVERY: Duration = Duration::from_secs(3);
 const LIVE_WITHIN: Duration = Duration::from_mins(1);
 /// Events further ahead of the clock do not move the watermark.
 const MAX_AHEAD: Duration = Duration::from_hours(1);
+/// An idle mark that is older than this when it is read says nothing about the present.
+const STALE_AFTER: Duration = Duration::from_secs(1);
 
 /// The limits that one or more inputs set to a watermark.
 #[derive(Clone, Copy, Debug)]
@@ -25,18 +27,22 @@ pub(crate) struct Bounds {
     pub(crate) hold: Time,
     /// The highest watermark of any input.
     pub(crate) reach: Time,
+    /// How far the idle tasks of earlier stages let the watermark rise. See [`Senders`].
+    pub(crate) limit: Time,
 }
 
 impl Bounds {
     pub(crate) const NONE: Self = Self {
         hold: Time::MAX,
         reach: Time::MIN,
+        limit: Time::MAX,
     };
 
-    fn of(watermark: Time, is_idle: bool) -> Self {
+    pub(crate) fn of(watermark: Time, is_idle: bool) -> Self {
         Self {
             hold: if is_idle { Time::MAX } else { watermark },
             reach: watermark,
+            limit: Time::MAX,
         }
     }
 
@@ -44,11 +50,26 @@ impl Bounds {
         Self {
             hold: self.hold.min(other.hold),
             reach: self.reach.max(other.reach),
+            limit: self.limit.min(other.limit),
         }
     }
 
     pub(crate) fn watermark(self) -> Time {
+        self.unlimited().min(self.limit)
+    }
+
+    /// The watermark if all idle tasks of earlier stages are still idle.
+    pub(crate) fn unlimited(self) -> Time {
         self.hold.min(self.reach)
+    }
+
+    /// The time at which these bounds hold a task, which has them among others.
+    pub(crate) fn hold_on(self, task: Self) -> Time {
+        if self.limit < task.unlimited() {
+            self.limit
+        } else {
+            self.hold
+        }
     }
 
     pub(crate) fn is_idle(self) -> bool {
@@ -146,48 +167,107 @@ impl Mark {
 }
 
 /// The watermarks of the tasks that write to one partition of a moved topic.
+///
+/// An idle sender may be killed or hang while records pile up in its input. So it repeats its mark,
+/// and each one lets the watermark rise only as far as the other inputs have come by then.
 pub(crate) struct Senders {
-    marks: Vec<Mark>,
+    senders: Vec<Sender>,
     bounds: Bounds,
+}
+
+#[derive(Clone, Copy)]
+struct Sender {
+    mark: Mark,
+    /// The watermark that its idle marks have allowed.
+    allowed: Time,
+    /// A mark has arrived since [`Senders::await_marks`].
+    has_reported: bool,
+}
+
+impl Sender {
+    fn new(mark: Mark) -> Self {
+        Self {
+            mark,
+            allowed: Time::MIN,
+            has_reported: false,
+        }
+    }
+
+    fn bounds(&self) -> Bounds {
+        let mut bounds = Bounds::of(self.mark.watermark, self.mark.is_idle);
+        if self.mark.is_idle {
+            bounds.limit = self.allowed.max(self.mark.watermark);
+        }
+        bounds
+    }
 }
 
 impl Senders {
     pub(crate) fn new(mut marks: Vec<Mark>, senders: u32) -> Self {
         marks.resize(senders as usize, Mark::START);
+        let senders = Vec::from_iter(marks.into_iter().map(Sender::new));
         Self {
-            bounds: Self::combine(&marks),
-            marks,
+            bounds: Self::combine(&senders),
+            senders,
         }
     }
 
-    fn combine(marks: &[Mark]) -> Bounds {
-        let each = marks
+    fn combine(senders: &[Sender]) -> Bounds {
+        senders
             .iter()
-            .map(|mark| Bounds::of(mark.watermark, mark.is_idle));
-        each.fold(Bounds::NONE, Bounds::and)
+            .map(Sender::bounds)
+            .fold(Bounds::NONE, Bounds::and)
     }
 
-    /// A sender may be new to this task, because an input topic has grown.
-    pub(crate) fn observe(&mut self, sender: u16, mark: Mark) {
-        let sender = usize::from(sender);
-        self.marks
-            .resize(self.marks.len().max(sender + 1), Mark::START);
-        let watermark = self.marks[sender].watermark.max(mark.watermark);
-        self.marks[sender] = Mark { watermark, ..mark };
-        self.bounds = Self::combine(&self.marks);
+    /// Returns whether the sender's mark has changed. A sender may be new to this task, because an
+    /// input topic has grown.
+    pub(crate) fn observe(&mut self, sender: u16, mut mark: Mark) -> bool {
+        let index = usize::from(sender);
+        let count = self.senders.len().max(index + 1);
+        self.senders.resize(count, Sender::new(Mark::START));
+        let sender = &mut self.senders[index];
+        mark.watermark = mark.watermark.max(sender.mark.watermark);
+        sender.has_reported = true;
+        let old = std::mem::replace(&mut sender.mark, mark);
+        self.bounds = Self::combine(&self.senders);
+        old != mark
     }
 
-    pub(crate) fn marks(&self) -> &[Mark] {
-        &self.marks
+    /// Lets the watermark rise to `watermark`, after an idle mark from `sent_at` was observed.
+    pub(crate) fn allow(&mut self, sender: u16, mut watermark: Time, sent_at: Time, now: Now) {
+        if sent_at + STALE_AFTER < now.wall {
+            watermark = watermark.min(sent_at - STALE_AFTER);
+        }
+        let allowed = &mut self.senders[usize::from(sender)].allowed;
+        *allowed = watermark.max(*allowed);
+        self.bounds = Self::combine(&self.senders);
+    }
+
+    pub(crate) fn have_all_reported(&self) -> bool {
+        self.senders.iter().all(|sender| sender.has_reported)
+    }
+
+    pub(crate) fn await_marks(&mut self) {
+        for sender in &mut self.senders {
+            sender.has_reported = false;
+        }
+    }
+
+    pub(crate) fn marks(&self) -> Vec<Mark> {
+        self.senders.iter().map(|sender| sender.mark).collect()
     }
 
     pub(crate) fn bounds(&self) -> Bounds {
         self.bounds
     }
 
-    pub(crate) fn hold_reason(&self) -> HoldReason {
-        let active = (0..).zip(&self.marks).filter(|(_, mark)| !mark.is_idle);
-        let slowest = active.min_by_key(|(_, mark)| mark.watermark);
+    pub(crate) fn hold_reason(&self, task: Bounds) -> HoldReason {
+        let holds = self
+            .senders
+            .iter()
+            .map(|sender| sender.bounds().hold_on(task));
+        let holding = (0..).zip(holds).filter(|(_, hold)| *hold < Time::MAX);
+        let slowest = holding.min_by_key(|(_, hold)| *hold);
         slowest.map_or(HoldReason::NoRecentEvents, |(task, _)| {
             HoldReason::Upstream { task }
         })
@@ -215,6 +295,22 @@ mod tests {
         assert!(partition.bounds(second(2)).is_idle());
         assert!(!partition.bounds(second(9)).is_idle());
         assert_eq!(partition.hold_reason(second(9)), HoldReason::Unconfirmed);
+    }
+
+    #[test]
+    fn an_idle_mark_that_was_delayed_does_not_cover_the_delay() {
+        let mut senders = Senders::new(Vec::new(), 1);
+        senders.observe(
+            0,
+            Mark {
+                is_idle: true,
+                ..Mark::START
+            },
+        );
+        senders.allow(0, second(9).wall, second(3).wall, second(9));
+        assert_eq!(senders.bounds().limit, second(2).wall);
+        senders.allow(0, second(9).wall, second(9).wall, second(9));
+        assert_eq!(senders.bounds().limit, second(9).wall);
     }
 
     #[test]

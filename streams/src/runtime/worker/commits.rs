@@ -9,7 +9,7 @@ use super::Worker;
 use crate::error::Result;
 use crate::runtime::commit::{Committer, StateOffsets};
 use crate::runtime::joined;
-use crate::task::{Commit, Task, TaskId};
+use crate::task::{Announce, Commit, Task, TaskId};
 
 /// So much output and changed state brings a commit forward.
 const COMMIT_BYTES: usize = 16 << 20;
@@ -40,7 +40,11 @@ impl Worker {
     pub(super) fn begin_commit(&mut self) -> Result<()> {
         let (now, settings) = (self.now(), &self.session.instance.settings);
         self.next_commit = now.elapsed + settings.commit_interval;
-        let announce = now.elapsed >= self.next_announcement;
+        let announce = if now.elapsed >= self.next_announcement {
+            Announce::ChangesAndIdleness
+        } else {
+            Announce::Nothing
+        };
         let (mut commits, mut finished) = (Vec::new(), Vec::new());
         for (id, slot) in &mut self.slots.by_task {
             if let Some((task, store)) = slot.running() {
@@ -52,7 +56,7 @@ impl Worker {
             self.session.instance.board().finished.extend(finished);
             return Ok(());
         }
-        if announce {
+        if announce != Announce::Nothing {
             let marks: u32 = commits.iter().map(|(_, commit)| commit.counts.marks).sum();
             self.next_announcement =
                 now.elapsed + (TIME_PER_MARK * marks).mul_f64(self.session.workers as f64);
