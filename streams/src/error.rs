@@ -136,10 +136,12 @@ impl std::fmt::Debug for Error {
 }
 
 /// Runs user code and turns a panic into its message. The caller discards what it may have changed.
+#[inline]
 pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| describe(&*panic))
 }
 
+#[cold]
 fn describe(panic: &(dyn Any + Send)) -> String {
     let owned = panic.downcast_ref::<String>().map(String::as_str);
     let message = owned.or_else(|| panic.downcast_ref::<&str>().copied());

@@ -203,11 +203,9 @@ impl Input {
 
     /// The time of the next record, which is `Time::MIN` if that is no event.
     pub(super) fn peek(&mut self, now: Now) -> Result<Option<Time>> {
-        if self.head.is_none()
-            && let Some(record) = self.next_record()?
-        {
-            let decoded = self.decode(&record)?;
-            self.head = Some((record, decoded));
+        if self.head.is_none() {
+            self.read_head()?;
+            self.decode_head()?;
         }
         if let Timing::Processing(clock) = &mut self.timing {
             *clock = now.wall.max(*clock);
@@ -221,25 +219,31 @@ impl Input {
         }))
     }
 
-    fn decode(&mut self, record: &Record) -> Result<Decoded> {
-        if self.keeps_state
-            && record
-                .key
-                .as_ref()
-                .is_some_and(|key| key.len() > MAX_STATE_KEY_BYTES)
-        {
+    /// Decodes the record where it lies, because it is too large to move cheaply.
+    fn decode_head(&mut self) -> Result<()> {
+        let Some((record, decoded)) = &mut self.head else {
+            return Ok(());
+        };
+        let key_bytes = record.key.as_ref().map_or(0, Bytes::len);
+        *decoded = if self.keeps_state && key_bytes > MAX_STATE_KEY_BYTES {
             let cause = format!("steps with state take keys of up to {MAX_STATE_KEY_BYTES} bytes");
-            return Ok(Decoded::Unreadable(cause));
-        }
-        catch_panic(|| self.source.decode(record))
-            .unwrap_or_else(|panic| Ok(Decoded::Unreadable(panic)))
+            Decoded::Unreadable(cause)
+        } else {
+            match catch_panic(|| self.source.decode(record)) {
+                Ok(result) => result?,
+                Err(panic) => Decoded::Unreadable(panic),
+            }
+        };
+        Ok(())
     }
 
-    fn next_record(&mut self) -> Result<Option<Record>> {
+    /// Puts the next record into `head`, with a placeholder for [`Input::decode_head`] to replace.
+    fn read_head(&mut self) -> Result<()> {
         while let Some(batch) = self.batches.front_mut() {
             match batch.next() {
                 Some(Ok(record)) if (self.position..self.end).contains(&record.offset.0) => {
-                    return Ok(Some(record));
+                    self.head = Some((record, Decoded::Event(Time::MIN)));
+                    return Ok(());
                 }
                 Some(Ok(_)) => {}
                 Some(Err(source)) => return Err(Error::bad_batch(&self.topic, source)),
@@ -250,10 +254,11 @@ impl Input {
             }
         }
         self.position = self.position.max(self.received.min(self.end));
-        Ok(None)
+        Ok(())
     }
 
     /// Consumes the record that `peek` saw.
+    #[inline]
     pub(super) fn pop(&mut self) -> (Record, Decoded) {
         let (record, decoded) = self.head.take().expect("the record was peeked at");
         self.position = record.offset.0 + 1;

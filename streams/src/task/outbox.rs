@@ -57,11 +57,13 @@ impl TopicWriter {
     }
 
     /// `time` if the topic accepts it as a timestamp, and `now` otherwise.
+    #[inline]
     pub(crate) fn timestamp(&self, time: Time, now: Time) -> Time {
         let is_accepted = time.as_millis() >= 0 && time <= now.plus(self.limits.ahead_ms);
         if is_accepted { time } else { now }
     }
 
+    #[inline]
     pub(crate) fn write(
         &mut self,
         partition: u32,
@@ -100,6 +102,8 @@ impl TopicWriter {
             return Ok(());
         }
         self.close(partition);
+        // After one full batch another is likely, and growing it would copy it several times.
+        self.open[index] = BatchBuilder::with_capacity(most.min(BATCH_BYTES));
         if self.open[index].append_within(record, most)?.is_some() {
             return Ok(());
         }

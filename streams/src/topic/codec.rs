@@ -13,11 +13,17 @@ pub trait Codec<V>: Send + Sync + 'static {
     fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError>;
 }
 
+/// The fast check does not say where the text is invalid, so the standard one makes the error.
+#[inline]
+fn text(bytes: &[u8]) -> Result<&str, std::str::Utf8Error> {
+    simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes))
+}
+
 pub(super) struct Text;
 
 impl Codec<String> for Text {
     fn decode(&self, bytes: &Bytes) -> Result<String, BoxError> {
-        Ok(str::from_utf8(bytes)?.to_owned())
+        Ok(text(bytes)?.to_owned())
     }
 
     fn encode(&self, value: &String, out: &mut Vec<u8>) -> Result<(), BoxError> {
@@ -44,7 +50,7 @@ pub(super) struct Json;
 impl<V: Stored> Codec<V> for Json {
     fn decode(&self, bytes: &Bytes) -> Result<V, BoxError> {
         // One check of the whole text spares the parser a check of each string.
-        Ok(serde_json::from_str(str::from_utf8(bytes)?)?)
+        Ok(serde_json::from_str(text(bytes)?)?)
     }
 
     fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError> {

@@ -38,6 +38,7 @@ pub(crate) fn key_bytes<'a>(key: &impl Key, buffer: &'a mut Vec<u8>) -> Option<&
     key.write(buffer).then_some(buffer)
 }
 
+#[inline]
 fn required(bytes: Option<&[u8]>) -> Result<&[u8], BoxError> {
     bytes.ok_or_else(|| "it is null, which only the key types `()` and `Option` accept".into())
 }
@@ -99,12 +100,13 @@ impl<K: Key> Key for Option<K> {
 }
 
 macro_rules! text_keys {
-    ($($type:ty),*) => {$(
+    ($write:ident: $($type:ty),*) => {$(
         impl Key for $type {
             fn write(&self, out: &mut Vec<u8>) -> bool {
-                write!(out, "{self}").is_ok()
+                $write(*self, out)
             }
 
+            #[inline]
             fn read(bytes: Option<&[u8]>) -> Result<Self, BoxError> {
                 Ok(str::from_utf8(required(bytes)?)?.parse()?)
             }
@@ -112,9 +114,17 @@ macro_rules! text_keys {
     )*};
 }
 
-text_keys!(
-    u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize, bool, Uuid
-);
+text_keys!(write_integer: u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize);
+text_keys!(write_displayed: bool, Uuid);
+
+fn write_integer(key: impl itoa::Integer, out: &mut Vec<u8>) -> bool {
+    out.extend_from_slice(itoa::Buffer::new().format(key).as_bytes());
+    true
+}
+
+fn write_displayed(key: impl std::fmt::Display, out: &mut Vec<u8>) -> bool {
+    write!(out, "{key}").is_ok()
+}
 
 macro_rules! tuple_key {
     ($count:literal: $($part:ident $index:tt),*) => {

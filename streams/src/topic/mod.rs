@@ -155,6 +155,7 @@ impl<K: Key, V: Value> Topic<K, V> {
         self
     }
 
+    #[inline]
     pub(crate) fn decode(&self, record: &Record) -> Result<(K, Option<V>), String> {
         let key = K::read(record.key.as_deref());
         let key = key.map_err(|error| format!("the key cannot be read: {error}"))?;
