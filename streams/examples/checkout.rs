@@ -26,6 +26,10 @@ enum Outcome {
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
+    checkout().run("127.0.0.1:7410").await
+}
+
+pub(crate) fn checkout() -> App {
     let orders: Topic<String, Order> = Topic::json("orders");
     let payments: Topic<u64, Payment> = Topic::json("payments").disorder(Duration::from_secs(30));
     let outcomes: Topic<String, Outcome> = Topic::json("outcomes");
@@ -45,5 +49,5 @@ async fn main() -> Result<(), Error> {
         })
         .to(&outcomes);
     joined.late_right().to(&late);
-    app.run("127.0.0.1:7410").await
+    app
 }

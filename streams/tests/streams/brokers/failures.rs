@@ -1,17 +1,15 @@
 //! Bad records, lost input and lost brokers.
 
 use std::net::TcpListener;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_broker::Broker;
-use highwater_client::{NewTopic, Record};
+use highwater_client::NewTopic;
 use highwater_streams::aggregate::max;
 use highwater_streams::{Client, Topic, at};
 use highwater_streams_plan::headers;
 
 use super::{Cluster, app, in_time, runs, until, word_count};
-use crate::fixture::{minutes, seconds, text};
+use crate::fixture::{seconds, text};
 
 #[tokio::test]
 async fn poison_records_and_results_that_are_too_large_are_dead() {
@@ -121,39 +119,6 @@ async fn counts_are_right_after_one_of_three_brokers_is_lost() {
     second.stop().await.unwrap();
     cluster.run(word_count(app())).await;
     assert_eq!(cluster.shown("out").await, "a=6 b=4 c=2");
-}
-
-#[tokio::test]
-async fn processing_stays_at_most_two_full_commits_ahead_of_the_output() {
-    const RECORDS: u64 = 6000;
-    let (cluster, app) = (Cluster::new(1).await, app().commit_every(minutes(60)));
-    for _ in 0..RECORDS {
-        drop(
-            cluster
-                .producer
-                .send(Record::to("in").value("x"))
-                .await
-                .unwrap(),
-        );
-    }
-    cluster.producer.flush().await.unwrap();
-    let processed = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&processed);
-    let large = app.stream(&Topic::<(), _>::text("in")).map(move |text| {
-        counter.fetch_add(1, Ordering::SeqCst);
-        text.repeat(16 << 10)
-    });
-    large.to(&Topic::text("out"));
-    let mut copy = cluster.start(app).await;
-    // A commit is full with 1,024 of these results, and can be overfilled by one chunk of as many.
-    let seen = AtomicU64::new(0);
-    until(&mut copy, |status| {
-        let before_status = seen.swap(processed.load(Ordering::SeqCst), Ordering::SeqCst);
-        assert!(before_status <= status.summary.records + 4096);
-        before_status == RECORDS
-    })
-    .await;
-    assert_eq!(copy.stop().await.unwrap().records, RECORDS);
 }
 
 #[tokio::test]

@@ -5,30 +5,28 @@
 //! number of kills, `HIGHWATER_STREAMS_SESSION_MS` the session timeout, `HIGHWATER_SEED` the seed.
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use futures::StreamExt;
 use highwater_client::Record;
 use highwater_streams::aggregate::{count, max, mean, min, sum};
 use highwater_streams::{App, Topic, Tumbling, Windowed, at};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use super::{Cluster, app, in_time, pair};
+use super::processes::{Process, broker_of_parent};
+use super::{Cluster, app, in_time, pair, setting};
 use crate::fixture::seconds;
 
 const KEYS: u64 = 20;
 const NUMBERS: u64 = 1000;
 const WINDOW_SECONDS: u64 = 100;
-const BROKER: &str = "HIGHWATER_STREAMS_BROKER";
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().unwrap())
-}
+/// More kills are spread over several runs, each with a broker of its own.
+const KILLS_PER_RUN: u64 = 50;
+/// A run mostly waits for sessions to end.
+const PARALLEL_RUNS: usize = 10;
 
 fn smoke(app: App) -> App {
     let numbers = app.stream(&Topic::<String, u64>::json("in").disorder(seconds(10)));
@@ -69,14 +67,9 @@ fn smoke(app: App) -> App {
 #[tokio::test]
 #[ignore = "the test below starts this in processes of its own"]
 async fn copy() {
-    let Ok(broker) = std::env::var(BROKER) else {
+    let Some(broker) = broker_of_parent() else {
         return;
     };
-    std::thread::spawn(|| {
-        // The pipe closes when the test has died.
-        drop(std::io::stdin().read_to_end(&mut Vec::new()));
-        std::process::exit(1);
-    });
     let timeout = Duration::from_millis(setting("HIGHWATER_STREAMS_SESSION_MS", 3000));
     // So small a cache makes the copy evict entries and write checkpoints all the time.
     let app = App::new("app")
@@ -89,41 +82,6 @@ async fn copy() {
         .unwrap();
 }
 
-struct Process(Child);
-
-impl Process {
-    fn start(cluster: &Cluster, cache: &Path) -> Self {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args([
-            "--ignored",
-            "--exact",
-            "--nocapture",
-            "brokers::kills::copy",
-        ]);
-        command
-            .env(BROKER, cluster.brokers[0].address())
-            .env("XDG_CACHE_HOME", cache);
-        Self(
-            command
-                .stdin(Stdio::piped())
-                .stdout(Stdio::null())
-                .spawn()
-                .unwrap(),
-        )
-    }
-
-    fn signal(&mut self, signal: Signal) {
-        assert_eq!(self.0.try_wait().unwrap(), None, "a copy ended by itself");
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        drop(self.0.kill().and_then(|()| self.0.wait()));
-    }
-}
-
 fn key_of(number: u64) -> String {
     let min = number - number % NUMBERS;
     format!("{min}-{}", min + NUMBERS - 1)
@@ -133,6 +91,16 @@ fn key_of(number: u64) -> String {
 async fn killed_copies_lose_nothing_and_repeat_nothing() {
     let seed = setting("HIGHWATER_SEED", rand::random());
     println!("HIGHWATER_SEED={seed}");
+    let kills = setting("HIGHWATER_STREAMS_KILLS", 4);
+    futures::stream::iter(0..kills.div_ceil(KILLS_PER_RUN))
+        .for_each_concurrent(PARALLEL_RUNS, |run| {
+            let left = kills - run * KILLS_PER_RUN;
+            run_with_kills(left.min(KILLS_PER_RUN), seed.wrapping_add(run))
+        })
+        .await;
+}
+
+async fn run_with_kills(kills: u64, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut places = Vec::from_iter(0..NUMBERS);
     places
@@ -143,7 +111,6 @@ async fn killed_copies_lose_nothing_and_repeat_nothing() {
             .iter()
             .flat_map(|place| (0..KEYS).map(move |key| key * NUMBERS + place)),
     );
-    let kills = setting("HIGHWATER_STREAMS_KILLS", 4);
     let mut faults = Vec::from_iter((0..kills).map(|_| Signal::KILL));
     faults.extend((0..=kills / 10).flat_map(|_| [Signal::STOP, Signal::TERM]));
     faults.shuffle(&mut random);
@@ -151,7 +118,8 @@ async fn killed_copies_lose_nothing_and_repeat_nothing() {
     let (cluster, cache) = (Cluster::new(2).await, tempfile::tempdir().unwrap());
     cluster.create("out", 2).await;
     let mut output = cluster.follow("out").await;
-    let mut copies = [(); 2].map(|()| Process::start(&cluster, cache.path()));
+    let start = || Process::start("kills::copy", &cluster, cache.path());
+    let mut copies = [(); 2].map(|()| start());
     for (round, fault) in faults.iter().enumerate() {
         let share = &numbers
             [numbers.len() * round / faults.len()..numbers.len() * (round + 1) / faults.len()];
@@ -163,8 +131,7 @@ async fn killed_copies_lose_nothing_and_repeat_nothing() {
         tokio::time::sleep(Duration::from_millis(random.random_range(0..60))).await;
         let victim = &mut copies[random.random_range(0..2)];
         victim.signal(*fault);
-        let _ending = (*fault != Signal::STOP)
-            .then(|| std::mem::replace(victim, Process::start(&cluster, cache.path())));
+        let _ending = (*fault != Signal::STOP).then(|| std::mem::replace(victim, start()));
         for _ in 1..share.len() {
             in_time(output.recv()).await.unwrap();
         }
@@ -173,6 +140,7 @@ async fn killed_copies_lose_nothing_and_repeat_nothing() {
     drop(copies);
     cluster.run(smoke(app())).await;
     check(&cluster, &places).await;
+    println!("the output is exact after {kills} kills with seed {seed}");
 }
 
 async fn feed(cluster: &Cluster, numbers: &[u64]) {

@@ -1,14 +1,19 @@
 //! Apps on real brokers.
 
+mod compaction;
 mod copies;
 mod disk;
 mod failures;
 mod kills;
+mod network;
+mod processes;
+mod proxy;
 mod stored_format;
 mod time;
 mod upgrades;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use highwater_broker::Broker;
@@ -73,6 +78,32 @@ fn pair(record: &ConsumedRecord) -> (String, String) {
         .into()
 }
 
+/// Sends numbers to `in`, each with its last digit as the key.
+async fn send_numbers(producer: &Producer, numbers: Range<u64>) {
+    for number in numbers {
+        let (key, value) = ((number % 10).to_string(), number.to_string());
+        drop(
+            producer
+                .send(Record::to("in").key(&key).value(&value))
+                .await
+                .unwrap(),
+        );
+    }
+    producer.flush().await.unwrap();
+}
+
+/// Asserts that each number below `count` is there once, and that each key's are in order.
+fn assert_numbers(mut found: Vec<u64>, count: u64) {
+    let mut expected = Vec::from_iter(0..count);
+    found.sort_by_key(|number| number % 10);
+    expected.sort_by_key(|number| number % 10);
+    assert_eq!(found, expected);
+}
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+}
+
 /// Brokers with the topic `in`.
 struct Cluster {
     brokers: Vec<Broker>,
@@ -88,7 +119,11 @@ impl Cluster {
 
     async fn of(brokers: Vec<Broker>, partitions: u32) -> Self {
         let addresses = Vec::from_iter(brokers.iter().map(Broker::address));
-        let client = Client::connect(&addresses.join(",")).await.unwrap();
+        Self::at(&addresses.join(","), brokers, partitions).await
+    }
+
+    async fn at(addresses: &str, brokers: Vec<Broker>, partitions: u32) -> Self {
+        let client = Client::connect(addresses).await.unwrap();
         let cluster = Self {
             producer: client.producer().build().unwrap(),
             brokers,

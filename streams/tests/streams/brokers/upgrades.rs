@@ -37,6 +37,23 @@ async fn a_new_copy_with_one_more_step_takes_over_and_renames_nothing() {
 }
 
 #[tokio::test]
+async fn the_state_of_a_step_that_is_left_out_is_kept_for_its_return() {
+    let cluster = Cluster::new(1).await;
+    for has_step in [true, false, true] {
+        let app = app();
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        if has_step {
+            events.count().named("other").to(&Topic::json("other"));
+        }
+        cluster.send(&["a"]).await;
+        cluster.run(app).await;
+    }
+    assert_eq!(cluster.shown("out").await, "a=3");
+    assert_eq!(cluster.shown("other").await, "a=2");
+}
+
+#[tokio::test]
 async fn state_of_another_type_is_refused_unless_it_is_converted() {
     let cluster = Cluster::new(1).await;
     cluster.send(&["abc"]).await;

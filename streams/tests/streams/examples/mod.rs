@@ -1,6 +1,9 @@
 //! The examples give the results in docs/streams-examples.md, in the driver and on a broker.
 
 mod browser;
+#[path = "../../../examples/checkout.rs"]
+#[expect(dead_code, reason = "its `main` uses a fixed address")]
+mod checkout;
 #[path = "../../../examples/dashboard/app.rs"]
 mod dashboard;
 #[path = "../../../examples/fraud/app.rs"]
@@ -17,7 +20,8 @@ use std::collections::BTreeMap;
 
 use highwater_broker::Broker;
 use highwater_client::{Client, StartOffset};
-use highwater_streams::{App, Backend, TestDriver, Topic, Windowed};
+use highwater_streams::{App, Backend, TestDriver, Topic, Windowed, at};
+use serde_json::json;
 
 use crate::support::{Event, feed};
 
@@ -91,6 +95,49 @@ fn assert_documented(mut rows: Rows) {
         PAGE.contains(&format!("```text\n{lines}```")),
         "the output is\n{lines}"
     );
+}
+
+fn orders_and_payments() -> impl Iterator<Item = Event> {
+    let order = |id, time| Event::json("orders", id, json!({"id": id, "cents": 500}), at(time));
+    let payment = |order, cents, time| {
+        Event::json(
+            "payments",
+            1,
+            json!({"order": order, "cents": cents}),
+            at(time),
+        )
+    };
+    [
+        order("a", "10:00"),
+        order("b", "10:00"),
+        order("c", "10:00"),
+        payment("a", 500, "10:05"),
+        payment("b", 499, "10:10"),
+        order("d", "10:20"),
+        payment("d", 500, "10:21"),
+        payment("c", 500, "10:09"),
+    ]
+    .into_iter()
+}
+
+#[tokio::test]
+async fn checkout_tells_paid_from_unpaid_orders_and_keeps_a_late_payment() {
+    let (outputs, finished) = both(checkout::checkout, orders_and_payments, "outcomes").await;
+    for mut rows in outputs {
+        rows.sort();
+        let outcomes = [
+            ("a", "Paid"),
+            ("b", "TooLittle"),
+            ("c", "Unpaid"),
+            ("d", "Paid"),
+        ];
+        assert_eq!(
+            rows,
+            outcomes.map(|(id, outcome)| (id.to_owned(), format!("{outcome:?}")))
+        );
+    }
+    let [(order, _)] = finished.rows("late-payments").await.try_into().unwrap();
+    assert_eq!(order, "c");
 }
 
 #[tokio::test]

@@ -1,0 +1,77 @@
+//! Restores from a state log that the broker has cleaned.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_broker::Broker;
+use highwater_client::{ConfigChanges, Record};
+use highwater_streams::aggregate::count;
+use highwater_streams::{App, Backend, Topic, at};
+
+use super::{Cluster, app, in_time, pair};
+use crate::fixture::text;
+
+/// Counts the people of each city.
+fn census(backend: Backend) -> App {
+    let app = app().state(backend);
+    app.table(&text("in"))
+        .regroup(|_, city| (city.clone(), ()))
+        .aggregate(count())
+        .to(&Topic::json("out"));
+    app
+}
+
+/// Waits until each state log has lost records, and has one for each key.
+async fn await_cleaning(cluster: &Cluster) {
+    let admin = cluster.client.admin().override_owner();
+    let mut logs = admin.topics().await.unwrap();
+    logs.retain(|topic| topic.name.ends_with("-state"));
+    assert_eq!(logs.len(), 2);
+    let mut polls = tokio::time::interval(Duration::from_millis(50));
+    for log in logs {
+        let always = ConfigChanges::default().set("min.cleanable.dirty.ratio", "0");
+        admin.alter_topic(&log.name, always).await.unwrap();
+        let end = admin.high_watermark(&log.name, 0).await.unwrap().0;
+        loop {
+            let records = cluster.records(&log.name).await;
+            let keys = BTreeMap::from_iter(records.iter().map(pair)).len();
+            if keys == records.len() && (keys as u64) < end {
+                break;
+            }
+            polls.tick().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cleaned_state_log_restores_a_new_store_and_one_with_an_old_checkpoint() {
+    let folder = tempfile::tempdir().unwrap();
+    let on_disk = Backend::Disk(folder.path().into());
+    let broker = Broker::builder().in_memory().configure(|config| {
+        config.compaction.check_ms = 50;
+        config.compaction.active_segment_ms = 1;
+    });
+    let cluster = Cluster::of(vec![broker.start().await.unwrap()], 1).await;
+    let moves = async |person, city| cluster.send_to("in", person, city, at("10:00")).await;
+    for person in ["ada", "bob", "eve"] {
+        moves(person, "oslo").await;
+    }
+    cluster.run(census(on_disk.clone())).await;
+
+    // The records that follow the checkpoint are overwritten, and one of its keys is deleted.
+    moves("ada", "rome").await;
+    cluster.run(census(Backend::Memory)).await;
+    moves("ada", "bern").await;
+    let deleted = cluster.producer.send(Record::to("in").key("bob")).await;
+    deleted.unwrap().await.unwrap();
+    cluster.run(census(Backend::Memory)).await;
+    in_time(await_cleaning(&cluster)).await;
+
+    moves("ada", "oslo").await;
+    cluster.run(census(Backend::Memory)).await;
+    assert_eq!(cluster.shown("out").await, "oslo=2");
+    moves("bob", "rome").await;
+    moves("eve", "rome").await;
+    cluster.run(census(on_disk)).await;
+    assert_eq!(cluster.shown("out").await, "oslo=1 rome=2");
+}
