@@ -1,4 +1,4 @@
-"""Measures highwater-streams and Kafka Streams in turn on one broker: see docs/benchmarks.md."""
+"""Measures highwater-streams in turn with Kafka Streams or Flink: see docs/benchmarks.md."""
 
 import resource
 import sys
@@ -10,15 +10,47 @@ from benchmark.compare import report
 from harness.brokers import Highwater, binary
 from harness.processes import INSTALLED, Process, run
 
-JAVA = ["java", "-Xmx2g", "-cp", f"{INSTALLED}/streams/classes:{INSTALLED}/streams/jars/*"]
+SETTINGS = {"storage.journal_file_bytes": 32 << 20}
+TIMEOUT_S = 600
 
 
-def example(broker: Highwater, argument: str, **variables: object) -> float:
-    """Runs streams/examples/nexmark, and returns its CPU seconds."""
-    settings = [f"{name}={value}" for name, value in variables.items()]
-    earlier = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-    run("env", f"HIGHWATER_BROKERS={broker.grpc}", *settings, binary("examples/nexmark"), argument)
-    return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - earlier
+def example(broker: Highwater, folder: Path, argument: str, **settings: object) -> str:
+    """Runs streams/examples/nexmark with its state in `folder`, and returns its output."""
+    variables = [f"NEXMARK_{name.upper()}={value}" for name, value in settings.items()]
+    variables += [
+        f"HIGHWATER_BROKERS={broker.grpc}",
+        f"XDG_CACHE_HOME={folder}",
+        f"TMPDIR={folder}",
+    ]
+    return run("env", *variables, binary("examples/nexmark"), argument, timeout_s=TIMEOUT_S)
+
+
+def java(engine: str) -> list[str]:
+    classes = f"{INSTALLED}/{engine}/classes:{INSTALLED}/{engine}/jars/*"
+    return ["java", "-Xmx2g", "-cp", classes]
+
+
+def cpu_seconds_of_children() -> float:
+    return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
+
+def highwater_streams(broker: Highwater, query: str, app: str, folder: Path) -> float:
+    """Runs a query to the end of its input, and returns its CPU seconds."""
+    earlier = cpu_seconds_of_children()
+    example(broker, folder, "--to-end", query=query, app=app)
+    return cpu_seconds_of_children() - earlier
+
+
+def flink(broker: Highwater, query: str, app: str, folder: Path) -> float:
+    """Runs a query to the end of its input, and returns its CPU seconds."""
+    earlier = cpu_seconds_of_children()
+    command = [*java("flink"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "Nexmark"]
+    run(*command, broker.bootstrap, query, app, folder, timeout_s=TIMEOUT_S)
+    return cpu_seconds_of_children() - earlier
+
+
+def results(broker: Highwater, app: str) -> int:
+    return broker.cli(f"consume {app}-results --exit --template %p,").count(",")
 
 
 def has_caught_up(broker: Highwater, group: str) -> bool:
@@ -31,9 +63,8 @@ def has_caught_up(broker: Highwater, group: str) -> bool:
 
 def kafka_streams(broker: Highwater, query: str, app: str, folder: Path) -> float:
     """Runs a query until it has committed all its input, and returns its CPU seconds."""
-    broker.cli(f"topic create {app}-results")
     arguments = [broker.bootstrap, query, app, folder]
-    with Process(folder / f"{app}.log", *JAVA, "Nexmark", *arguments) as program:
+    with Process(folder / f"{app}.log", *java("streams"), "Nexmark", *arguments) as program:
         while not has_caught_up(broker, app):
             program.assert_running()
             assert "to ERROR" not in program.output()
@@ -41,20 +72,25 @@ def kafka_streams(broker: Highwater, query: str, app: str, folder: Path) -> floa
         return program.cpu_seconds()
 
 
-def compare(folder: Path, pairs: int, events: int, queries: list[str]) -> None:
-    with Highwater(folder, settings={"storage.journal_file_bytes": 32 << 20}) as broker:
-        example(broker, "--feed", NEXMARK_EVENTS=events)
+def compare(folder: Path, engine: str, pairs: int, events: int, queries: list[str]) -> None:
+    other = {"streams": kafka_streams, "flink": flink}[engine]
+    with Highwater(folder, settings=SETTINGS) as broker:
+        example(broker, folder, "--feed", events=events)
         for query in queries:
             ours, theirs = [], []
             for pair in range(pairs):
                 app = f"{query}-{pair}"
-                variables = {"NEXMARK_QUERY": query, "NEXMARK_APP": app, "XDG_CACHE_HOME": folder}
-                ours.append(events / 1000 / example(broker, "--to-end", **variables))
-                theirs.append(events / 1000 / kafka_streams(broker, query, f"java-{app}", folder))
+                broker.cli(f"topic create java-{app}-results")
+                ours.append(events / 1000 / highwater_streams(broker, query, app, folder))
+                theirs.append(events / 1000 / other(broker, query, f"java-{app}", folder))
+                # Kafka Streams writes updates too, and leaves the last windows open.
+                if other is flink:
+                    counts = results(broker, app), results(broker, f"java-{app}")
+                    assert counts[0] == counts[1] > 0, f"{query} has {counts} results"
                 broker.cli(f"topic delete {app}-results java-{app}-results")
             report(f"{query}, thousand events per CPU second", ours, theirs)
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(dir=INSTALLED) as scratch:
-        compare(Path(scratch), int(sys.argv[1]), int(sys.argv[2]), sys.argv[3:])
+        compare(Path(scratch), sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])

@@ -13,9 +13,9 @@ const SLIDE: Duration = Duration::from_secs(2);
 
 /// The part of a bid that most queries need. The other fields are skipped.
 #[derive(Clone, Serialize, Deserialize)]
-struct Offer {
+pub(crate) struct Offer {
     auction: u64,
-    price: u64,
+    pub(crate) price: u64,
 }
 
 fn topic<V: Value + Stored>(name: &str) -> Topic<u64, V> {
