@@ -1,5 +1,6 @@
 //! Why a name, a rule or a change is refused.
 
+use highwater_auth::scram::InvalidVerifier;
 use highwater_proto::{ApiError, Reason};
 
 /// Bytes of the longest name of a user, a client or a resource.
@@ -35,6 +36,12 @@ pub enum Error {
         /// The limit.
         most: usize,
     },
+}
+
+impl From<InvalidVerifier> for Error {
+    fn from(error: InvalidVerifier) -> Self {
+        Self::Invalid(error.to_string())
+    }
 }
 
 impl Error {

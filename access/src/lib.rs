@@ -23,6 +23,7 @@ pub mod wire;
 pub use bucket::{BURST, Buckets};
 pub use change::{Actor, Change, Delta, Outcome, QuotaChange, RulesChange};
 pub use error::Error;
+pub use highwater_auth::scram::{Hash as Mechanism, Verifier};
 pub use pattern::{Pattern, Scope};
 pub use policy::{Decision, Explanation, Policy, Verdict};
 pub use principal::{Login, Method, Principal};
@@ -30,4 +31,4 @@ pub use quota::{AppliedQuota, Limit, Limits, Quota, QuotaEntity, QuotaKind, Quot
 pub use resource::{Operation, Resource, ResourceType};
 pub use rule::{Effect, Host, Rule, RuleFilter};
 pub use rule_set::RuleSet;
-pub use user::{Mechanism, Salts, User, UserAction, Verifier};
+pub use user::{Salts, User, UserAction};

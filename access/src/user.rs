@@ -1,132 +1,14 @@
 //! Stored users, and how they change.
 
-use std::fmt;
 use std::time::Duration;
 
 use highwater_auth::Secret;
-use highwater_auth::scram::{self, DEFAULT_ITERATIONS, Hash, ITERATIONS, SALT_BYTES};
+use highwater_auth::scram::{DEFAULT_ITERATIONS, SALT_BYTES, Verifier};
 
-use crate::Error;
-use crate::named_enum::named_enum;
-
-const MAX_SALT_BYTES: usize = 128;
+use crate::{Error, Mechanism};
 
 /// Random bytes: one salt for each mechanism.
 pub type Salts = [[u8; SALT_BYTES]; 2];
-
-named_enum! {
-    /// A hash function of SCRAM.
-    Mechanism as "SCRAM mechanism" {
-        /// SHA-256. PLAIN uses its verifier too.
-        Sha256 = 1 "SCRAM-SHA-256",
-        /// SHA-512.
-        Sha512 = 2 "SCRAM-SHA-512",
-    }
-}
-
-impl From<Mechanism> for Hash {
-    fn from(mechanism: Mechanism) -> Self {
-        match mechanism {
-            Mechanism::Sha256 => Self::Sha256,
-            Mechanism::Sha512 => Self::Sha512,
-        }
-    }
-}
-
-impl From<Hash> for Mechanism {
-    fn from(hash: Hash) -> Self {
-        match hash {
-            Hash::Sha256 => Self::Sha256,
-            Hash::Sha512 => Self::Sha512,
-        }
-    }
-}
-
-/// What is stored of a password (RFC 5802, section 3).
-#[derive(Clone, PartialEq, Eq)]
-pub struct Verifier {
-    /// The hash function.
-    pub mechanism: Mechanism,
-    /// Random bytes.
-    pub salt: Vec<u8>,
-    /// Rounds of PBKDF2.
-    pub iterations: u32,
-    /// `StoredKey`. Brokers never return it.
-    pub stored_key: Vec<u8>,
-    /// `ServerKey`. Brokers never return it.
-    pub server_key: Vec<u8>,
-    /// When a rotated password expires, in milliseconds since the Unix epoch.
-    pub valid_until_ms: Option<i64>,
-}
-
-impl Verifier {
-    /// The verifiers of a new password for all mechanisms. Hashing takes some milliseconds.
-    pub fn of_password(password: &Secret, salts: Salts) -> Vec<Self> {
-        User::default().next_verifiers(password, salts)
-    }
-
-    fn is_valid_at(&self, now_ms: i64) -> bool {
-        self.valid_until_ms.is_none_or(|end| now_ms < end)
-    }
-
-    /// Checks that it can be stored as a new password.
-    ///
-    /// # Errors
-    /// Which field is out of bounds.
-    pub fn check(&self) -> Result<(), Error> {
-        let key_bytes = Hash::from(self.mechanism).output_len();
-        let problem = if !ITERATIONS.contains(&self.iterations) {
-            format!("{} to {} iterations", ITERATIONS.start(), ITERATIONS.end())
-        } else if !(1..=MAX_SALT_BYTES).contains(&self.salt.len()) {
-            format!("a salt of 1 to {MAX_SALT_BYTES} bytes")
-        } else if [self.stored_key.len(), self.server_key.len()] != [key_bytes; 2] {
-            format!("keys of {key_bytes} bytes")
-        } else if self.valid_until_ms.is_some() {
-            "no expiry".to_owned()
-        } else {
-            return Ok(());
-        };
-        let mechanism = self.mechanism;
-        Err(Error::Invalid(format!(
-            "a new password for {mechanism} must have {problem}"
-        )))
-    }
-}
-
-impl From<scram::Verifier> for Verifier {
-    fn from(new: scram::Verifier) -> Self {
-        Self {
-            mechanism: new.hash.into(),
-            salt: new.salt,
-            iterations: new.iterations,
-            stored_key: new.stored_key,
-            server_key: new.server_key,
-            valid_until_ms: None,
-        }
-    }
-}
-
-impl From<&Verifier> for scram::Verifier {
-    fn from(stored: &Verifier) -> Self {
-        Self {
-            hash: stored.mechanism.into(),
-            salt: stored.salt.clone(),
-            iterations: stored.iterations,
-            stored_key: stored.stored_key.clone(),
-            server_key: stored.server_key.clone(),
-        }
-    }
-}
-
-/// Leaves out the keys, from which a weak password could be guessed.
-impl fmt::Debug for Verifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Verifier")
-            .field("mechanism", &self.mechanism)
-            .field("valid_until_ms", &self.valid_until_ms)
-            .finish_non_exhaustive()
-    }
-}
 
 /// A stored user. Users of certificates and tokens need no entry unless they are administrators or
 /// blocked.
@@ -163,16 +45,14 @@ impl User {
     /// The verifiers of a password that can be valid beside the current one. `salts` are used for
     /// the mechanisms that have none yet.
     pub fn next_verifiers(&self, password: &Secret, salts: Salts) -> Vec<Verifier> {
-        let derive = |(hash, salt): (Hash, [u8; SALT_BYTES])| {
-            let current = self.current_verifier(hash.into());
+        let derive = |(mechanism, salt): (Mechanism, [u8; SALT_BYTES])| {
+            let current = self.current_verifier(mechanism);
             let (salt, iterations) = current.map_or((&salt[..], DEFAULT_ITERATIONS), |one| {
                 (&one.salt[..], one.iterations)
             });
-            Verifier::from(scram::Verifier::from_password(
-                hash, password, salt, iterations,
-            ))
+            Verifier::from_password(mechanism, password, salt, iterations)
         };
-        Hash::ALL.into_iter().zip(salts).map(derive).collect()
+        Mechanism::ALL.into_iter().zip(salts).map(derive).collect()
     }
 
     /// The user as clients see it: without keys, and without expired passwords.

@@ -70,7 +70,9 @@ macro_rules! scalars {
 }
 
 scalars!(i32, |value: &Self| value.code().into(), Self::from_code;
-    Effect, Mechanism, Operation, ResourceType, Verdict);
+    Effect, Operation, ResourceType, Verdict);
+scalars!(i32, |value: &Self| value.code().into(), |code: i32| Ok(Self::from_code(code)?);
+    Mechanism);
 scalars!(String, Self::to_string, |text: String| text.parse(); Host, Principal, QuotaKind);
 
 /// How a field is converted: `same` is copied, `bytes` changes its container, `wire` has a form of

@@ -26,8 +26,7 @@ impl Mechanism {
     /// Its registered name.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Scram(Hash::Sha256) => "SCRAM-SHA-256",
-            Self::Scram(Hash::Sha512) => "SCRAM-SHA-512",
+            Self::Scram(hash) => hash.name(),
             Self::Plain => "PLAIN",
             Self::OAuthBearer => "OAUTHBEARER",
         }

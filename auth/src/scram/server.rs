@@ -85,14 +85,13 @@ impl Server {
         let invalid = Malformed("the final SCRAM message does not belong to this exchange");
         let (reply, proof) = self.parse_final(text(message)?).ok_or(invalid)?;
         let transcript = format!("{},{},{reply}", self.first.greeting, self.challenge);
-        let fits = |Verifier {
-                        hash, stored_key, ..
-                    }: &&Verifier| {
+        let fits = |verifier: &&Verifier| {
+            let (hash, stored_key) = (verifier.mechanism, &verifier.stored_key);
             let client_key = xor(&proof, &hash.sign(stored_key, &transcript));
             proof.len() == hash.output_len() && hash.digest(&client_key).ct_eq(stored_key).into()
         };
         Ok(verifiers.iter().find(fits).map(|verifier| {
-            let signature = verifier.hash.sign(&verifier.server_key, &transcript);
+            let signature = verifier.mechanism.sign(&verifier.server_key, &transcript);
             (verifier, format!("v={}", BASE64.encode(signature)))
         }))
     }

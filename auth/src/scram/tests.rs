@@ -15,7 +15,7 @@ fn exchange(
         network(number, &mut bytes);
         bytes
     };
-    let client = Client::new(verifiers[0].hash, "user", "rOprNGfwEbeRWgbNEkqO");
+    let client = Client::new(verifiers[0].mechanism, "user", "rOprNGfwEbeRWgbNEkqO");
     let first = ClientFirst::parse(&send(0, &client.first_message())).ok()?;
     let server = Server::new(first, &verifiers[0], "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
     let challenge = send(1, server.challenge());

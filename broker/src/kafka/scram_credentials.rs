@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_access::{Change, Error, Mechanism, User, UserAction, Verifier};
-use highwater_auth::scram;
+use highwater_auth::scram::InvalidVerifier;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
@@ -145,18 +145,14 @@ fn action(edits: &Edits) -> Result<UserAction, Refusal> {
 
 /// The salted password would let its holder log in, so only the verifier is kept.
 fn verifier(new: &ScramCredentialUpsertion) -> Result<Verifier, Refusal> {
-    let hash = scram::Hash::from(mechanism(new.mechanism)?);
+    let hash = mechanism(new.mechanism)?;
     if new.salted_password.len() != hash.output_len() {
         let problem = format!("the salted password must have {} bytes", hash.output_len());
         return Err((ErrorCode::UnacceptableCredential, problem));
     }
     let iterations = new.iterations.cast_unsigned();
-    let verifier = Verifier::from(scram::Verifier::from_salted_password(
-        hash,
-        &new.salted_password,
-        &new.salt,
-        iterations,
-    ));
+    let verifier =
+        Verifier::from_salted_password(hash, &new.salted_password, &new.salt, iterations);
     verifier
         .check()
         .map_err(refused_with(ErrorCode::UnacceptableCredential))?;
@@ -167,6 +163,6 @@ fn mechanism(code: i8) -> Result<Mechanism, Refusal> {
     Mechanism::from_code(code).map_err(refused_with(ErrorCode::UnsupportedSaslMechanism))
 }
 
-fn refused_with(code: ErrorCode) -> impl Fn(Error) -> Refusal {
+fn refused_with(code: ErrorCode) -> impl Fn(InvalidVerifier) -> Refusal {
     move |error| (code, error.to_string())
 }

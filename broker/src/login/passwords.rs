@@ -35,8 +35,8 @@ impl Account {
     pub(super) fn find(policy: &Policy, name: &str, hashes: &[Hash], now_ms: i64) -> Self {
         let user = policy.user(name);
         let valid = |hash: &Hash| {
-            let stored = user?.valid_verifiers((*hash).into(), now_ms);
-            Some(Vec::from_iter(stored.map(Verifier::from))).filter(|all| !all.is_empty())
+            let stored = user?.valid_verifiers(*hash, now_ms);
+            Some(Vec::from_iter(stored.cloned())).filter(|all| !all.is_empty())
         };
         let decoy = || vec![Verifier::decoy(hashes[0], policy.mask_key(), name)];
         let (verifiers, cause) = match (user, hashes.iter().find_map(valid)) {
@@ -112,7 +112,7 @@ impl PlainPasswords {
         // The permit goes along, because the work goes on when the client leaves.
         let hashing = tokio::task::spawn_blocking(move || {
             (
-                Verifier::from_password(like.hash, &password, &like.salt, like.iterations),
+                Verifier::from_password(like.mechanism, &password, &like.salt, like.iterations),
                 thread,
             )
         });

@@ -85,7 +85,9 @@ impl Session {
     /// Takes over the expiry of `newer` if both have the same rights and password, and ends
     /// otherwise. Returns whether this session goes on.
     pub(super) fn extend_by(&self, newer: &Self) -> bool {
-        if self.login == newer.login && self.verifier == newer.verifier {
+        // A rotation gives a verifier an expiry, and it is still the same password.
+        let [old, new] = [self, newer].map(|one| Some(&one.verifier.as_ref()?.stored_key));
+        if self.login == newer.login && old == new {
             self.expiry_ms
                 .store(newer.expiry_ms.load(Ordering::Relaxed), Ordering::Relaxed);
         } else {
@@ -102,7 +104,7 @@ impl Session {
         let is_expired = now_ms >= self.expiry_ms.load(Ordering::Relaxed);
         let user = policy.user(self.login.principal.name());
         let lost_password = user.zip(self.verifier.as_ref()).is_some_and(|(user, own)| {
-            let mut valid = user.valid_verifiers(own.hash.into(), now_ms);
+            let mut valid = user.valid_verifiers(own.mechanism, now_ms);
             !valid.any(|stored| stored.stored_key == own.stored_key)
         });
         let lost_user = match user {

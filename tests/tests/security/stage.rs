@@ -50,7 +50,7 @@ pub(crate) fn refusal(outcome: Result<impl Debug, impl Into<Error>>) -> String {
 pub(crate) fn verifiers(password: &str) -> Vec<v1::PasswordVerifier> {
     let derive = |hash| Verifier::from_password(hash, &password.into(), b"salt", 4096);
     Vec::from(Hash::ALL.map(derive).map(|verifier| v1::PasswordVerifier {
-        mechanism: verifier.hash as i32,
+        mechanism: verifier.mechanism as i32,
         salt: verifier.salt.into(),
         iterations: verifier.iterations,
         stored_key: verifier.stored_key.into(),

@@ -165,7 +165,7 @@ async fn a_user_without_rights_sees_itself_and_changes_only_its_own_password() {
     access.describe_users(about("bob")).await.unwrap_err();
     let new = Verifier::from_password(Hash::Sha256, &"new".into(), b"salt", 4096);
     let set = UserAction::SetPassword {
-        verifiers: vec![new.into()],
+        verifiers: vec![new],
         grace: Duration::ZERO,
     };
     let refused = Some(Reason::ClusterAuthorizationFailed);

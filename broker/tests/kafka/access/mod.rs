@@ -56,7 +56,7 @@ async fn start_closed(builder: BrokerBuilder) -> Broker {
 async fn populate(broker: &Broker) {
     let verifier = Verifier::from_password(Hash::Sha256, &PASSWORD.into(), b"salt", 4096);
     for name in ["root", "ada", "bob"] {
-        let (set, remove) = (vec![verifier.clone().into()], Vec::new());
+        let (set, remove) = (vec![verifier.clone()], Vec::new());
         alter_user(broker, name, UserAction::EditVerifiers { set, remove }).await;
     }
     create_topic(broker, "t").await;
