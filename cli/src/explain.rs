@@ -1,6 +1,7 @@
 //! What a user is told of an error of the client: its cause in plain words, and what to do about
 //! it.
 
+use highwater_broker::controller::is_topic_name;
 use highwater_client::{ApiError, Error, Reason, TlsProblem};
 use highwater_diagnosis::question::without_error_number;
 
@@ -175,13 +176,6 @@ pub(crate) fn missing_topic<'a>(
     } else {
         failure.remedy("names consist of a-z, A-Z, 0-9, `.`, `_` and `-`")
     }
-}
-
-/// Whether a topic could have this name: no use to suggest otherwise to create it. The broker has
-/// the last word.
-fn is_topic_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    !name.is_empty() && name != "." && name != ".." && name.bytes().all(is_allowed)
 }
 
 #[cfg(test)]
