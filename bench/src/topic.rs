@@ -91,6 +91,11 @@ impl Topic {
             Err(error) if error.reason() == Reason::TopicAlreadyExists => {
                 Self::existing(&admin, name).await
             }
+            // A user may be allowed to use a topic without being allowed to create it.
+            Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
+                let existing = Self::existing(&admin, name).await;
+                existing.map_err(|_| Error::broker(what, error))
+            }
             Err(error) => Err(Error::broker(what, error)),
         }
     }
