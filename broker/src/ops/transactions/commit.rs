@@ -162,7 +162,6 @@ impl Transactions {
     ) -> Result<Option<Vec<(Writable, CheckedBatch)>>, ApiError> {
         let (partitions, mut checked) = (&self.steps.partitions, Vec::new());
         for (named, batch) in batches {
-            caller.charge(QuotaKind::Produce, batch.len() as u64);
             let to = match self.appender.open(caller, named) {
                 Ok(to) if partitions.leader_of_partition(to.id()) == Some(partitions.me()) => to,
                 Err(error) if !error.is_retriable() => return Err(error),
