@@ -11,6 +11,6 @@ mod quotas;
 pub(crate) use authorizer::Authorizer;
 pub(crate) use caller::Caller;
 pub(crate) use highwater_access::{Operation as Permission, QuotaKind, Resource};
-pub(crate) use methods::access_to;
+pub(crate) use methods::method_at;
 #[cfg(test)]
 pub(crate) use methods::{Access, METHODS};

@@ -158,6 +158,7 @@ pub struct ClusterImage {
     reassigned: Arc<BTreeSet<(TopicId, PartitionIndex)>>,
     retired: Arc<BTreeMap<Uuid, BrokerId>>,
     policy: Arc<Policy>,
+    policy_index: RaftIndex,
 }
 
 impl Default for ClusterImage {
@@ -180,6 +181,7 @@ impl Default for ClusterImage {
             reassigned: Arc::default(),
             retired: Arc::default(),
             policy: Arc::default(),
+            policy_index: RaftIndex(0),
         }
     }
 }
@@ -216,6 +218,11 @@ impl ClusterImage {
     /// Users, access rules and quotas. Images share the policy until it changes.
     pub fn policy(&self) -> &Arc<Policy> {
         &self.policy
+    }
+
+    /// The index of the entry that last changed the policy; 0 if none has.
+    pub fn policy_index(&self) -> RaftIndex {
+        self.policy_index
     }
 
     /// The brokers, by id.
@@ -293,6 +300,9 @@ impl ClusterImage {
     pub(super) fn apply(&mut self, index: RaftIndex, events: &[Event]) -> Result<(), String> {
         for event in events {
             self.apply_one(event)?;
+            if matches!(event, Event::PolicyChanged { .. }) {
+                self.policy_index = index;
+            }
             if event.changes_metadata() {
                 self.metadata_version = index;
             }
@@ -552,6 +562,7 @@ impl ClusterImage {
             reassigned: Arc::new(reassigned),
             retired: Arc::new(parts.retired),
             policy: Arc::new(parts.policy),
+            policy_index: parts.policy_index,
         })
     }
 }
@@ -568,6 +579,7 @@ pub(super) struct Parts {
     pub(super) removed: BTreeMap<ReplicaId, RemovedReplica>,
     pub(super) retired: BTreeMap<Uuid, BrokerId>,
     pub(super) policy: Policy,
+    pub(super) policy_index: RaftIndex,
 }
 
 fn no_topic(id: TopicId) -> String {

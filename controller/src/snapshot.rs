@@ -48,6 +48,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
         next_producer_id: image.next.producer.0,
         removed_replicas: image.removed_replicas().map(encode_removed).collect(),
         retired_directories: image.retired().map(encode_retired).collect(),
+        policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
             .filter(|all| !all.is_empty())
             .encode(),
@@ -90,6 +91,7 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
     policy.apply(&stored.map_err(|error| error.to_string())?);
     ClusterImage::from_parts(Parts {
         policy,
+        policy_index: RaftIndex(snapshot.policy_index),
         metadata_version: RaftIndex(snapshot.metadata_version),
         cluster_id,
         feature_level: snapshot.feature_level,

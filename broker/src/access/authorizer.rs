@@ -15,7 +15,7 @@ use super::{Permission, Resource};
 use crate::audit::{Audit, Event};
 use crate::config::Config;
 use crate::controller::ClusterView;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, UserCounters};
 
 /// Decides for all callers of a broker.
 #[derive(Debug)]
@@ -150,6 +150,13 @@ impl Authorizer {
         }
     }
 
+    /// Counts something for a login's user, if this broker has logins.
+    pub(super) fn count(&self, login: &Login, count: impl FnOnce(&UserCounters)) {
+        if self.mode != Mode::Open {
+            self.metrics.users.count(&login.principal, count);
+        }
+    }
+
     /// Decides, counts and audits. `event` begins an audit event about the caller.
     pub(super) fn check(
         &self,
@@ -178,14 +185,16 @@ impl Authorizer {
                 if self.audit.records_allowed() {
                     record("allowed");
                 }
-            } else if self.is_enforcing() || verdict == Verdict::Blocked {
+                return Ok(());
+            }
+            self.count(login, |user| user.refused.inc());
+            if self.is_enforcing() || verdict == Verdict::Blocked {
                 self.metrics.access.refused(resource.kind(), permission);
                 record("refused");
                 return Err(refusal(&login.principal, permission, resource));
-            } else {
-                self.metrics.access.would_refuse.inc();
-                record("would_refuse");
             }
+            self.metrics.access.would_refuse.inc();
+            record("would_refuse");
             Ok(())
         })
     }

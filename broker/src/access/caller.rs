@@ -18,6 +18,7 @@ pub(crate) struct Caller {
     listener: Arc<str>,
     deadline: Option<Instant>,
     client: Option<Arc<Client>>,
+    method: Option<&'static str>,
 }
 
 impl Caller {
@@ -35,12 +36,21 @@ impl Caller {
             listener,
             deadline,
             client: None,
+            method: None,
         }
     }
 
     /// The same caller on a connection that is listed.
     pub(crate) fn with_client(self, client: Option<Arc<Client>>) -> Self {
         Self { client, ..self }
+    }
+
+    /// The same caller in a call of this gRPC method or Kafka API, which audit lines name.
+    pub(crate) fn with_method(self, method: &'static str) -> Self {
+        Self {
+            method: Some(method),
+            ..self
+        }
     }
 
     /// Who it is.
@@ -154,5 +164,6 @@ impl Caller {
             .with_some("from", self.login.address)
             .with("listener", &self.listener)
             .with_some("client_id", self.client().map(Client::name))
+            .with_some("method", self.method)
     }
 }

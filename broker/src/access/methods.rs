@@ -167,10 +167,10 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
     ),
 ];
 
-/// What the method at a path needs; `None`: there is no such method.
-pub(crate) fn access_to(path: &str) -> Option<Access> {
-    let found = METHODS.binary_search_by_key(&path, |(path, _)| path);
-    found.ok().map(|at| METHODS[at].1)
+/// The name of the method at a path; `None` if it has no row.
+pub(crate) fn method_at(path: &str) -> Option<&'static str> {
+    let at = METHODS.binary_search_by_key(&path, |(path, _)| path).ok()?;
+    METHODS[at].0.rsplit('/').next()
 }
 
 #[cfg(test)]
@@ -222,9 +222,9 @@ mod tests {
     #[test]
     fn rows_are_in_order_so_that_each_is_found() {
         assert!(METHODS.is_sorted_by(|(a, _), (b, _)| a < b));
-        for (path, access) in METHODS {
-            assert_eq!(access_to(path), Some(*access));
+        for (path, _) in METHODS {
+            assert!(path.ends_with(method_at(path).unwrap()));
         }
-        assert_eq!(access_to("/highwater.v1.FetchService/Nothing"), None);
+        assert_eq!(method_at("/highwater.v1.FetchService/Nothing"), None);
     }
 }

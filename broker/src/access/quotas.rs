@@ -1,6 +1,6 @@
 //! What callers have used of their quotas on this broker. Protocols turn the delays into waits.
 //!
-//! A caller without a quota takes no lock here.
+//! A caller without a quota takes no exclusive lock here.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -29,6 +29,12 @@ pub(super) struct Usage {
 impl Caller {
     /// Counts `amount` against a rate, and returns how long the caller is to wait.
     pub(crate) fn charge(&self, kind: QuotaKind, amount: u64) -> Duration {
+        if amount > 0 && matches!(kind, QuotaKind::Produce | QuotaKind::Consume) {
+            self.authorizer().count(self.login(), |user| match kind {
+                QuotaKind::Produce => user.produced_bytes.inc_by(amount),
+                _ => user.fetched_bytes.inc_by(amount),
+            });
+        }
         self.quota(kind)
             .map_or(Duration::ZERO, |quota| self.charge_to(quota, amount))
     }
@@ -36,7 +42,11 @@ impl Caller {
     /// As [`charge`](Self::charge), for a caller that is made to wait: the delay is in the metrics.
     pub(crate) fn throttle(&self, kind: QuotaKind, amount: u64) -> Duration {
         let delay = self.charge(kind, amount);
-        self.authorizer().metrics.access.throttled(kind, delay);
+        if !delay.is_zero() {
+            let (authorizer, seconds) = (self.authorizer(), delay.as_secs_f64());
+            authorizer.metrics.access.throttled(kind, delay);
+            authorizer.count(self.login(), |user| user.throttled_seconds.inc_by(seconds));
+        }
         delay
     }
 

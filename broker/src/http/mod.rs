@@ -28,7 +28,8 @@ pub(crate) use metrics::Sources;
 pub(crate) use pages::Pages;
 
 /// What there is.
-const PATHS: &str = "/livez, /readyz, /metrics, /metrics/topics and /metrics/groups";
+const PATHS: &str =
+    "/livez, /readyz, /metrics, /metrics/topics, /metrics/groups and /metrics/users";
 /// A client that has not sent its request line and headers by then is cut off.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of request line and headers.
@@ -103,6 +104,7 @@ async fn answer(
         _ if !is_trusted => return unauthorized(),
         "/metrics" => Pages::metrics,
         "/metrics/topics" => Pages::topics,
+        "/metrics/users" => Pages::users,
         "/metrics/groups" => return pages.groups().await,
         _ => {
             return page(

@@ -114,6 +114,13 @@ impl Pages {
         page(StatusCode::OK, PROMETHEUS, text.unwrap_or_default())
     }
 
+    /// The page with what each user does.
+    pub(super) fn users(&self) -> Response<Full<Bytes>> {
+        let sources = self.sources.get();
+        let text = sources.map(|sources| sources.metrics.users.catalog.render());
+        page(StatusCode::OK, PROMETHEUS, text.unwrap_or_default())
+    }
+
     /// The page with the lag of consumer groups.
     pub(super) async fn groups(&self) -> Response<Full<Bytes>> {
         let measured = match self.lags.get() {

@@ -244,7 +244,8 @@ impl Connection {
             session.map(|session| Arc::clone(&session.login)),
             client_id,
             Some(deadline),
-        );
+        )
+        .with_method(header.api.name());
         Call {
             address: caller.client().and_then(|client| client.address),
             caller,

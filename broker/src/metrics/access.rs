@@ -43,10 +43,8 @@ impl Access {
     }
 
     pub(crate) fn throttled(&self, quota: QuotaKind, delay: Duration) {
-        if !delay.is_zero() {
-            self.throttled
-                .with_label_values(&[quota.name()])
-                .inc_by(delay.as_secs_f64());
-        }
+        self.throttled
+            .with_label_values(&[quota.name()])
+            .inc_by(delay.as_secs_f64());
     }
 }

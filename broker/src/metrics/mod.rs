@@ -13,6 +13,7 @@ mod peers;
 mod records;
 mod requests;
 mod transactions;
+mod users;
 
 use crate::raft::Instruments;
 
@@ -25,6 +26,7 @@ pub(crate) use peers::Peers;
 pub(crate) use records::Records;
 pub(crate) use requests::{OpenStream, Requests};
 pub(crate) use transactions::Transactions;
+pub(crate) use users::UserCounters;
 
 /// All metrics of one broker.
 #[derive(Debug)]
@@ -45,6 +47,8 @@ pub(crate) struct Metrics {
     pub(crate) peers: Peers,
     /// Logins and the audit log.
     pub(crate) logins: Logins,
+    /// What each user does.
+    pub(crate) users: users::Users,
 }
 
 impl Metrics {
@@ -64,6 +68,7 @@ impl Metrics {
             raft,
             peers,
             logins: Logins::new(catalog),
+            users: users::Users::new(),
         }
     }
 }

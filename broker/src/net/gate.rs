@@ -30,7 +30,7 @@ use super::pacing;
 use super::paid_body::{AnswerCharges, paid};
 use super::schema::{Method, Schema};
 use super::stall::Stalls;
-use crate::access::{Authorizer, Caller, access_to};
+use crate::access::{Authorizer, Caller, method_at};
 use crate::budget::Budget;
 use crate::config::{Http2Config, RequestsConfig};
 use crate::login;
@@ -177,9 +177,7 @@ impl Rules {
         let verdict = request.extensions().get().cloned();
         let login = verdict.map(|Verdict(login)| login).transpose()?;
         let path = request.uri().path();
-        if access_to(path).is_none() {
-            return Err(no_such_method());
-        }
+        let name = method_at(path).ok_or_else(no_such_method)?;
         let is_stream = method.is_some_and(|method| method.is_stream);
         let asked = client_deadline(request.headers());
         if asked == Some(Duration::ZERO) {
@@ -213,7 +211,8 @@ impl Rules {
             login,
             agent.and_then(|agent| agent.to_str().ok()),
             deadline.map(|deadline| Instant::now() + deadline),
-        );
+        )
+        .with_method(name);
         let delay = pacing::delay(&caller, parts.uri.path())?;
         parts.extensions.insert(caller);
         parts.extensions.insert(charges.clone());

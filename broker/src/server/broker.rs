@@ -397,6 +397,7 @@ impl Opening<'_> {
         let kafka = tokio::spawn(unless_aborted(self.abort.clone(), kafka));
         let lags = GroupLags::new(services.coordinators());
         let sources = Sources {
+            metrics: Arc::clone(services.metrics),
             readiness: self.readiness.clone(),
             budget: budget.clone(),
             partitions,

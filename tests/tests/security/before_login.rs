@@ -131,7 +131,12 @@ async fn metrics_and_findings_need_the_token() {
     std::fs::write(&file, "right\n").unwrap();
     let broker = builder("").configure(|config| config.server.http.token_file = file.path().into());
     let broker = broker.start().await.unwrap();
-    for path in ["/metrics", "/metrics/topics", "/metrics/groups"] {
+    for path in [
+        "/metrics",
+        "/metrics/topics",
+        "/metrics/groups",
+        "/metrics/users",
+    ] {
         for (token, status) in [("", "401"), ("righ", "401"), ("right", "200")] {
             assert_eq!(
                 get(&broker, path, token).await.split(' ').nth(1),

@@ -10,7 +10,7 @@ use highwater_client::{
     Admin, Client, Credentials, Error, NewTopic, Producer, Reason, Record, StartOffset,
 };
 
-use crate::stage::{builder, log_in, with_methods};
+use crate::stage::{builder, get, log_in, with_methods};
 use crate::tls::{Authority, showing, write};
 
 /// A broker with the topic `orders`, its administrator, and a client of `ada`, who has no rights.
@@ -193,4 +193,33 @@ async fn deleting_a_user_does_not_unblock_its_certificate() {
         let deleted = admin.alter_user("eve", UserAction::Delete).await;
         assert_eq!(deleted.err().map(|error| error.reason()), refusal);
     }
+}
+
+#[tokio::test]
+async fn metrics_show_what_each_user_does_and_how_new_the_rules_are() {
+    let (broker, admin, ada) = start().await;
+    let value = async |path: &str, series: &str| {
+        let page = get(&broker, path, "").await;
+        let value = page.lines().find_map(|line| line.strip_prefix(series));
+        value.expect(&page).trim().parse::<u64>().unwrap()
+    };
+    let rules_index = async || value("/metrics", "highwater_rules_index").await;
+    let before = rules_index().await;
+    admin.create_topic(NewTopic::new("other")).await.unwrap();
+    assert_eq!(rules_index().await, before);
+    let rules = [Operation::Read, Operation::Write].map(on_orders);
+    admin.grant(rules.concat()).await.unwrap();
+    assert!(rules_index().await > before);
+
+    send(&ada.producer().build().unwrap(), "orders")
+        .await
+        .unwrap();
+    let consumer = ada.consumer().topic("orders", StartOffset::Earliest);
+    consumer.build().await.unwrap().recv().await.unwrap();
+    ada.admin().delete_topic("orders", None).await.unwrap_err();
+    for name in ["produced_bytes", "fetched_bytes", "refused_operations"] {
+        let series = format!("highwater_user_{name}_total{{principal=\"User:ada\"}}");
+        assert!(value("/metrics/users", &series).await > 0, "{name}");
+    }
+    assert!(!get(&broker, "/metrics", "").await.contains("User:ada"));
 }

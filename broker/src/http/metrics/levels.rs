@@ -7,7 +7,7 @@ use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 use crate::budget::Budget;
 use crate::cluster::Partitions;
 use crate::health::{Health, HealthState, Readiness};
-use crate::metrics::Catalog;
+use crate::metrics::{Catalog, Metrics};
 use crate::net::{Connections, ListenerName};
 use crate::partition::PartitionRole;
 use crate::raft::Shards;
@@ -18,6 +18,7 @@ use crate::tls::Tls;
 /// Where levels are read. Complete once the broker has started.
 pub(crate) struct Sources {
     pub(crate) readiness: Readiness,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) budget: Budget,
     pub(crate) partitions: Partitions,
     pub(crate) health: Arc<Health>,
@@ -57,6 +58,7 @@ pub(super) struct Levels {
     below_min_in_sync: IntGauge,
     controller: IntGauge,
     leads_controller: IntGauge,
+    rules_index: IntGauge,
     coordinators: IntGauge,
     groups: IntGauge,
     group_members: IntGauge,
@@ -168,6 +170,11 @@ impl Levels {
             "highwater_controller_leader",
             "1 on the broker that leads the controller",
         );
+        let rules_index = catalog.gauge(
+            "highwater_rules_index",
+            "Index in the controller's log of the last change of users, access rules or quotas \
+             that this broker applies. A broker with a lower value than the others is behind",
+        );
         catalog.section("Consumer groups");
         let coordinators = catalog.gauge(
             "highwater_group_coordinators",
@@ -243,6 +250,7 @@ impl Levels {
             below_min_in_sync,
             controller,
             leads_controller,
+            rules_index,
             coordinators,
             groups,
             group_members,
@@ -276,9 +284,9 @@ impl Levels {
             .set(i64::from(controller.map_or(0, |broker| broker.0)));
         self.read_coordinators(&partitions);
         self.read_shards(&sources.shards);
-        self.topics.set(level(
-            sources.partitions.cluster.image().client_topics().count(),
-        ));
+        let image = sources.partitions.cluster.image();
+        self.topics.set(level(image.client_topics().count()));
+        self.rules_index.set(level(image.policy_index().0));
         let leads = matches!(sources.partitions.cluster.role(), Some(Role::Leader { .. }));
         self.leads_controller.set(i64::from(leads));
         let budget = &sources.budget;

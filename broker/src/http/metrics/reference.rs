@@ -15,10 +15,12 @@ A broker shows its metrics on its HTTP listener (`server.http.address`, `127.0.0
 
 | page | what is there |
 |---|---|
-| `/metrics` | everything below but the last two sections |
+| `/metrics` | everything below but the last three sections |
 | `/metrics/topics` | series per topic |
 | `/metrics/groups` | the lag of the consumer groups that the broker coordinates, as of the moment \
         in which the page is asked for |
+| `/metrics/users` | series per user, with `auth.methods`: the first 1,000 users since the \
+        broker started, and all further ones as `other` |
 | `/livez` | 200 while the process runs |
 | `/readyz` | 200 while the broker serves clients, 503 while it starts, stops, or can write \
         nothing; the body says what is wrong |
@@ -71,12 +73,15 @@ This page is made from the code: `HIGHWATER_UPDATE_DOCS=1 cargo test -p highwate
 /// Every metric that a broker shows.
 fn entries() -> Vec<Entry> {
     let mut counted = Catalog::default();
-    Metrics::new(&mut counted, &[]);
+    let metrics = Metrics::new(&mut counted, &[]);
     let main = MainPage::new(counted);
     let topics = topics::catalog();
     let groups = groups::catalog();
     let all = main.catalog.entries().iter().chain(topics.entries());
-    all.chain(groups.entries()).cloned().collect()
+    all.chain(groups.entries())
+        .chain(metrics.users.catalog.entries())
+        .cloned()
+        .collect()
 }
 
 fn markdown() -> String {
@@ -88,6 +93,7 @@ fn markdown() -> String {
             let page = match section {
                 "Topics" => " (`/metrics/topics`)",
                 "Lag of consumer groups" => " (`/metrics/groups`)",
+                "Users" => " (`/metrics/users`)",
                 _ => "",
             };
             write!(

@@ -29,6 +29,8 @@ async fn changes_and_refusals_are_audited_whether_or_not_rules_are_enforced() {
         };
         assert_eq!(line("user_changed")["user"], "root");
         assert_eq!(line("rule_added")["rule"], "allow User:ada read topic t");
+        assert_eq!(line("rule_added")["method"], "AlterRules");
+        assert_eq!(line(event)["method"], "Produce");
         let fields =
             ["principal", "from", "operation", "resource"].map(|key| line(event)[key].take());
         assert_eq!(fields, ["User:ada", "127.0.0.1", "write", "topic t"]);

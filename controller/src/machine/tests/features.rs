@@ -78,6 +78,7 @@ fn a_policy_needs_level_3_and_is_stored_with_that_version() {
     let restored = snapshot::decode(&controller.machine.snapshot()).unwrap();
     assert!(restored.policy().user("eve").unwrap().is_blocked);
     assert_eq!(restored.policy().mask_key(), b"key");
+    assert_eq!(restored.policy_index().0, restored.version());
 }
 
 #[test]
