@@ -25,7 +25,13 @@ pub(super) fn check(config: &Config, check: &mut Check) {
     };
     let grpc = of_clients((server.client.tls, "`server.client.tls = true`"));
     let kafka = of_clients((server.kafka.tls, "`server.kafka.tls = true`"));
-    let peer = [(server.peer.tls, "`server.peer.tls = true`")];
+    let peer = [
+        (server.peer.tls, "`server.peer.tls = true`"),
+        (
+            !server.peer.accept_plaintext,
+            "`server.peer.accept_plaintext = false`",
+        ),
+    ];
     let has_token = !server.http.token_file.as_os_str().is_empty();
     let http = [(
         server.http.insecure || (server.http.tls && has_token),
@@ -77,6 +83,7 @@ mod tests {
             ("server.http.tls", "true", "false"),
             ("server.http.token_file", "token", ""),
             ("server.tls.optional", "false", "true"),
+            ("server.peer.accept_plaintext", "false", "true"),
             ("auth.methods", "scram", ""),
             ("auth.enforce", "true", "false"),
         ];

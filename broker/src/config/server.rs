@@ -100,8 +100,13 @@ settings! {
         pub advertised: String = String::new();
         /// Takes connections with TLS only, from brokers that show a certificate of theirs, and
         /// connects to the others in the same way (`server.tls`). All brokers of a cluster have it
-        /// or none has.
+        /// or none has, unless the next two settings bridge the difference.
         pub tls: bool = false;
+        /// With `tls`, also accepts connections without TLS, from anybody: for turning TLS on one
+        /// broker at a time.
+        pub accept_plaintext: bool = false;
+        /// With `tls`, still connects to other brokers without TLS: until all of them have `tls`.
+        pub connect_plaintext: bool = false;
         /// Connections at once; further ones are closed. Each other broker needs two.
         pub max_connections: usize = 256, in 1..=1 << 20;
     }
@@ -164,6 +169,12 @@ impl ServerConfig {
 
     fn check_tls(&self, check: &mut Check) {
         self.tls.check(check);
+        check.that(
+            "server.peer.connect_plaintext",
+            self.peer.connect_plaintext,
+            !self.peer.connect_plaintext || self.peer.accept_plaintext,
+            "true, false; true only with `server.peer.accept_plaintext`",
+        );
         let has_identity =
             !self.tls.certificate.as_os_str().is_empty() && !self.tls.key.as_os_str().is_empty();
         let has_peer_ca = !self.tls.peer_ca.as_os_str().is_empty();

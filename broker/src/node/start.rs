@@ -82,7 +82,11 @@ impl Running {
             me: me(config, recovered),
             cluster_id: recovered.identity.cluster,
             is_reachable: peer_listener.is_some(),
-            tls: peer_listener.as_ref().and_then(Listener::tls).cloned(),
+            tls: peer_listener
+                .as_ref()
+                .and_then(Listener::tls)
+                .filter(|_| !config.server.peer.connect_plaintext)
+                .cloned(),
             clock: Arc::clone(&trusted_clock),
             leaderships,
             metrics: metrics.peers.clone(),

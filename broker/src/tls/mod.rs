@@ -46,7 +46,8 @@ pub(crate) struct Tls {
     directory: Arc<Directory>,
     reload_interval: Duration,
     handshake_timeout: Duration,
-    is_optional: bool,
+    is_optional_for_clients: bool,
+    is_optional_for_peers: bool,
 }
 
 impl fmt::Debug for Tls {
@@ -94,7 +95,8 @@ impl Tls {
             directory: Arc::default(),
             reload_interval: millis(server.tls.reload_interval_ms),
             handshake_timeout: millis(server.tls.handshake_timeout_ms),
-            is_optional: server.tls.optional,
+            is_optional_for_clients: server.tls.optional,
+            is_optional_for_peers: server.peer.accept_plaintext,
         }))
     }
 
@@ -209,7 +211,11 @@ impl Acceptor {
 
     /// Whether connections without TLS are accepted too.
     pub(crate) fn is_optional(&self) -> bool {
-        self.tls.is_optional && matches!(self.side, Side::Clients | Side::Kafka)
+        match self.side {
+            Side::Clients | Side::Kafka => self.tls.is_optional_for_clients,
+            Side::Peers => self.tls.is_optional_for_peers,
+            Side::Probes => false,
+        }
     }
 
     pub(crate) fn side(&self) -> Side {

@@ -6,19 +6,21 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_broker::Broker;
 use highwater_client::{
-    Client, Credentials, NewTopic, Producer, Reason, Record, StartOffset, TlsProblem,
+    Client, Credentials, Error, NewTopic, Producer, Reason, Record, StartOffset, TlsProblem,
 };
+use rcgen::SanType;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use crate::stage::{create_ada, get, refusal, wait_for_text, with_methods};
-use crate::tls::{Authority, problem, showing};
+use crate::tls::{Authority, problem, showing, write};
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Phase {
     Open,
     Trying,
     Closed,
+    ClosedToPlaintextPeers,
 }
 
 /// What a broker keeps over its restarts.
@@ -48,7 +50,9 @@ impl Host {
     }
 
     async fn start(&self, phase: Phase, seeds: &str, authority: &Authority) -> Broker {
-        let builder = showing(self.files.path(), authority.issue("127.0.0.1", |_| {}))
+        let name = SanType::DnsName(format!("broker-{}", self.id).try_into().unwrap());
+        let identity = authority.issue("127.0.0.1", |params| params.subject_alt_names.push(name));
+        let builder = showing(self.files.path(), identity)
             .data_dir(self.files.path().join("data"))
             .broker_id(self.id)
             .address(self.client.local_addr().unwrap())
@@ -58,6 +62,10 @@ impl Host {
                 config.cluster.missed_heartbeats = 20;
                 config.server.client.tls = phase != Phase::Open;
                 config.server.tls.optional = phase == Phase::Trying;
+                config.server.tls.peer_ca = write(self.files.path(), "ca.pem", &authority.0.pem());
+                config.server.peer.tls = phase != Phase::Open;
+                config.server.peer.connect_plaintext = phase == Phase::Trying;
+                config.server.peer.accept_plaintext = phase < Phase::ClosedToPlaintextPeers;
                 config.auth.enforce = phase != Phase::Trying;
             });
         with_methods(builder, if phase == Phase::Open { "" } else { "scram" })
@@ -74,6 +82,14 @@ async fn send(producer: &Producer, value: &str) {
         .unwrap()
         .await
         .unwrap();
+}
+
+async fn assert_closed(broker: &Broker, authority: &Authority) {
+    assert_eq!(problem(broker, None).await, TlsProblem::Needed);
+    let anonymous = Client::builder().tls(authority.trusted());
+    refusal(anonymous.connect(broker.address()).await);
+    let peer = Client::connect(&broker.addresses().peer.unwrap().to_string()).await;
+    assert!(matches!(peer, Err(Error::Tls { .. })), "{peer:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +110,7 @@ async fn a_cluster_is_closed_broker_by_broker_while_records_are_written() {
             send(&producer, "down").await;
             brokers.push(host.start(phase, &seeds, &authority).await);
             send(&producer, "up").await;
-            if host.id == 1 {
+            if host.id == 1 && phase <= Phase::Closed {
                 wait_for_text(&brokers[2], "/readyz", "AUTH_DIFFERS").await;
             }
         }
@@ -133,15 +149,15 @@ async fn a_cluster_is_closed_broker_by_broker_while_records_are_written() {
         .unwrap();
 
     restart_each(&mut brokers, Phase::Closed, &new).await;
-    for value in ["down", "up"].repeat(6) {
+    restart_each(&mut brokers, Phase::ClosedToPlaintextPeers, &new).await;
+    for value in ["down", "up"].repeat(9) {
         assert_eq!(
             consumer.recv().await.unwrap().value.as_deref(),
             Some(value.as_bytes())
         );
     }
     for broker in &brokers {
-        assert_eq!(problem(broker, None).await, TlsProblem::Needed);
-        refusal(with_tls.clone().connect(broker.address()).await);
+        assert_closed(broker, &authority).await;
     }
     let local = Client::builder().local_socket(hosts[0].files.path().join("data"));
     let misdirected = local.connect(brokers[1].address()).await.unwrap_err();
