@@ -3,6 +3,7 @@
 mod controller_client;
 mod coordination;
 mod leaders;
+mod member_owners;
 mod partitions;
 mod producer_ids;
 mod transaction_completion;
@@ -13,6 +14,7 @@ mod watermarks;
 pub(crate) use controller_client::{ControllerClient, unexpected};
 pub(crate) use coordination::{Coordination, coordinator_of};
 pub(crate) use leaders::Leaders;
+pub(crate) use member_owners::MemberOwners;
 pub(crate) use partitions::{Partitions, UnderReplicated};
 pub(crate) use producer_ids::ProducerIds;
 pub(crate) use transaction_completion::settle_later;

@@ -1,8 +1,10 @@
 //! Takes a step of a transaction at a coordinator or partition, on whichever broker leads it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_access::Principal;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::{Marker, Producer, decode_partition};
 use highwater_proto::{ApiError, Reason, Sequence, TopicIdPartition};
@@ -14,7 +16,7 @@ use wire::transaction_service_client::TransactionServiceClient;
 use wire::transaction_service_server::TransactionService;
 
 use super::watermarks::check_sender;
-use super::{ControllerClient, Partitions, coordinator_of};
+use super::{ControllerClient, MemberOwners, Partitions, coordinator_of};
 use crate::coordinator::transaction::{self, Answer, Command, Owner, Participants, Protocol};
 use crate::net::ConnectionInfo;
 use crate::peer::Peers;
@@ -36,10 +38,12 @@ pub(crate) struct TransactionSteps {
     pub(crate) partitions: Partitions,
     pub(crate) peers: Peers,
     pub(crate) controller: ControllerClient,
+    pub(crate) owners: Arc<MemberOwners>,
 }
 
 impl TransactionSteps {
     /// Makes sure that `participants` are in the producer's transaction, and returns its number.
+    /// A member that owns the transaction must belong to `client`, if that is given.
     ///
     /// # Errors
     /// What the coordinator refuses. Every failure that passes is `CONCURRENT_TRANSACTIONS`: the
@@ -50,8 +54,10 @@ impl TransactionSteps {
         producer: Producer,
         participants: &Participants,
         protocol: Protocol,
+        client: Option<&Principal>,
     ) -> Result<u64, ApiError> {
-        let step = transaction::wire::enlist_step(owner, producer, participants, protocol);
+        let client = client.map(Principal::to_string).unwrap_or_default();
+        let step = transaction::wire::enlist_step(owner, producer, participants, protocol, client);
         Ok(self.at_coordinator(owner.name(), step).await?.number)
     }
 
@@ -130,6 +136,13 @@ impl TransactionSteps {
             return at_partition(partition, command).await;
         }
         let coordinator = hosted.coordinator(target.index).ok_or_else(no_leader)?;
+        if let Step::Enlist(enlist) = &step
+            && let Some(member) = &enlist.member
+            && !enlist.principal.is_empty()
+        {
+            self.owners
+                .check_principal(&enlist.principal, &enlist.name, &member.member_id)?;
+        }
         let bytes = step.encoded_len();
         let command = transaction::wire::decode_step(step).map_err(malformed)?;
         Ok(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_access::{Change, Error, Mechanism, User, UserAction, Verifier};
+use highwater_access::{Change, Mechanism, User, UserAction, Verifier};
 use highwater_auth::scram::InvalidVerifier;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{

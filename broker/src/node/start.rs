@@ -33,7 +33,9 @@ use super::{
     strangers, upkeep,
 };
 use crate::api_error::REMOVED_BROKER;
-use crate::cluster::{ControllerClient, Coordination, Partitions, TransactionSteps, Watermarks};
+use crate::cluster::{
+    ControllerClient, Coordination, MemberOwners, Partitions, TransactionSteps, Watermarks,
+};
 use crate::config::Config;
 use crate::controller::{ClusterImage, ClusterView, LATEST_FEATURE_LEVEL, Registration};
 use crate::health::{Health, Readiness};
@@ -56,6 +58,7 @@ pub(super) struct Running {
     cluster: Arc<ClusterView>,
     controller: ControllerClient,
     peers: Peers,
+    member_owners: Arc<MemberOwners>,
     clock: Arc<TrustedClock>,
     shards: Shards<GroupMachine>,
     store: Arc<Store>,
@@ -111,6 +114,7 @@ impl Running {
             hosted,
             cluster,
             peers,
+            member_owners: Arc::default(),
             clock: trusted_clock,
             transaction_metrics: metrics.transactions.clone(),
             compaction_metrics: metrics.compaction.clone(),
@@ -293,6 +297,7 @@ impl Running {
     fn transaction_steps(&self) -> TransactionSteps {
         let (cluster, hosted) = (Arc::clone(&self.cluster), Arc::clone(&self.hosted));
         TransactionSteps {
+            owners: Arc::clone(&self.member_owners),
             partitions: Partitions::new(self.peers.me().broker, cluster, hosted, &self.peers),
             peers: self.peers.clone(),
             controller: self.controller.clone(),

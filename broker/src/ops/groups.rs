@@ -9,7 +9,6 @@ mod classic;
 mod connections;
 mod identity;
 mod intake;
-mod owners;
 mod stable_offsets;
 mod tasks;
 mod unchecked_commit;
@@ -28,7 +27,7 @@ use super::metadata::{BrokerMetadata, with_sources};
 use super::named::{self, Named};
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
-use crate::cluster::Coordination;
+use crate::cluster::{Coordination, MemberOwners};
 use crate::config::GroupsConfig;
 use crate::coordinator::{
     self, Command, CommittedOffset, DeleteOffsets, Dialect, FetchOffsets, GroupSummary, GroupView,
@@ -49,7 +48,7 @@ const ANSWER_TIME: Duration = Duration::from_millis(100);
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
     pub(crate) coordination: Arc<Coordination>,
-    pub(crate) owners: Arc<owners::MemberOwners>,
+    pub(crate) owners: Arc<MemberOwners>,
     pub(crate) connections: MemberConnections,
     pub(crate) stop: CancellationToken,
 }

@@ -145,7 +145,13 @@ impl Screening {
         let added = Participants::partition(sending.partition.id());
         of.number = Some(
             self.steps
-                .enlist(&of.owner, of.producer, &added, of.protocol)
+                .enlist(
+                    &of.owner,
+                    of.producer,
+                    &added,
+                    of.protocol,
+                    of.client.as_ref(),
+                )
                 .await?,
         );
         let enlisted = &mut lanes.held().enlisted;

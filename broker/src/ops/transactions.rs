@@ -175,7 +175,7 @@ impl Transactions {
         let added = Participants::group(Arc::clone(&commit.group));
         let number = self
             .steps
-            .enlist(&owner, name.producer, &added, name.protocol)
+            .enlist(&owner, name.producer, &added, name.protocol, None)
             .await?;
         let (bytes, offsets) = (
             groups::memory_of(&commit.items),

@@ -69,7 +69,7 @@ impl Services<'_> {
 
     fn groups(&self) -> ops::Groups {
         ops::Groups {
-            owners: Arc::default(),
+            owners: Arc::clone(&self.node.transaction_steps.owners),
             connections: Default::default(),
             coordinators: self.coordinators(),
             coordination: Arc::clone(&self.node.coordination),

@@ -31,6 +31,7 @@ pub fn enlist_step(
     producer: Producer,
     participants: &Participants,
     protocol: Protocol,
+    principal: String,
 ) -> Step {
     Step::Enlist(wire::EnlistStep {
         name: owner.name().to_string(),
@@ -38,6 +39,7 @@ pub fn enlist_step(
         producer: Some(producer.into()),
         participants: Some(encode_participants(participants)),
         verify_only: protocol == Protocol::V1,
+        principal,
     })
 }
 

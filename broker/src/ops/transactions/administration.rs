@@ -67,7 +67,7 @@ impl Transactions {
     }
 
     /// Aborts an owner's open transaction, if it is that of `producer` or none is given. Returns
-    /// whether there was one.
+    /// whether there was one. That of another user's member needs Delete on the group.
     ///
     /// # Errors
     /// As [`describe`](Self::describe).
@@ -79,6 +79,11 @@ impl Transactions {
     ) -> Result<bool, ApiError> {
         let owner = owner.allowed(caller, Permission::Write)?;
         let place = self.place_of(&owner).await?;
+        if let Owner::Member { group, member, .. } = &owner
+            && self.groups.owners.check(caller, group, member).is_err()
+        {
+            caller.may(Permission::Delete, Resource::Group(group))?;
+        }
         let (owner, open) = self.read_one(&place, owner).await?;
         if producer.is_some_and(|producer| producer != open.producer) {
             return Ok(false);

@@ -1,5 +1,6 @@
 //! How requests name a transaction, and who may use it.
 
+use highwater_access::Principal;
 use highwater_proto::transaction::Producer;
 use highwater_proto::{ApiError, Reason};
 
@@ -36,6 +37,8 @@ pub(crate) struct Enlistment {
     pub(crate) owner: Owner,
     pub(crate) producer: Producer,
     pub(crate) protocol: Protocol,
+    /// Who sent the batch, where access rules are enforced.
+    pub(crate) client: Option<Principal>,
     /// The number of the transaction, once the coordinator has been asked.
     pub(crate) number: Option<u64>,
 }
@@ -101,10 +104,12 @@ impl CheckedBatch {
             (None, None) => Ok(self),
             (Some(stamp), Some(owner)) => {
                 let (owner, producer) = (owner.allowed(caller, Permission::Write)?, stamp.into());
+                let is_enforcing = caller.authorizer().is_enforcing();
                 self.transaction = Some(Enlistment {
                     owner,
                     producer,
                     protocol,
+                    client: is_enforcing.then(|| caller.login().principal.clone()),
                     number: None,
                 });
                 Ok(self)

@@ -1,5 +1,9 @@
 //! What access rules do to the members of groups.
 
+use highwater_proto::batch::{ProducerStamp, set_transactional};
+use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
+use v1::transactions_service_client::TransactionsServiceClient;
+
 use super::*;
 
 fn heartbeat(epoch: i32) -> ConsumerGroupHeartbeatRequest {
@@ -86,8 +90,56 @@ async fn nobody_runs_transactions_for_another_users_member() {
         group_id: "g",
         member_id: "m"
     });
-    let request = of_ada(message!(v1::InitProducerIdRequest { member: lane }));
+    let init = message!(v1::InitProducerIdRequest {
+        member: lane.clone()
+    });
     let mut producing = v1::produce_service_client::ProduceServiceClient::new(grpc(&broker));
-    let refused = producing.init_producer_id(request).await.unwrap_err();
-    assert_eq!(ApiError::from(refused).reason, Reason::UnknownMemberId);
+    let refused = producing.init_producer_id(of_ada(init.clone())).await;
+    assert_eq!(
+        ApiError::from(refused.unwrap_err()).reason,
+        Reason::UnknownMemberId
+    );
+    let producer = producing.init_producer_id(of_user("bob", init)).await;
+    let producer = producer.unwrap().into_inner();
+
+    let mut rules = ["ada", "bob"]
+        .map(|user| [allow(user, Read, GROUP), allow(user, Write, TOPIC)])
+        .concat();
+    set_rules(&broker, &rules).await;
+    let owner = message!(v1::TransactionOwner {
+        owner: v1::transaction_owner::Owner::Member(lane)
+    });
+    // Before the partition is in the transaction, and after.
+    for (user, sequence) in [("ada", 0), ("bob", 0), ("ada", 1), ("bob", 1)] {
+        let mut bytes = batch(&[1]).to_vec();
+        let stamp = ProducerStamp {
+            id: ProducerId(producer.producer_id),
+            epoch: ProducerEpoch(producer.producer_epoch.try_into().unwrap()),
+            sequence: Sequence(sequence),
+        };
+        set_transactional(&mut bytes, stamp).unwrap();
+        let request = message!(v1::ProduceRequest {
+            items: [item(bytes.into())],
+            transaction: owner.clone()
+        });
+        let answer = format!("{:?}", producing.produce(of_user(user, request)).await);
+        let expected = if user == "bob" {
+            "ProduceAck"
+        } else {
+            "UNKNOWN_MEMBER_ID"
+        };
+        assert!(answer.contains(expected), "{answer}");
+    }
+
+    let abort = message!(v1::AbortTransactionRequest { owner: owner });
+    let mut transactions = TransactionsServiceClient::new(grpc(&broker));
+    let refused = transactions.abort_transaction(of_ada(abort.clone())).await;
+    assert_eq!(
+        ApiError::from(refused.unwrap_err()).reason,
+        Reason::GroupAuthorizationFailed
+    );
+    rules.push(allow("ada", Operation::Delete, GROUP));
+    set_rules(&broker, &rules).await;
+    let answer = transactions.abort_transaction(of_ada(abort)).await;
+    assert!(answer.unwrap().into_inner().aborted);
 }

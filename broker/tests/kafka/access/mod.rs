@@ -113,10 +113,14 @@ async fn log_in(broker: &Broker, user: &str) -> Connection {
 
 /// A gRPC request of `ada`.
 fn of_ada<T>(message: T) -> tonic::Request<T> {
+    of_user("ada", message)
+}
+
+fn of_user<T>(user: &str, message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     let basic = format!(
         "Basic {}",
-        BASE64_STANDARD.encode(format!("ada:{PASSWORD}"))
+        BASE64_STANDARD.encode(format!("{user}:{PASSWORD}"))
     );
     request
         .metadata_mut()

@@ -31,9 +31,19 @@ impl MemberOwners {
         if !caller.authorizer().is_enforcing() {
             return Ok(());
         }
+        self.check_principal(caller.login().principal.as_str(), group, member)
+    }
+
+    /// As [`check`](Self::check), for a client that may be connected to another broker.
+    pub(super) fn check_principal(
+        &self,
+        principal: &str,
+        group: &str,
+        member: &str,
+    ) -> Result<(), ApiError> {
         let key = (group.to_owned(), member.to_owned());
         match lock(&self.0).iter().find_map(|owners| owners.get(&key)) {
-            Some(owner) if *owner != caller.login().principal => Err(api_error::of_coordinator(
+            Some(owner) if owner.as_str() != principal => Err(api_error::of_coordinator(
                 &coordinator::Error::UnknownMember,
             )),
             _ => Ok(()),
@@ -41,7 +51,7 @@ impl MemberOwners {
     }
 
     /// Notes that the coordinator has accepted the caller as this member.
-    pub(super) fn heard(&self, caller: &Caller, group: &str, member: &str) {
+    pub(crate) fn heard(&self, caller: &Caller, group: &str, member: &str) {
         if !caller.authorizer().is_enforcing() {
             return;
         }
