@@ -8,6 +8,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_proto::v1;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
@@ -23,6 +24,7 @@ use tonic::transport::Channel;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 use v1::admin_service_client::AdminServiceClient;
+use v1::auth_service_client::AuthServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -69,7 +71,11 @@ impl Drop for Running {
 }
 
 /// A broker that exports to `endpoint`, and where clients connect.
-async fn start(endpoint: &str, data_dir: &std::path::Path) -> (Running, Channel) {
+async fn start(
+    endpoint: &str,
+    data_dir: &std::path::Path,
+    settings: &[&str],
+) -> (Running, Channel) {
     let mut broker = Command::new(env!("CARGO_BIN_EXE_highwater-broker"))
         .arg("--data-dir")
         .arg(data_dir)
@@ -77,6 +83,7 @@ async fn start(endpoint: &str, data_dir: &std::path::Path) -> (Running, Channel)
         .args(["--peer-listen", "127.0.0.1:0"])
         .args(["--set", &format!("otlp.endpoint={endpoint}")])
         .args(["--set", "otlp.sample_percent=0"])
+        .args(settings.iter().map(|setting| format!("--set={setting}")))
         .env("OTEL_BSP_SCHEDULE_DELAY", "20")
         .stdout(Stdio::piped())
         .spawn()
@@ -105,7 +112,7 @@ fn traced<T>(message: T) -> Request<T> {
 async fn calls_are_spans_in_the_trace_of_their_caller() {
     let directory = tempfile::tempdir().unwrap();
     let (endpoint, mut collected) = collect().await;
-    let (_broker, channel) = start(&endpoint, &directory.path().join("data")).await;
+    let (_broker, channel) = start(&endpoint, &directory.path().join("data"), &[]).await;
 
     // No caller's trace, and none of its own is sampled: no span.
     let create = v1::CreateTopicRequest {
@@ -159,6 +166,43 @@ async fn calls_are_spans_in_the_trace_of_their_caller() {
         "{:?}",
         failed.attributes
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spans_show_no_credentials() {
+    const PASSWORD: &str = "correct-horse";
+    let directory = tempfile::tempdir().unwrap();
+    let admin = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&admin, format!("ada:{PASSWORD}")).unwrap();
+    let first_admin = format!("auth.first_admin_file={}", admin.path().display());
+    let settings = ["auth.methods=plain", &first_admin];
+    let (endpoint, mut collected) = collect().await;
+    let (_broker, channel) = start(&endpoint, &directory.path().join("data"), &settings).await;
+
+    let [right, wrong] =
+        ["ada", "eve"].map(|user| BASE64_STANDARD.encode(format!("{user}:{PASSWORD}")));
+    let mut is_accepted = async |scheme: &str, credential: &str| {
+        let mut request = traced(v1::WhoAmIRequest::default());
+        let header = format!("{scheme} {credential}").parse().unwrap();
+        request.metadata_mut().insert("authorization", header);
+        let answer = AuthServiceClient::new(channel.clone())
+            .who_am_i(request)
+            .await;
+        // A refused call has no span. If it had one, it would be searched with the next.
+        if answer.is_ok() {
+            let span = format!("{:?}", collected.recv().await.unwrap());
+            assert!(span.contains("WhoAmI"), "{span}");
+            for secret in [PASSWORD, &right, &wrong] {
+                assert!(!span.contains(secret), "{span}");
+            }
+        }
+        answer.is_ok()
+    };
+    assert!(!is_accepted("Basic", &wrong).await);
+    assert!(!is_accepted("Bearer", PASSWORD).await);
+    // The first administrator may not be stored yet.
+    let logging_in = async { while !is_accepted("Basic", &right).await {} };
+    tokio::time::timeout(PATIENCE, logging_in).await.unwrap();
 }
 
 fn hex(bytes: &[u8]) -> String {

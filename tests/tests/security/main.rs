@@ -1,10 +1,12 @@
-//! TLS and logins, between the client crate and brokers inside the test.
+//! TLS and logins, between the client crate and brokers.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic")]
 
 mod before_login;
 mod certificates;
 mod closing;
+mod cut_off;
+mod panics;
 mod passwords;
 mod rights;
 mod stage;

@@ -15,7 +15,7 @@ use crate::stage::{
 use crate::tls::round_trip;
 
 /// `ada:old`
-const BASIC: &str = "Basic YWRhOm9sZA==";
+pub(crate) const BASIC: &str = "Basic YWRhOm9sZA==";
 
 fn each_mechanism(user: &str, password: &str) -> [Credentials; 3] {
     [

@@ -88,7 +88,7 @@ pub(crate) fn endpoint(broker: &Broker) -> Endpoint {
 }
 
 /// A gRPC client that sends one `authorization` header with each call.
-pub(crate) struct WithHeader(Channel, pub(crate) String);
+pub(crate) struct WithHeader(pub(crate) Channel, pub(crate) String);
 
 impl WithHeader {
     pub(crate) fn new(broker: &Broker, header: impl Into<String>) -> Self {
@@ -110,7 +110,7 @@ impl WithHeader {
         opened.unwrap().into_inner()
     }
 
-    fn request<T: Default>(&self) -> Request<T> {
+    pub(crate) fn request<T: Default>(&self) -> Request<T> {
         let mut request = Request::new(T::default());
         request
             .metadata_mut()
