@@ -16,10 +16,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
     cargo build --locked --profile "$PROFILE" --bin highwater-broker --bin highwater \
  && mkdir -p /image/usr/local/bin /image/var/lib/highwater \
+ && for n in 1 2 3; do mkdir -p "/image/srv/highwater/broker-$n"; done \
  && cp "target/$PROFILE/highwater-broker" "target/$PROFILE/highwater" /image/usr/local/bin/
 
 FROM ${RUNTIME}
 COPY --from=build --chown=65532:65532 /image/var/lib/highwater /var/lib/highwater
+# Mount points of docker-compose.secure.yml: a new volume takes its owner from the image.
+COPY --from=build --chown=65532:65532 /image/srv/highwater /srv/highwater
 COPY --from=build /image/usr/local/bin/ /usr/local/bin/
 # No privileges are needed. The volume is this user's.
 USER 65532:65532

@@ -1,8 +1,7 @@
 # Three brokers with TLS on every port, and logins. The first start makes certificates and passwords.
-# Needs Docker 26 or later.
 #
 #   docker compose -f docker-compose.secure.yml up --build --wait
-#   docker compose -f docker-compose.secure.yml cp init:/var/lib/highwater/admin .
+#   docker compose -f docker-compose.secure.yml cp init:/srv/highwater/admin .
 #   highwater profile create secure --brokers localhost:9410 --tls-ca admin/ca.pem --user admin --password-file admin/password
 #
 # On the host: gRPC at localhost:9410 to 9412, Kafka's protocol at 9492 to 9494, metrics at 9420 to 9422.
@@ -30,23 +29,19 @@ x-broker: &broker
     retries: 12
     start_period: 60s
 
-# A broker sees its own directory only, without the keys of the authority and of the others.
-x-own-files: &own-files
-  type: volume
-  source: configuration
-  target: /etc/highwater
-  read_only: true
-
 services:
   init:
     <<: *image
-    entrypoint: ["highwater", "cluster", "init", "/var/lib/highwater", "--if-not-exists"]
+    entrypoint: ["highwater", "cluster", "init", "/srv/highwater", "--if-not-exists"]
     command: ["--broker", "1@broker-1,2@broker-2,3@broker-3"]
     healthcheck:
       disable: true
     volumes:
-      # At this path a new volume belongs to the image's user.
-      - configuration:/var/lib/highwater
+      # A broker sees its own volume only, without the keys of the authority and of the others.
+      - authority:/srv/highwater
+      - configuration-1:/srv/highwater/broker-1
+      - configuration-2:/srv/highwater/broker-2
+      - configuration-3:/srv/highwater/broker-3
 
   broker-1:
     <<: *broker
@@ -58,7 +53,7 @@ services:
       - 127.0.0.1:9492:9492
       - 127.0.0.1:9420:7412
     volumes:
-      - { <<: *own-files, volume: { subpath: broker-1, nocopy: true } }
+      - configuration-1:/etc/highwater:ro,nocopy
       - broker-1:/var/lib/highwater
 
   broker-2:
@@ -71,7 +66,7 @@ services:
       - 127.0.0.1:9493:9493
       - 127.0.0.1:9421:7412
     volumes:
-      - { <<: *own-files, volume: { subpath: broker-2, nocopy: true } }
+      - configuration-2:/etc/highwater:ro,nocopy
       - broker-2:/var/lib/highwater
 
   broker-3:
@@ -84,11 +79,14 @@ services:
       - 127.0.0.1:9494:9494
       - 127.0.0.1:9422:7412
     volumes:
-      - { <<: *own-files, volume: { subpath: broker-3, nocopy: true } }
+      - configuration-3:/etc/highwater:ro,nocopy
       - broker-3:/var/lib/highwater
 
 volumes:
-  configuration:
+  authority:
+  configuration-1:
+  configuration-2:
+  configuration-3:
   broker-1:
   broker-2:
   broker-3:
