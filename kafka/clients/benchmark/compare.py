@@ -3,8 +3,6 @@
 import json
 import os
 import re
-import resource
-import socket
 import statistics
 import struct
 import sys
@@ -20,7 +18,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from harness.brokers import binary, format_apache_kafka
-from harness.processes import INSTALLED, Process, free_address, run
+from harness.processes import INSTALLED, Process, allow_many_connections, connect, free_address, run
 
 RECORDS = 500_000
 RECORD_BYTES = 1024
@@ -36,14 +34,6 @@ SERVER_OPTIONS = ["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
 class Broker:
     address: str
     process: Process
-
-    def memory_kib(self) -> int:
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(re.findall(r"RssAnon:\s*(\d+)", status)[0])
-
-    def connect(self) -> socket.socket:
-        host, port = self.address.split(":")
-        return socket.create_connection((host, int(port)))
 
 
 # Takes an address and a topic, and returns MB/s.
@@ -106,15 +96,14 @@ def frame(api: int, version: int, body: bytes) -> bytes:
 
 
 def idle_kib(broker: Broker) -> float:
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    without = broker.memory_kib()
+    allow_many_connections()
+    without = broker.process.memory_kib()
     with ExitStack() as open_connections:
         for _ in range(IDLE_CONNECTIONS):
-            connection = open_connections.enter_context(broker.connect())
+            connection = open_connections.enter_context(connect(broker.address))
             connection.sendall(frame(18, 0, b""))
             assert connection.recv(4096)
-        return (broker.memory_kib() - without) / IDLE_CONNECTIONS
+        return (broker.process.memory_kib() - without) / IDLE_CONNECTIONS
 
 
 def raw_producer(broker: Broker, seconds: int) -> float:
@@ -126,7 +115,7 @@ def raw_producer(broker: Broker, seconds: int) -> float:
     batch = bytes(builder.build())
     one_batch = struct.pack(">hhiih3siii", -1, -1, 30_000, 1, 3, b"raw", 1, 0, len(batch))
     request = frame(0, 3, one_batch + batch)
-    with broker.connect() as connection, connection.makefile("rb") as responses:
+    with connect(broker.address) as connection, connection.makefile("rb") as responses:
         acknowledged, end = 0, time.monotonic() + seconds
         connection.sendall(request * IN_FLIGHT)
         while time.monotonic() < end:

@@ -2,6 +2,8 @@
 
 import os
 import random
+import re
+import resource
 import shutil
 import socket
 import subprocess
@@ -49,6 +51,16 @@ def free_address() -> str:
         else:
             _reservations.append(reservation)
             return f"127.0.0.1:{port}"
+
+
+def connect(address: str) -> socket.socket:
+    host, port = address.split(":")
+    return socket.create_connection((host, int(port)))
+
+
+def allow_many_connections() -> None:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 def wait_for(what: str, condition: Callable[[], T | None]) -> T:
@@ -106,6 +118,10 @@ class Process:
     def cpu_seconds(self) -> float:
         fields = Path(f"/proc/{self.pid}/stat").read_text().split()
         return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+    def memory_kib(self) -> int:
+        status = Path(f"/proc/{self.pid}/status").read_text()
+        return int(re.findall(r"RssAnon:\s*(\d+)", status)[0])
 
     def output(self) -> str:
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")

@@ -31,7 +31,7 @@ class Secured:
         self.key = str(folder / "clients/client.key")
         self.password = (folder / "admin/password").read_text().strip()
         self.metrics_token = (folder / "admin/metrics-token").read_text().strip()
-        self.grpc, self.kafka, self.http = (free_address() for _ in range(3))
+        self.grpc, self.kafka, self.http, self.peer = (free_address() for _ in range(4))
         run("openssl", "genpkey", "-algorithm", "ed25519", "-out", folder / "issuer.key")
         self.token = self._sign_token()
         (folder / "token").write_text(self.token)
@@ -42,7 +42,7 @@ class Secured:
 
     @contextmanager
     def running(self, settings: dict[str, object]) -> Iterator[Process]:
-        peer, audit = free_address(), self.folder / "audit.log"
+        peer, audit = self.peer, self.folder / "audit.log"
         addresses = {"client": self.grpc, "kafka": self.kafka, "peer": peer, "http": self.http}
         with self._key_server() as keys_url:
             settings = {

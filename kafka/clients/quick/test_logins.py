@@ -15,13 +15,16 @@ from confluent_kafka import KafkaError, Producer
 from kafka import KafkaProducer
 
 from harness.brokers import binary, write_properties
+from harness.half_open import half_open_connections
 from harness.java import tool_command
-from harness.processes import ENVIRONMENT, TIMEOUT_S, require, run, wait_for
+from harness.processes import ENVIRONMENT, INSTALLED, TIMEOUT_S, require, run, wait_for
 from harness.rdkafka import Client, Settings, values
 from harness.secured import Secured
 
 WITH_PASSWORD = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"]
 MECHANISMS = [*WITH_PASSWORD, "OAUTHBEARER"]
+# Four ports keep server.max_half_open connections each. Keeping all would exceed this.
+MAX_HALF_OPEN_KIB = 4 * 1024 * 25
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +134,7 @@ def test_java_logs_in_again_on_the_same_connection(tmp_path: Path) -> None:
 
 
 def test_grpcurl(secured: Secured) -> None:
-    require("grpcurl")
+    require("go")
     basic = base64.b64encode(f"admin:{secured.password}".encode()).decode()
     for method, flags in {
         "plain": ["-H", f"authorization: Basic {basic}"],
@@ -139,7 +142,17 @@ def test_grpcurl(secured: Secured) -> None:
         "certificate": ["-cert", secured.certificate, "-key", secured.key],
     }.items():
         call = [secured.grpc, "highwater.v1.AuthService/WhoAmI"]
-        assert json.loads(run("grpcurl", "-cacert", secured.ca, *flags, *call))["method"] == method
+        answer = run(INSTALLED / "grpcurl", "-cacert", secured.ca, *flags, *call)
+        assert json.loads(answer)["method"] == method
+
+
+def test_half_open_connections_take_bounded_memory(tmp_path: Path) -> None:
+    secured = Secured(tmp_path)
+    with secured.running({}) as broker:
+        without = broker.memory_kib()
+        with half_open_connections(secured):
+            Producer(sasl(secured, "SCRAM-SHA-256")).list_topics(timeout=TIMEOUT_S)
+            assert broker.memory_kib() - without < MAX_HALF_OPEN_KIB
 
 
 def test_no_output_shows_a_secret(tmp_path: Path) -> None:
@@ -159,21 +172,26 @@ def test_no_output_shows_a_secret(tmp_path: Path) -> None:
         for flag in ("--user=admin", "--user=admin,--mechanism=plain", "--token-command=echo $JWT"):
             whoami(flag, typo="")
             whoami(flag, typo="x")
+        # What `ps` shows during a login: the broker, the command line, and the shell that it runs.
+        processes = f"cat /proc/{broker.pid}/cmdline /proc/$PPID/cmdline /proc/$$/cmdline"
+        whoami(f"--token-command={processes} > {tmp_path}/processes.log; echo $JWT", typo="")
         for mechanism in MECHANISMS:
             Producer(sasl(secured, mechanism)).list_topics(timeout=TIMEOUT_S)
             outputs.append(refusal(sasl(secured, mechanism, typo="x")))
         outputs.append(refusal({**sasl(secured, "PLAIN"), "sasl.username": secured.password}))
         tls = ssl.create_default_context(cafile=secured.ca)
         with closing(http.client.HTTPSConnection(secured.http, context=tls)) as port:
-            port.request(
-                "GET", "/metrics", None, {"authorization": f"Bearer {secured.metrics_token}"}
-            )
-            outputs.append(port.getresponse().read().decode())
+            for page in ("/metrics", "/metrics/users", "/readyz"):
+                port.request(
+                    "GET", page, None, {"authorization": f"Bearer {secured.metrics_token}"}
+                )
+                outputs.append(port.getresponse().read().decode())
         outputs.append(run(*secured.broker_command("config", "print")))
         broker.stop()
     everything = "".join([*outputs, *(log.read_text() for log in tmp_path.glob("*.log"))])
     for sign in ("TRACE", "highwater_login_failures_total{", "login_failed", "first_admin_file"):
         assert sign in everything
+    assert "\0whoami\0" in everything
     assert "hw1." not in everything
     for secret in (secured.password, secured.metrics_token, secured.token[-40:]):
         # In base64 a secret has three forms, depending on where it begins.
