@@ -69,6 +69,22 @@ fn allows(set: &RuleSet, operation: Operation, topic: &str) -> bool {
 
 proptest! {
     #[test]
+    fn noise_is_refused_or_is_a_rule_that_can_be_stored_and_shown(
+        principal in r"(User:|Group:|:)?[aä*: \n]{0,3}",
+        host in r"\*|(10\.0\.0\.1|::ffff:1\.2\.3\.4|::|ä)(/[0-9]{0,3})?",
+        name in r"[aä*\n]{0,3}",
+        base in rule(),
+    ) {
+        if let (Ok(principal), Ok(host)) = (principal.parse(), host.parse()) {
+            let rule = Rule { principal, host, pattern: Pattern::glob(&name), ..base };
+            if rule.check().is_ok() {
+                prop_assert!(!rule.to_string().contains(char::is_control));
+                prop_assert_eq!(Rule::decode(rule.encode()), Ok(rule));
+            }
+        }
+    }
+
+    #[test]
     fn index_and_scope_decide_as_the_model_does(
         rules in vec(rule(), 0..60),
         topics in vec("[aäö]{0,4}", 4),

@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
 
 mod language;
+mod login;
 mod scene;
 
 use language::{GO, Language, PYTHON, Program};

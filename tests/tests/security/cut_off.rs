@@ -1,6 +1,8 @@
 //! A revocation while a broker reaches its clients but not the other brokers.
 
-use highwater_client::access::{NewUser, Operation, Principal, Resource, Rule};
+use highwater_client::access::{
+    Mechanism, Operation, Principal, Resource, Rule, UserAction, Verifier,
+};
 use highwater_client::{Admin, Client, NewTopic};
 use highwater_proto::v1;
 use highwater_proto::v1::fetch_service_client::FetchServiceClient;
@@ -47,6 +49,7 @@ impl Ada {
     async fn read(&self) -> Result<(), String> {
         let mut request = self.0.request::<v1::FetchRequest>();
         request.get_mut().allow_follower = true;
+        request.get_mut().max_bytes = 1024;
         request.get_mut().partitions.push(v1::FetchPartition {
             partition: Some(partition()),
             ..Default::default()
@@ -82,15 +85,16 @@ async fn admin_at(cluster: &Cluster, broker: u32) -> Admin {
         .admin()
 }
 
-/// Creates `ada` and the topic. A change that fails in an election may have been made.
+/// Creates the topic and `ada`.
 async fn populate(admin: &Admin) {
     let topic = || NewTopic::new("t").partitions(1).replication_factor(3);
     eventually(async || admin.ensure_topic(topic()).await.ok()).await;
-    eventually(async || {
-        drop(admin.create_user(NewUser::new("ada").password("old")).await);
-        admin.users(None).await.ok()?.pop()
-    })
-    .await;
+    let verifier = Verifier::from_password(Mechanism::Sha256, &"old".into(), b"salt", 4096);
+    let action = UserAction::EditVerifiers {
+        set: vec![verifier],
+        remove: Vec::new(),
+    };
+    eventually(async || admin.alter_user("ada", action.clone()).await.ok()).await;
 }
 
 /// Cuts off the leader of the partition, and revokes the rights of `ada` at another broker.
