@@ -56,7 +56,7 @@ impl TransactionSteps {
         protocol: Protocol,
         client: Option<&Principal>,
     ) -> Result<u64, ApiError> {
-        let client = client.map(Principal::to_string).unwrap_or_default();
+        let client = client.map(ToString::to_string).unwrap_or_default();
         let step = transaction::wire::enlist_step(owner, producer, participants, protocol, client);
         Ok(self.at_coordinator(owner.name(), step).await?.number)
     }
