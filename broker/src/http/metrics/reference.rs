@@ -180,8 +180,11 @@ fn names_follow_the_conventions_of_prometheus() {
         let is_total = name.ends_with("_total");
         assert_eq!(is_total, kind.name() == "counter", "{name}");
         assert!(!help.is_empty() && !help.ends_with('.'), "{name}: {help}");
-        for unit in ["_ms", "_us", "_kb", "_mb", "_millis", "_milliseconds"] {
-            assert!(!name.contains(unit), "{name}: seconds and bytes only");
+        for unit in ["ms", "us", "kb", "mb", "millis", "milliseconds"] {
+            assert!(
+                name.split('_').all(|word| word != unit),
+                "{name}: seconds and bytes only"
+            );
         }
     }
 }
