@@ -220,6 +220,10 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.log_start())
     }
 
+    fn log_opened(&mut self, log_start: Offset) {
+        each!(self, machine => machine.log_opened(log_start));
+    }
+
     fn snapshot_replaces_log(&self) -> bool {
         each!(self, machine => machine.snapshot_replaces_log())
     }

@@ -287,6 +287,11 @@ pub trait Machine: Send + 'static {
         Offset(0)
     }
 
+    /// Reports where this replica's log starts, after it was opened or replaced. That can be above
+    /// [`Machine::log_start`]: a log that was copied during a trim lacks the records before the
+    /// trim is applied. It must not enter the replicated state.
+    fn log_opened(&mut self, _log_start: Offset) {}
+
     /// Whether entries at or below the checkpointed applied index may leave the log. True for
     /// machines whose snapshot is all that matters (controller, coordinator); false for partitions,
     /// whose log is the data.

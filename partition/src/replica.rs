@@ -19,6 +19,8 @@ use super::state::BadSnapshot;
 pub struct PartitionReplica {
     machine: PartitionMachine,
     shared: Arc<PartitionShared>,
+    /// This replica has no records below, whatever the applied state says.
+    stored_from: Offset,
 }
 
 impl PartitionReplica {
@@ -32,7 +34,11 @@ impl PartitionReplica {
         shared: Arc<PartitionShared>,
     ) -> Result<Self, BadSnapshot> {
         let machine = PartitionMachine::new(snapshot, limits)?;
-        let mut replica = Self { machine, shared };
+        let mut replica = Self {
+            machine,
+            shared,
+            stored_from: Offset(0),
+        };
         replica.publish();
         Ok(replica)
     }
@@ -94,6 +100,10 @@ impl Machine for PartitionReplica {
         self.machine.state().log_start
     }
 
+    fn log_opened(&mut self, log_start: Offset) {
+        self.stored_from = log_start;
+    }
+
     fn role_changed(&mut self, role: Role) {
         // Readers look at the standing first. What a new leader has applied must be there when they
         // hear that it serves: after a restart they would otherwise find the log of the last
@@ -106,11 +116,9 @@ impl Machine for PartitionReplica {
         let state = self.machine.state();
         self.shared.set_log_end(self.machine.log_end());
         self.shared.share(state);
-        self.shared.publish(
-            state.log_start,
-            state.last_stable_offset(),
-            state.next_offset,
-        );
+        let log_start = state.log_start.max(self.stored_from).min(state.next_offset);
+        let stable = state.last_stable_offset().max(log_start);
+        self.shared.publish(log_start, stable, state.next_offset);
     }
 }
 
@@ -209,6 +217,18 @@ mod tests {
         let restored = PartitionReplica::new(&replica.snapshot(), limits, Arc::clone(&shared));
         assert_eq!(shared.high_watermark(), Offset(3));
         assert_eq!(restored.unwrap().snapshot(), replica.snapshot());
+    }
+
+    #[test]
+    fn readers_see_where_a_copied_log_starts_before_the_trim_is_applied() {
+        let (mut leader, mut follower) = (replica(), replica());
+        let entry = propose(&mut leader, 1, 3);
+        leader.apply(&entry).unwrap();
+        follower.restore(&leader.snapshot()).unwrap();
+        follower.log_opened(Offset(2));
+        follower.publish();
+        assert_eq!(follower.shared().log_start(), Offset(2));
+        assert_eq!(follower.snapshot(), leader.snapshot());
     }
 
     #[test]

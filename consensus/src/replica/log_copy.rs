@@ -159,10 +159,11 @@ impl<M: Machine> GroupReplica<M> {
             });
         };
         // Records may have been trimmed since the snapshot was made: the entry that says so comes
-        // after it.
-        let log_start = installable.log_start.max(staged.begins().offset);
-        let applied = installable.applied.clone();
+        // after it. The same goes for an earlier copy.
         let log = group.log_mut();
+        let trimmed_below = staged.begins().offset.max(log.log_start());
+        let log_start = installable.log_start.max(trimmed_below);
+        let applied = installable.applied.clone();
         log.install_staged(&mut context.turn, staged, applied, log_start)?;
         Ok(log_start)
     }

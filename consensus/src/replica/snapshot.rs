@@ -52,6 +52,7 @@ impl<M: Machine> GroupReplica<M> {
         let (group, index) = (self.group_id.0, installable.applied.index);
         tracing::info!(group, %index, "began anew after a snapshot");
         self.log_start = self.log_start.max(log_start);
+        self.machine.log_opened(log_start);
         self.captured = installable.applied;
         self.is_unpublished = true;
         Ok(())

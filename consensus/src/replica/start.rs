@@ -67,6 +67,7 @@ impl<M: Machine> Start<M> {
                 });
             }
         };
+        machine.log_opened(log.log_start());
         let damaged = |reason| Error::Damaged {
             replica: self.replica,
             reason,

@@ -162,6 +162,12 @@ impl Machine for Words {
         Offset(trims.max().unwrap_or(0))
     }
 
+    fn log_opened(&mut self, log_start: Offset) {
+        if log_start > self.log_start() {
+            self.seen.tell(format!("has no records below {log_start}"));
+        }
+    }
+
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
         assert_eq!(self.pending, [], "nothing is proposed");
         if snapshot.starts_with(b"strange") {
