@@ -2,20 +2,22 @@
 //! HOST:PORT [KEYS] [MEGABYTES]`, by default with 10 million keys in 4,000 MB.
 //!
 //! It fills one partition with records of 200 bytes, turns compaction on, and prints how long the
-//! broker cleans, the latency of a producer before and meanwhile, and how long it takes to read
-//! what is left. That producer makes the broker throttle its cleaner: start the broker with
-//! `compaction.bytes_per_second = 0` to see the full speed. The topics are deleted at the end.
+//! idle broker cleans, without the time that the cleaner waits for its next look. It also does that
+//! with a quarter of the data beside a producer, which makes the broker throttle its cleaner, and
+//! prints that producer's latency. The topics are deleted at the end.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use highwater_client::{Client, ConfigChanges, NewTopic, Offset, Record, StartOffset};
+use highwater_client::{Client, ConfigChanges, NewTopic, Record};
 
 const TABLE: &str = "compaction-figures";
+const SMALL_TABLE: &str = "compaction-figures-small";
 const PROBES: &str = "compaction-figures-probes";
 const RECORD_BYTES: usize = 200;
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
-const PROBES_BEFORE: usize = 1_000;
+const PROBES_BEFORE: usize = 2_000;
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -36,23 +38,52 @@ async fn main() -> Result<()> {
     let records = megabytes.saturating_mul(1_000_000) / RECORD_BYTES as u64;
 
     let client = Client::connect(&address).await?;
-    for name in [TABLE, PROBES] {
+    for name in [TABLE, SMALL_TABLE, PROBES] {
         client
             .admin()
             .create_topic(NewTopic::new(name).partitions(1))
             .await?;
     }
-    fill(&client, keys, records).await?;
-    clean(&client, records).await?;
-    restore(&client, records).await?;
-    for name in [TABLE, PROBES] {
+    let producer = client.producer().build()?;
+    let probe = async || {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        let sent = Instant::now();
+        producer
+            .send(Record::to(PROBES).value("probe"))
+            .await?
+            .await?;
+        anyhow::Ok(sent.elapsed())
+    };
+    let mut before = Vec::new();
+    while before.len() < PROBES_BEFORE {
+        before.push(probe().await?);
+    }
+
+    println!("beside a producer:");
+    fill(&client, SMALL_TABLE, keys.div_ceil(4), records / 4).await?;
+    let meanwhile = clean(&client, SMALL_TABLE, records / 4, probe).await?;
+    println!(
+        "the producer's p99: {:.2?} before, {:.2?} meanwhile",
+        p99(before),
+        p99(meanwhile)
+    );
+    producer.close().await?;
+
+    println!("on the idle broker:");
+    fill(&client, TABLE, keys, records).await?;
+    let wait = async || {
+        tokio::time::sleep(STATUS_INTERVAL).await;
+        Ok(())
+    };
+    clean(&client, TABLE, records, wait).await?;
+    for name in [TABLE, SMALL_TABLE, PROBES] {
         client.admin().delete_topic(name, None).await?;
     }
     Ok(())
 }
 
 /// Keys come in random order, so that most batches lose only some of their records.
-async fn fill(client: &Client, keys: u64, records: u64) -> Result<()> {
+async fn fill(client: &Client, topic: &str, keys: u64, records: u64) -> Result<()> {
     let producer = client.producer().build()?;
     let mut value = [0_u8; RECORD_BYTES - size_of::<u64>()];
     for number in 0..records {
@@ -66,31 +97,25 @@ async fn fill(client: &Client, keys: u64, records: u64) -> Result<()> {
         // `close` reports what could not be delivered.
         drop(
             producer
-                .send(Record::to(TABLE).key(&key).value(&value))
+                .send(Record::to(topic).key(&key).value(&value))
                 .await?,
         );
     }
     Ok(producer.close().await?)
 }
 
-async fn clean(client: &Client, records: u64) -> Result<()> {
-    let (admin, producer) = (client.admin(), client.producer().build()?);
-    let probe = async || {
-        tokio::time::sleep(PROBE_INTERVAL).await;
-        let sent = Instant::now();
-        producer
-            .send(Record::to(PROBES).value("probe"))
-            .await?
-            .await?;
-        anyhow::Ok(sent.elapsed())
-    };
-    let (mut before, mut meanwhile, mut cleaning) = (Vec::new(), Vec::new(), Duration::ZERO);
-    while before.len() < PROBES_BEFORE {
-        before.push(probe().await?);
-    }
+/// Repeats `work` until the topic is clean, and returns its results from while the cleaner ran.
+async fn clean<T>(
+    client: &Client,
+    topic: &str,
+    records: u64,
+    work: impl AsyncFn() -> Result<T>,
+) -> Result<Vec<T>> {
+    let admin = client.admin();
+    let (mut meanwhile, mut cleaning) = (Vec::new(), Duration::ZERO);
     let partition = async || {
         admin
-            .describe_topic(TABLE)
+            .describe_topic(topic)
             .await?
             .partitions
             .pop()
@@ -100,10 +125,10 @@ async fn clean(client: &Client, records: u64) -> Result<()> {
     let compact = ConfigChanges::new()
         .set("cleanup.policy", "compact")
         .set("max.compaction.lag.ms", "1");
-    admin.alter_topic(TABLE, compact).await?;
+    admin.alter_topic(topic, compact).await?;
     loop {
         let began = Instant::now();
-        let latency = probe().await?;
+        let result = work().await?;
         let status = partition()
             .await?
             .replica
@@ -113,7 +138,7 @@ async fn clean(client: &Client, records: u64) -> Result<()> {
             _ if status.clean_offset >= records => break,
             "CLEANING" => {
                 cleaning += began.elapsed();
-                meanwhile.push(latency);
+                meanwhile.push(result);
             }
             "FAILED" | "DISABLED" | "BLOCKED" => bail!(status.message),
             _ => {}
@@ -124,27 +149,7 @@ async fn clean(client: &Client, records: u64) -> Result<()> {
         "cleaned {dirty:.0} MB to {left:.0} MB in {cleaning:.2?}: {:.0} MB/s",
         dirty / cleaning.as_secs_f64()
     );
-    println!(
-        "a producer's p99: {:.2?} before, {:.2?} meanwhile",
-        p99(before),
-        p99(meanwhile)
-    );
-    Ok(producer.close().await?)
-}
-
-async fn restore(client: &Client, end: u64) -> Result<()> {
-    let began = Instant::now();
-    let mut consumer = client
-        .consumer()
-        .assign(TABLE, 0, StartOffset::Offset(Offset(0)))
-        .build()
-        .await?;
-    let mut rows = 1_u64;
-    while consumer.recv().await?.offset + 1 < end {
-        rows += 1;
-    }
-    println!("read {rows} keys in {:.2?}", began.elapsed());
-    Ok(())
+    Ok(meanwhile)
 }
 
 fn p99(mut latencies: Vec<Duration>) -> Duration {

@@ -15,6 +15,7 @@
 mod horizon;
 mod key_map;
 mod pass;
+mod replaced;
 mod status;
 mod survey;
 

@@ -12,7 +12,7 @@ settings! {
         /// Time between two looks for logs that are due for cleaning.
         pub check_ms: u32 = 15_000, in 10..=86_400_000;
         /// Memory for the keys of one pass, 25 bytes each, held only while the pass runs. A log
-        /// with more new keys than fit takes several passes.
+        /// with more new keys than fit is read several times.
         pub key_map_bytes: usize = 128 << 20, in 1024..=1 << 36;
         /// Bytes per second that the cleaner reads while records are written to this broker, so
         /// that producers keep their latency; 0: no limit. An idle broker cleans at full speed.

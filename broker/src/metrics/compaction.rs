@@ -29,7 +29,7 @@ impl Compaction {
             ),
             read_bytes: catalog.counter(
                 "highwater_compaction_read_bytes_total",
-                "Bytes that the cleaner has read. A pass reads the dirty part of a log twice",
+                "Bytes that the cleaner has read. A pass reads the dirty part at least twice",
             ),
             removed_records: catalog.counter(
                 "highwater_compaction_removed_records_total",

@@ -7,86 +7,107 @@
 use highwater_storage::Offset;
 use siphasher::sip128::SipHasher13;
 
-const HASH_BYTES: usize = 16;
-const SLOT_BYTES: usize = HASH_BYTES + 4;
-
-/// A hash, then the distance of its offset from the first one plus 1. Zeros: free.
-type Slot = [u8; SLOT_BYTES];
+/// Bytes of a hash without its tag.
+const REST_BYTES: usize = 15;
+/// The tag of a free slot.
+const FREE: u8 = 0;
 
 /// A hash table with linear probing. At least a fifth of its slots stay free.
 pub(super) struct KeyMap {
     hasher: SipHasher13,
+    /// One byte of each slot's hash. Probing reads these, which mostly stay in the CPU's cache.
+    tags: Vec<u8>,
     slots: Vec<Slot>,
-    /// How many more keys fit.
-    room: usize,
+    len: usize,
     first: Option<Offset>,
 }
+
+#[derive(Clone, Copy, Default)]
+struct Slot {
+    rest: [u8; REST_BYTES],
+    /// From the first offset of the map. Bytes need no padding.
+    distance: [u8; 4],
+}
+
+/// The map has no room for a key or its offset.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Full;
 
 impl KeyMap {
     /// A map for `keys` keys, or as many as fit into `max_bytes`, but at least one.
     pub(super) fn new(keys: u64, max_bytes: usize, secret: u128) -> Self {
         let wanted = usize::try_from(keys.saturating_mul(2)).unwrap_or(usize::MAX);
-        let slots = wanted.min(max_bytes / SLOT_BYTES).max(2);
+        let slots = wanted.min(max_bytes / (1 + size_of::<Slot>())).max(2);
         Self {
             hasher: SipHasher13::new_with_key(&secret.to_le_bytes()),
-            slots: vec![[0; SLOT_BYTES]; slots],
-            room: slots - slots.div_ceil(5),
+            tags: vec![FREE; slots],
+            slots: vec![Slot::default(); slots],
+            len: 0,
             first: None,
         }
     }
 
-    /// Notes a key's offset, which is above all before. False if the map is full.
-    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
+    /// Notes a key's offset, which is above all before. Returns the offset that it replaces.
+    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> Result<Option<Offset>, Full> {
         let first = *self.first.get_or_insert(offset);
-        let Ok(stored) = u32::try_from(offset.0 - first.0 + 1) else {
-            return false;
-        };
-        let (hash, place) = self.find(key);
-        let slot = &mut self.slots[place];
-        if distance(slot).is_none() {
-            if self.room == 0 {
-                return false;
+        let distance = u32::try_from(offset.0 - first.0)
+            .map_err(|_| Full)?
+            .to_le_bytes();
+        let (place, tag, rest) = self.find(key);
+        let replaced = self.offset_at(place);
+        if replaced.is_none() {
+            if self.len == self.slots.len() * 4 / 5 {
+                return Err(Full);
             }
-            self.room -= 1;
-            slot[..HASH_BYTES].copy_from_slice(&hash);
+            self.len += 1;
         }
-        slot[HASH_BYTES..].copy_from_slice(&stored.to_le_bytes());
-        true
+        self.tags[place] = tag;
+        self.slots[place] = Slot { rest, distance };
+        Ok(replaced)
     }
 
     /// The last offset of a key.
     pub(super) fn get(&self, key: &[u8]) -> Option<Offset> {
-        let first = self.first?;
-        let (_, place) = self.find(key);
-        Some(first.plus(distance(&self.slots[place])?))
+        self.offset_at(self.find(key).0)
     }
 
-    /// The hash of a key, and the slot that has it or would take it.
-    fn find(&self, key: &[u8]) -> ([u8; HASH_BYTES], usize) {
-        let hash = self.hasher.hash(key);
-        let mut place = usize::try_from(hash.h1 % self.slots.len() as u64).expect("below a length");
-        let hash = hash.as_bytes();
-        while distance(&self.slots[place]).is_some() && !self.slots[place].starts_with(&hash) {
-            place = if place + 1 == self.slots.len() {
-                0
-            } else {
-                place + 1
-            };
+    pub(super) fn clear(&mut self) {
+        self.tags.fill(FREE);
+        (self.len, self.first) = (0, None);
+    }
+
+    fn offset_at(&self, place: usize) -> Option<Offset> {
+        let first = self.first.filter(|_| self.tags[place] != FREE)?;
+        Some(first.plus(u32::from_le_bytes(self.slots[place].distance)))
+    }
+
+    /// The slot that has a key or would take it, and both parts of the key's hash.
+    fn find(&self, key: &[u8]) -> (usize, u8, [u8; REST_BYTES]) {
+        let hash = self.hasher.hash(key).as_u128();
+        let [tag, rest @ ..] = hash.to_le_bytes();
+        let tag = tag.max(FREE + 1);
+        // Scales the upper half of the hash to the table without a division.
+        let scaled = ((hash >> 64) * self.tags.len() as u128) >> 64;
+        let mut place = usize::try_from(scaled).expect("below a length");
+        loop {
+            let found = self.tags[place];
+            if found == FREE || found == tag && self.slots[place].rest == rest {
+                return (place, tag, rest);
+            }
+            place += 1;
+            if place == self.tags.len() {
+                place = 0;
+            }
         }
-        (hash, place)
     }
 }
 
 impl std::fmt::Debug for KeyMap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KeyMap")
-            .field("room", &self.room)
+            .field("len", &self.len)
             .finish_non_exhaustive()
     }
-}
-
-fn distance(&[.., a, b, c, d]: &Slot) -> Option<u32> {
-    u32::from_le_bytes([a, b, c, d]).checked_sub(1)
 }
 
 #[cfg(test)]
@@ -96,18 +117,19 @@ mod tests {
     #[test]
     fn a_full_map_takes_known_keys_only_and_does_not_grow() {
         let mut map = KeyMap::new(u64::MAX, 2000, 7);
-        let taken = (0..).take_while(|key: &u64| map.insert(&key.to_le_bytes(), Offset(*key)));
+        let taken =
+            (0..).take_while(|key: &u64| map.insert(&key.to_le_bytes(), Offset(*key)).is_ok());
         assert_eq!(taken.count(), 80);
-        assert_eq!(size_of_val(&map.slots[..]), 2000);
+        assert_eq!(map.tags.len() + size_of_val(&map.slots[..]), 2000);
         for key in 0..100_u64 {
             assert_eq!(
                 map.get(&key.to_le_bytes()),
                 (key < 80).then_some(Offset(key))
             );
         }
-        assert!(map.insert(&[0; 8], Offset(500)));
+        assert_eq!(map.insert(&[0; 8], Offset(500)), Ok(Some(Offset(0))));
         assert!(
-            !map.insert(&[0; 8], Offset(1 << 32)),
+            map.insert(&[0; 8], Offset(1 << 32)).is_err(),
             "too far from the first offset"
         );
         assert_eq!(map.get(&[0; 8]), Some(Offset(500)));

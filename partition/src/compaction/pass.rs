@@ -15,15 +15,18 @@ use highwater_storage::{
     Cleaned, Frame, FrameKind, LogReader, Offset, RaftIndex, Rewrite, Rewritten,
 };
 
-use super::key_map::KeyMap;
+use super::replaced::Replaced;
 use super::{Activity, Survey};
 use crate::aborted::Overlapping;
 use crate::{BadSnapshot, State};
 
+/// A small step reads this part of a step.
+const SMALL_STEP_PART: u64 = 4;
+
 /// The memory that a pass may use.
 #[derive(Clone, Copy, Debug)]
 pub struct PassLimits {
-    /// Bytes of the key map. If the keys do not fit, the pass cleans as far as they do.
+    /// Bytes of the key map and the bitmap. If they run out, the pass cleans as far as it got.
     pub key_map_bytes: usize,
     /// Bytes of the records of one batch.
     pub max_decompressed_bytes: usize,
@@ -79,6 +82,8 @@ pub struct Pass {
     expected: Cleaned,
     /// The end of what is to be mapped.
     dirty_end: Offset,
+    /// While the key map is full: the earlier records that are still to be looked up in it.
+    unmarked: Option<Range<Offset>>,
     groups: VecDeque<(Range<RaftIndex>, Offset)>,
     rewrite: Option<Rewrite>,
     filter: Filter,
@@ -88,7 +93,7 @@ pub struct Pass {
 /// Decides which records stay.
 #[derive(Debug)]
 struct Filter {
-    keys: KeyMap,
+    replaced: Replaced,
     /// The keys of all dirty records below are mapped.
     mapped_below: Offset,
     aborted: Overlapping,
@@ -115,12 +120,13 @@ impl Pass {
         let survey = survey.at_capture(&state, rewritable.below);
         let plan = survey.plan().map_err(Error::NotDue)?;
         let aborted = &state.transactions.view().aborted;
+        // A trim overtakes a pass, so passes stay short where retention applies.
+        let config = survey.config();
+        let has_retention =
+            config.cleanup.delete && config.retention_ms.or(config.retention_bytes).is_some();
+        let bitmap_start = (!has_retention).then_some(survey.log_start);
         let filter = Filter {
-            keys: KeyMap::new(
-                plan.dirty.end.0 - plan.dirty.start.0,
-                limits.key_map_bytes,
-                secret,
-            ),
+            replaced: Replaced::new(&plan.dirty, bitmap_start, limits.key_map_bytes, secret),
             mapped_below: plan.dirty.start,
             aborted: aborted.overlapping(survey.log_start..plan.dirty.end),
             log_start: survey.log_start,
@@ -135,6 +141,7 @@ impl Pass {
             as_of: rewritable.as_of,
             expected: survey.cleaned,
             dirty_end: plan.dirty.end,
+            unmarked: None,
             groups: plan.groups.into(),
             rewrite: None,
             filter,
@@ -147,8 +154,31 @@ impl Pass {
     /// # Errors
     /// Any ends the pass.
     pub fn step(&mut self) -> Result<Step, Error> {
+        self.advance(self.step_bytes)
+    }
+
+    /// The same for a disk that producers wait for: it does less and syncs what it wrote, so that
+    /// their syncs never queue behind much.
+    ///
+    /// # Errors
+    /// Any ends the pass.
+    pub fn small_step(&mut self) -> Result<Step, Error> {
+        let step = self.advance(self.step_bytes / SMALL_STEP_PART)?;
+        if let Some(rewrite) = &mut self.rewrite {
+            rewrite.sync()?;
+        }
+        Ok(step)
+    }
+
+    fn advance(&mut self, max_bytes: u64) -> Result<Step, Error> {
+        if let Some(unmarked) = self.unmarked.take() {
+            if !unmarked.is_empty() {
+                return self.mark(unmarked, max_bytes).map(Step::Read);
+            }
+            self.filter.replaced.begin_window(self.filter.mapped_below);
+        }
         if self.filter.mapped_below < self.dirty_end {
-            return self.map_keys().map(Step::Read);
+            return self.map_keys(max_bytes).map(Step::Read);
         }
         if let Some(complete) = self.rewrite.take_if(|rewrite| rewrite.is_complete()) {
             return self.finish(complete);
@@ -159,7 +189,7 @@ impl Pass {
                     .clean(frame, &mut self.compressor)
                     .map_err(bad_batch(frame))
             };
-            return rewrite.copy(self.step_bytes, filter).map(Step::Read);
+            return rewrite.copy(max_bytes, filter).map(Step::Read);
         }
         while self
             .groups
@@ -189,27 +219,39 @@ impl Pass {
         self.filter.removed_records
     }
 
-    fn map_keys(&mut self) -> Result<u64, Error> {
-        let frames = match self
-            .log
-            .read(self.filter.mapped_below, self.dirty_end, self.step_bytes)
-        {
-            Ok(read) if !read.frames.is_empty() => read.frames,
-            Ok(_) | Err(highwater_storage::Error::OffsetOutOfRange { .. }) => {
-                return Err(Error::Overtaken);
-            }
-            Err(error) => return Err(error.into()),
-        };
+    fn map_keys(&mut self, max_bytes: u64) -> Result<u64, Error> {
+        let frames = self.read(self.filter.mapped_below..self.dirty_end, max_bytes)?;
         for frame in &frames {
             if let Some(full_at) = self.filter.map(frame).map_err(bad_batch(frame))? {
-                self.dirty_end = full_at;
-            }
-            self.filter.mapped_below = frame.next_offset().min(self.dirty_end);
-            if self.filter.mapped_below == self.dirty_end {
+                self.filter.mapped_below = full_at;
+                self.unmarked = self.filter.replaced.before_window();
+                if self.unmarked.is_none() {
+                    self.dirty_end = full_at;
+                }
                 break;
             }
+            self.filter.mapped_below = frame.next_offset().min(self.dirty_end);
         }
-        Ok(frames.iter().map(|frame| frame.payload.len() as u64).sum())
+        Ok(payload_bytes(&frames))
+    }
+
+    fn mark(&mut self, unmarked: Range<Offset>, max_bytes: u64) -> Result<u64, Error> {
+        let end = unmarked.end;
+        let frames = self.read(unmarked, max_bytes)?;
+        for frame in &frames {
+            self.filter.mark(frame).map_err(bad_batch(frame))?;
+            self.unmarked = Some(frame.next_offset()..end);
+        }
+        Ok(payload_bytes(&frames))
+    }
+
+    /// At least one frame.
+    fn read(&self, offsets: Range<Offset>, max_bytes: u64) -> Result<Vec<Frame>, Error> {
+        match self.log.read(offsets.start, offsets.end, max_bytes) {
+            Ok(read) if !read.frames.is_empty() => Ok(read.frames),
+            Ok(_) | Err(highwater_storage::Error::OffsetOutOfRange { .. }) => Err(Error::Overtaken),
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn finish(&mut self, rewrite: Rewrite) -> Result<Step, Error> {
@@ -226,22 +268,32 @@ impl Pass {
 impl Filter {
     /// Maps the keys of a frame. Returns the offset of the first that does not fit.
     fn map(&mut self, frame: &Frame) -> Result<Option<Offset>, batch::Error> {
-        if frame.kind != FrameKind::Batch
-            || self.aborted.contains(&BatchHeader::parse(&frame.payload)?)
-        {
+        let Some(mut records) = self.open_committed(frame)? else {
             return Ok(None);
-        }
-        let mut records = self.open(frame)?;
+        };
         while let Some(record) = records.next_keyed()? {
             let offset = Offset(record.offset.0);
             if let Some(key) = record.key
                 && offset >= self.mapped_below
-                && !self.keys.insert(key, offset)
+                && self.replaced.add(key, offset).is_err()
             {
                 return Ok(Some(offset));
             }
         }
         Ok(None)
+    }
+
+    /// Marks the records of a frame that the mapped keys replace.
+    fn mark(&mut self, frame: &Frame) -> Result<(), batch::Error> {
+        let Some(mut records) = self.open_committed(frame)? else {
+            return Ok(());
+        };
+        while let Some(record) = records.next_keyed()? {
+            if let Some(key) = record.key {
+                self.replaced.mark(key, Offset(record.offset.0));
+            }
+        }
+        Ok(())
     }
 
     /// Takes the obsolete records out of a batch, and says whether any is left.
@@ -283,7 +335,7 @@ impl Filter {
         let Some(key) = record.key.filter(|_| offset < self.mapped_below) else {
             return true;
         };
-        let is_last = self.keys.get(key).is_none_or(|last| last <= offset);
+        let is_last = !self.replaced.contains(key, offset);
         let stays = is_last && (!record.is_tombstone || self.keeps_tombstone(offset));
         self.removed_records += u64::from(!stays);
         stays
@@ -297,10 +349,20 @@ impl Filter {
         stays
     }
 
+    fn open_committed(&self, frame: &Frame) -> Result<Option<Records>, batch::Error> {
+        let is_committed = frame.kind == FrameKind::Batch
+            && !self.aborted.contains(&BatchHeader::parse(&frame.payload)?);
+        is_committed.then(|| self.open(frame)).transpose()
+    }
+
     fn open(&self, frame: &Frame) -> Result<Records, batch::Error> {
         let max_bytes = self.max_decompressed_bytes.max(frame.payload.len());
         Records::open(frame.payload.clone(), max_bytes).map_err(|bad| bad.source)
     }
+}
+
+fn payload_bytes(frames: &[Frame]) -> u64 {
+    frames.iter().map(|frame| frame.payload.len() as u64).sum()
 }
 
 fn bad_batch(frame: &Frame) -> impl FnOnce(batch::Error) -> Error + use<> {

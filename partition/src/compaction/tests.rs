@@ -95,6 +95,28 @@ fn a_key_map_with_one_key_gets_there_in_many_passes() {
 }
 
 #[test]
+fn with_room_for_a_bitmap_one_pass_cleans_more_keys_than_the_map_holds() {
+    let mut replica = Replica::new(|_| {});
+    replica.limits.key_map_bytes = 64;
+    for (records, left) in [
+        (
+            "a=1 a=2 b=1 c=1 a=3 d=1 e=1 b=2",
+            "3:c=1 4:a=3 5:d=1 6:e=1 7:b=2",
+        ),
+        (
+            "c=2 f=1 d= f=2 c=3",
+            "4:a=3 6:e=1 7:b=2 10:d= 11:f=2 12:c=3",
+        ),
+    ] {
+        replica.write(records);
+        replica.roll();
+        let mut pass = replica.begin_pass().unwrap();
+        while replica.step(&mut pass) {}
+        assert_eq!(replica.stored(), left);
+    }
+}
+
+#[test]
 fn cleaning_waits_for_the_minimum_lag_and_the_ratio_but_not_beyond_the_maximum_lag() {
     let mut replica = Replica::new(|config| {
         let policy = &mut config.compaction;

@@ -198,6 +198,14 @@ impl Rewrite {
         Ok(bytes)
     }
 
+    /// Syncs what was copied so far. Blocks.
+    ///
+    /// # Errors
+    /// Those of the disk. The rewrite must be dropped then.
+    pub fn sync(&mut self) -> Result<()> {
+        self.output.flush(0)
+    }
+
     /// Syncs the copies and raises the directory to [`Format::V2`]. The arguments become the
     /// fields of the log's [`Cleaned`] with the same names. Blocks.
     ///

@@ -1,6 +1,6 @@
 //! Drives one pass between a blocking thread and the replica's shard.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
@@ -25,10 +25,15 @@ impl Cleaner {
         let (log, limits) = (partition.reader.clone(), self.limits());
         let mut pass =
             blocking(move || Pass::new(log, survey, &rewritable, limits, rand::random())).await?;
-        let mut uncheckpointed_bytes = 0;
+        let (mut uncheckpointed_bytes, mut is_throttled) = (0, false);
         loop {
+            let advance = if is_throttled {
+                Pass::small_step
+            } else {
+                Pass::step
+            };
             let step;
-            (step, pass) = blocking(move || Ok((pass.step()?, pass))).await?;
+            (step, pass) = blocking(move || Ok((advance(&mut pass)?, pass))).await?;
             if stop.is_cancelled() || *partition.shared.config() != config {
                 // Dropping them removes files.
                 return blocking(move || {
@@ -40,7 +45,11 @@ impl Cleaner {
             match step {
                 Step::Read(bytes) => {
                     uncheckpointed_bytes += bytes;
-                    stop.run_until_cancelled(self.pay(bytes)).await;
+                    let pause = self.charge(bytes);
+                    is_throttled = !pause.is_zero();
+                    if is_throttled {
+                        stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+                    }
                 }
                 Step::Begin(indexes) => {
                     let begun = ask(partition, |answer| RewriteStep::Begin(indexes, answer));
@@ -78,16 +87,12 @@ impl Cleaner {
         }
     }
 
-    /// Counts bytes that were read, and waits as long as the throttle says.
-    async fn pay(&self, bytes: u64) {
+    /// Counts bytes that were read, and returns the pause that the throttle asks for.
+    fn charge(&self, bytes: u64) -> Duration {
         self.metrics.read_bytes.inc_by(bytes);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let pause = self
-            .throttle
-            .take(bytes, self.store.written_bytes(), Instant::now());
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
-        }
+        self.throttle
+            .take(bytes, self.store.written_bytes(), Instant::now())
     }
 }
 
