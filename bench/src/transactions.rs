@@ -1,9 +1,10 @@
 //! `highwater bench transactions`: one producer that commits one transaction after the other.
 //!
 //! The latency is that of the call that commits, which includes the records not yet acknowledged.
+//! `--commit-alone` leaves those out.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::{
@@ -23,6 +24,9 @@ use crate::tally::Tally;
 use crate::target::{self, Target};
 use crate::topic::{self, Topic};
 use crate::window::Window;
+
+/// Time for the broker to finish what it does after its last response.
+const SETTLE_TIME: Duration = Duration::from_millis(1);
 
 /// Options of `highwater bench transactions`.
 #[derive(Debug, Clone, Args, Serialize)]
@@ -50,6 +54,10 @@ pub struct Options {
     )]
     #[serde(rename = "commit_every_seconds")]
     commit_every: Time,
+
+    /// Commit only when the records are acknowledged and the broker is idle
+    #[arg(long, conflicts_with = "commit_every", help_heading = "Load")]
+    commit_alone: bool,
 
     /// Read the records back in a group, and commit them with the next ones in a single call
     #[arg(long, conflicts_with_all = ["commit_every", "compression", "batch_size"])]
@@ -168,26 +176,38 @@ impl Load {
             Writer::Producer(producer) => {
                 let transaction = producer.transaction().await?;
                 let (began, mut sent) = (Instant::now(), 0);
+                let mut awaited = Vec::new();
                 while sent == 0 || began.elapsed() < self.options.commit_every.0 {
                     for record in self.records(sent) {
-                        drop(transaction.send(record).await?);
+                        let delivery = transaction.send(record).await?;
+                        awaited.extend(self.options.commit_alone.then_some(delivery));
                     }
                     sent += count;
                     // `send` rarely waits, and the producer's task must get to run.
                     tokio::task::yield_now().await;
                 }
-                let started = Instant::now();
+                for delivery in awaited {
+                    delivery.await?;
+                }
+                let started = self.start_commit().await;
                 transaction.commit().await.map(|()| (sent, started))
             }
             Writer::Member(member) => {
                 for _ in 0..count {
                     member.recv().await?;
                 }
-                let started = Instant::now();
+                let started = self.start_commit().await;
                 let is_committed = member.commit_and_produce(self.records(0)).await?;
                 Ok((if is_committed { count } else { 0 }, started))
             }
         }
+    }
+
+    async fn start_commit(&self) -> Instant {
+        if self.options.commit_alone {
+            tokio::time::sleep(SETTLE_TIME).await;
+        }
+        Instant::now()
     }
 
     fn records(&self, first: u64) -> impl Iterator<Item = Record<'_>> + Send {

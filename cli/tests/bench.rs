@@ -303,7 +303,7 @@ fn assert_fails(output: &Output, status: i32, why: &str) {
 
 #[test]
 fn transactions_are_measured_with_and_without_offsets() {
-    for mode in ["--commit-every=5ms", "--with-offsets"] {
+    for mode in ["--commit-every=5ms", "--commit-alone", "--with-offsets"] {
         let answer = measured(|| bench(&["transactions", "--embedded", "--no-probe", mode]));
         assert_eq!(names(&answer)[..FIGURES.len()], FIGURES);
         assert_eq!(answer["errors"], 0);

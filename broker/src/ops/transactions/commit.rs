@@ -39,6 +39,15 @@ pub(crate) struct Committed {
     pub(crate) appended: Vec<Appended>,
 }
 
+impl From<Producer> for Committed {
+    fn from(next: Producer) -> Self {
+        Self {
+            next,
+            appended: Vec::new(),
+        }
+    }
+}
+
 /// What a commit has to write besides its decision.
 struct Writes {
     /// Offsets that go to the coordinator of their group first.
@@ -68,18 +77,17 @@ impl Transactions {
             Ok::<_, ApiError>(batches.map(|batches| Writes { staged, batches }))
         }
         .await;
+        // The decision checks itself. Only other writes need a check before them.
+        if matches!(&writes, Ok(Some(Writes { staged: None, batches })) if batches.is_empty()) {
+            return Ok(Some(self.decide(&place, &owner, end).await?.into()));
+        }
         // A repeated request learns its outcome, whatever has become of its topics since.
         let number = match self
             .act(&place, &owner, Action::CheckEnd(end.clone()))
             .await?
         {
             Answer::Number(number) => number,
-            answer => {
-                return Ok(Some(Committed {
-                    next: producer_in(&answer)?,
-                    appended: Vec::new(),
-                }));
-            }
+            answer => return Ok(Some(producer_in(&answer)?.into())),
         };
         let Some(Writes { staged, batches }) = writes? else {
             return Ok(None);
@@ -101,11 +109,7 @@ impl Transactions {
             }
         }
         if batches.is_empty() {
-            let next = self.decide(&place, &owner, end).await?;
-            return Ok(Some(Committed {
-                next,
-                appended: Vec::new(),
-            }));
+            return Ok(Some(self.decide(&place, &owner, end).await?.into()));
         }
         let (lanes, mut pending) = (Lanes::default(), Vec::new());
         for (to, mut batch) in batches {
@@ -167,7 +171,6 @@ impl Transactions {
                 Err(error) if !error.is_retriable() => return Err(error),
                 _ => return Ok(None),
             };
-            caller.charge(QuotaKind::Produce, batch.len() as u64);
             let batch =
                 self.appender
                     .check(batch)?
@@ -240,10 +243,7 @@ impl Transactions {
         error: ApiError,
     ) -> Result<Committed, ApiError> {
         match self.act(place, owner, Action::CheckEnd(end)).await {
-            Ok(Answer::Producer(next)) => Ok(Committed {
-                next,
-                appended: Vec::new(),
-            }),
+            Ok(Answer::Producer(next)) => Ok(next.into()),
             Err(unknown) if unknown.is_retriable() => Err(not_in_time()),
             _ => Err(error),
         }
