@@ -107,8 +107,8 @@ impl ProduceStream {
         let now = Instant::now();
         for (tag, outcome) in outcomes {
             let group = self.in_flight.group(tag);
-            let to = group.and_then(|group| self.partitions.get(&group)?.upgrade());
-            let outcome = self.appender.conclude(to.as_ref(), outcome);
+            let to = group.and_then(|group| self.partitions.get(&group));
+            let outcome = self.appender.conclude(to, outcome);
             self.conclude(tag, outcome, now);
         }
     }
@@ -211,7 +211,7 @@ impl ProduceStream {
         let most = self.appender.config.produce.max_partition_bytes;
         let sent = found.and_then(|to| {
             let written = self.partitions.entry(to.group()).or_default();
-            if written.upgrade().is_none() {
+            if written.is_gone() {
                 *written = to.downgrade();
             }
             if lane_bytes > 0 && lane_bytes + bytes > most {

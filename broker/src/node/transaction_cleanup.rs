@@ -17,7 +17,6 @@ use tracing::{debug, warn};
 use super::tasks::every;
 use super::transaction_upkeep::TransactionUpkeep;
 use crate::cluster::{MAX_QUESTIONS, ask_about_transaction};
-use crate::controller::Feature;
 use crate::coordinator::transaction::{Answer, Command};
 use crate::partition::{self, OpenTransaction};
 
@@ -32,13 +31,7 @@ impl TransactionUpkeep {
         let (mut checks, mut open_before) = (every(INTERVAL), HashSet::new());
         loop {
             checks.tick().await;
-            if !self
-                .steps
-                .partitions
-                .cluster
-                .image()
-                .has_feature(Feature::Transactions)
-            {
+            if !self.is_needed() {
                 continue;
             }
             let open = self.open_here();

@@ -62,6 +62,12 @@ impl TransactionUpkeep {
         }
     }
 
+    /// Whether the cluster can have transactions at all.
+    pub(super) fn is_needed(&self) -> bool {
+        let image = self.steps.partitions.cluster.image();
+        image.has_feature(Feature::Transactions)
+    }
+
     /// Starts the delivery of markers for the decided transactions of a coordinator.
     fn deliver(self: &Arc<Self>, coordinator: &HostedCoordinator, work: &mut Work) {
         for (owner, transaction) in led(coordinator, |phase| matches!(phase, Phase::Prepare(_))) {
@@ -71,13 +77,7 @@ impl TransactionUpkeep {
     }
 
     fn check_all(self: &Arc<Self>, coordinators: &[HostedCoordinator], work: &mut Work) {
-        if !self
-            .steps
-            .partitions
-            .cluster
-            .image()
-            .has_feature(Feature::Transactions)
-        {
+        if !self.is_needed() {
             return;
         }
         let mut before = std::mem::take(&mut work.tracked);

@@ -29,6 +29,7 @@ use crate::partition;
 use crate::peer::Peers;
 use crate::raft::{self, GroupId, Reply, ReplySink};
 use crate::replica::{self, GroupMachine, HostedPartition, PartitionName};
+use crate::topic::TopicConfig;
 
 /// Appends batches to the partitions that are led here.
 pub(crate) struct Appender {
@@ -45,9 +46,13 @@ pub(crate) struct Appender {
     clock: Clock,
 }
 
-/// A partition that its caller may write to.
+/// A partition that its caller may write a batch to.
 #[derive(Clone, Debug)]
-pub(crate) struct Writable(Arc<HostedPartition>);
+pub(crate) struct Writable {
+    partition: Arc<HostedPartition>,
+    /// Loaded once for all checks of the batch.
+    config: Arc<TopicConfig>,
+}
 
 impl Writable {
     /// Refuses a batch if the topic has an owner and the batch is not in one of its transactions.
@@ -60,21 +65,21 @@ impl Writable {
             Some(Owner::Member { group, .. }) => Some(&**group),
             _ => None,
         };
-        ownership.check(&self.0.topic.name, &self.0.shared.config(), group)
+        ownership.check(&self.partition.topic.name, &self.config, group)
     }
 
     pub(super) fn id(&self) -> TopicIdPartition {
-        self.0.id()
+        self.partition.id()
     }
 
     /// What tells partitions apart.
     pub(crate) fn group(&self) -> GroupId {
-        self.0.group
+        self.partition.group
     }
 
     /// The same for a stream, which must not hold a partition that is deleted meanwhile.
     pub(crate) fn downgrade(&self) -> Written {
-        Written(Arc::downgrade(&self.0))
+        Written(Arc::downgrade(&self.partition))
     }
 }
 
@@ -83,8 +88,8 @@ impl Writable {
 pub(crate) struct Written(Weak<HostedPartition>);
 
 impl Written {
-    pub(crate) fn upgrade(&self) -> Option<Writable> {
-        self.0.upgrade().map(Writable)
+    pub(crate) fn is_gone(&self) -> bool {
+        self.0.strong_count() == 0
     }
 }
 
@@ -199,7 +204,9 @@ impl Appender {
         caller: &Caller,
         named: PartitionName<'_>,
     ) -> Result<Writable, ApiError> {
-        named::partition(&self.partitions, caller, Permission::Write, named).map(Writable)
+        let partition = named::partition(&self.partitions, caller, Permission::Write, named)?;
+        let config = partition.shared.config();
+        Ok(Writable { partition, config })
     }
 
     /// Checks a batch as its producer made it. It is passed on byte for byte.
@@ -242,11 +249,12 @@ impl Appender {
             Acks::None => raft::Acks::None,
             Acks::Leader => raft::Acks::Leader,
             Acks::All => raft::Acks::Quorum {
-                min_in_sync: to.0.shared.config().min_insync_replicas as usize,
+                min_in_sync: to.config.min_insync_replicas as usize,
             },
         };
         let sending = Sending {
-            partition: Arc::clone(&to.0),
+            partition: Arc::clone(&to.partition),
+            needs_keys: to.config.cleanup.compact,
             checked,
             acks,
             reply,
@@ -288,7 +296,7 @@ impl Appender {
     /// clock that the other brokers call wrong. `None`: the partition is gone.
     pub(crate) fn conclude(
         &self,
-        to: Option<&Writable>,
+        to: Option<&Written>,
         ShardOutcome(outcome): ShardOutcome,
     ) -> Outcome {
         let error = match outcome {
@@ -312,8 +320,8 @@ impl Appender {
         if error.reason == Reason::InvalidTimestamp && self.peers.is_clock_outvoted() {
             return Err(api_error::wrong_clock());
         }
-        Err(match to {
-            Some(to) => self.partitions.with_leader_of(&to.0, error),
+        Err(match to.and_then(|to| to.0.upgrade()) {
+            Some(to) => self.partitions.with_leader_of(&to, error),
             None => error,
         })
     }
@@ -332,7 +340,7 @@ impl Pending {
     /// What became of the batch.
     pub(crate) async fn outcome(self, appender: &Appender, by: Instant) -> Outcome {
         match tokio::time::timeout_at(by, self.answer).await {
-            Ok(Ok(outcome)) => appender.conclude(Some(&self.to), ShardOutcome(outcome)),
+            Ok(Ok(outcome)) => appender.conclude(Some(&self.to.downgrade()), ShardOutcome(outcome)),
             Ok(Err(_)) | Err(_) => Err(not_in_time()),
         }
     }

@@ -37,6 +37,8 @@ const MAX_ENLISTED: usize = 16_384;
 #[derive(Debug)]
 pub(crate) struct Sending {
     pub(crate) partition: Arc<HostedPartition>,
+    /// Whether the topic is compacted.
+    pub(crate) needs_keys: bool,
     pub(crate) checked: CheckedBatch,
     pub(crate) acks: Acks,
     pub(crate) reply: Reply<GroupMachine>,
@@ -176,6 +178,7 @@ impl Screening {
             acks,
             reply,
             charge,
+            ..
         } = sending;
         let bytes = batch.len();
         self.metrics.records.produced(header.record_count, bytes);
@@ -216,7 +219,7 @@ impl Held {
 impl Sending {
     /// Refuses records without a key if the topic is compacted. The batch must be readable.
     fn check_keys(&self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {
-        if !self.partition.shared.config().cleanup.compact {
+        if !self.needs_keys {
             return Ok(());
         }
         let batch = &self.checked.batch;
@@ -301,6 +304,7 @@ mod tests {
             let checked = CheckedBatch::unread(batch.clone(), BatchHeader::parse(&batch).unwrap());
             let sending = Sending {
                 partition: Arc::clone(&partition),
+                needs_keys: false,
                 checked,
                 acks: Acks::default(),
                 reply,
