@@ -26,6 +26,8 @@ MEGABYTES = RECORDS * RECORD_BYTES / 1e6
 IDLE_CONNECTIONS = 5000
 IN_FLIGHT = 64
 JAVA = ["java", "-Dorg.slf4j.simpleLogger.logFile=System.out", "-cp", f"{INSTALLED}/kafka/jars/*"]
+CLASSES = f"{INSTALLED}/kafka/classes:{INSTALLED}/kafka/jars/*"
+JAVA_CLIENT = ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", CLASSES]
 # Those of Kafka's start script.
 SERVER_OPTIONS = ["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
 

@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from benchmark.compare import JAVA, SERVER_OPTIONS, report, spread
+from benchmark.compare import JAVA, JAVA_CLIENT, SERVER_OPTIONS, report, spread
 from harness.brokers import Highwater, format_apache_kafka
 from harness.java import tool
 from harness.processes import INSTALLED, Process, run
@@ -20,10 +20,9 @@ def with_java(folder: Path, ours: Highwater, pairs: int) -> None:
         ours.cli("topic create synced -p 4")
         for topic in ("synced --config flush.messages=1", "unsynced"):
             tool("TopicCommand", address, f"--create --partitions 4 --topic {topic}")
-        classes = f"{INSTALLED}/kafka/classes:{INSTALLED}/kafka/jars/*"
-        java = ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classes]
+        rounds = WARM_UP_ROUNDS + pairs
         targets = [ours.bootstrap, "synced", address, "synced", address, "unsynced"]
-        output = run(*java, "TransactionRate", WARM_UP_ROUNDS + pairs, *targets, timeout_s=3600)
+        output = run(*JAVA_CLIENT, "TransactionRate", rounds, *targets, timeout_s=3600)
     rates = [float(word) for word in output.split()][3 * WARM_UP_ROUNDS :]
     report("Java, transactions/s, Kafka synced", rates[0::3], rates[1::3])
     report("Java, transactions/s, Kafka unsynced", rates[0::3], rates[2::3])
@@ -36,8 +35,10 @@ def with_our_client(ours: Highwater, pairs: int) -> None:
     rates = [bench("transactions -p 4")["records_per_second"] / 100 for _ in range(pairs)]
     print(f"transactions/s: {spread(rates)}")
     for call, option in (("commit", ""), ("commit_and_produce", "--with-offsets")):
-        runs = [bench(f"transactions -p 1 --per-transaction 1 {option}") for _ in range(3)]
-        print(f"{call} of one record, p50 us: {spread([one['latency_us']['p50'] for one in runs])}")
+        for pace, flag in (("back to back", ""), ("alone", "--commit-alone")):
+            load = f"transactions -p 1 --per-transaction 1 {option} {flag}"
+            medians = [bench(load)["latency_us"]["p50"] for _ in range(3)]
+            print(f"{call} of one record, {pace}, p50 us: {spread(medians)}")
     loads = ["transactions -p 4 --commit-every 100ms", "produce -p 4"] * pairs
     speeds = [bench(load)["megabytes_per_second"] for load in loads]
     report("MB/s with a commit each 100 ms, and without transactions", speeds[0::2], speeds[1::2])
