@@ -49,7 +49,7 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Vec<Result<Summary, Box<F
 #[test]
 fn a_hundred_seeds_break_no_promise() {
     let mut red = Vec::new();
-    let mut compacted = 0;
+    let (mut compacted, mut compacted_transactional) = (0, 0);
     let (mut acked, mut aged, mut leaders) = (0, 0, 0);
     let mut transactions = 0;
     for outcome in run_all((0..100).chain(KEPT)) {
@@ -59,6 +59,7 @@ fn a_hundred_seeds_break_no_promise() {
                 aged += summary.aged_batches;
                 transactions += summary.transactions;
                 compacted += summary.compacted_records;
+                compacted_transactional += summary.compacted_transactional_records;
                 leaders += summary.leaders;
             }
             Err(failure) => red.push(failure.to_string()),
@@ -73,6 +74,7 @@ fn a_hundred_seeds_break_no_promise() {
         "{transactions} transactions were committed"
     );
     assert!(compacted > 10_000, "{compacted} records were compacted");
+    assert!(compacted_transactional > 0, "no transaction was compacted");
     assert!(leaders > 500, "{leaders} leaders were elected");
 }
 

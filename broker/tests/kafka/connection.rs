@@ -5,7 +5,7 @@ use highwater_broker::Broker;
 use highwater_kafka::testing::TwoWay;
 use highwater_kafka::{Request, RequestHeader, Response};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, ToSocketAddrs};
 
 pub(crate) struct Connection {
     pub(crate) socket: TcpStream,
@@ -14,9 +14,11 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn to(broker: &Broker) -> Self {
-        let socket = TcpStream::connect(broker.kafka_address().unwrap())
-            .await
-            .unwrap();
+        Self::at(broker.kafka_address().unwrap()).await
+    }
+
+    pub(crate) async fn at(address: impl ToSocketAddrs) -> Self {
+        let socket = TcpStream::connect(address).await.unwrap();
         socket.set_nodelay(true).unwrap();
         Self {
             socket,

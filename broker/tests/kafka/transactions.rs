@@ -7,6 +7,7 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
 use highwater_proto::batch::{ProducerStamp, set_transactional};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::connection::Connection;
 use crate::records::{self, batch, eventually, fetched, produce, produced};
@@ -235,8 +236,32 @@ async fn refusals_have_the_codes_of_their_versions() {
     assert_eq!(producer.send(12, 0).await, Err(InvalidProducerIdMapping));
 }
 
-/// The client gives up on a commit, aborts, and begins its next transaction. Then the commit
-/// arrives on the old connection.
+/// A TCP proxy for one connection, which holds back the client's bytes.
+struct DelayingProxy {
+    client: TcpStream,
+    broker: Connection,
+}
+
+impl DelayingProxy {
+    /// The proxy, and a connection through it.
+    async fn to(broker: &Broker) -> (Self, Connection) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connection = Connection::at(listener.local_addr().unwrap()).await;
+        let (client, _) = listener.accept().await.unwrap();
+        let broker = Connection::to(broker).await;
+        (Self { client, broker }, connection)
+    }
+
+    /// Forwards all that the client sent before it hung up.
+    async fn release(&mut self) {
+        tokio::io::copy(&mut self.client, &mut self.broker.socket)
+            .await
+            .unwrap();
+    }
+}
+
+/// A commit is stuck in a proxy. The client hangs up, aborts on another connection, and begins its
+/// next transaction. Then the commit arrives.
 #[tokio::test]
 async fn a_late_end_reaches_the_next_transaction_only_in_version_1() {
     for (version, next_sequence, expected) in
@@ -244,14 +269,29 @@ async fn a_late_end_reaches_the_next_transaction_only_in_version_1() {
     {
         let (broker, mut producer) = start().await;
         producer.send(12, 0).await.unwrap();
-        let (mut old, late) = (Connection::to(&broker).await, producer.ending(true));
+        let (mut proxy, mut old) = DelayingProxy::to(&broker).await;
+        let late = old.send(version, producer.ending(true)).await;
+        drop(old);
         producer.end(version, false).await;
-        producer.send(12, next_sequence).await.unwrap();
-        assert_eq!(old.ask(version, late).await.error_code, expected);
+        assert_eq!(producer.send(12, next_sequence).await, Ok(2));
+
+        proxy.release().await;
+        let answer: EndTxnResponse = proxy.broker.receive(&late).await;
+        assert_eq!(answer.error_code, expected);
+        let is_fenced = expected == ErrorCode::ProducerFenced;
         assert_eq!(
             producer.describe().await.transaction_state == "Ongoing",
-            version == 5
+            is_fenced
         );
+        if is_fenced {
+            producer.end(version, false).await;
+        }
+        // The client never asked to commit offset 2.
+        let read = eventually(async || {
+            Some(producer.fetch(2, 1).await).filter(|read| read.last_stable_offset > 2)
+        });
+        let aborted = read.await.aborted_transactions.unwrap();
+        assert_eq!(aborted.iter().any(|one| one.first_offset == 2), is_fenced);
     }
 }
 

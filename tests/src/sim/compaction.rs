@@ -17,7 +17,7 @@ use highwater_storage::{FrameKind, Offset, Rewrite};
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::chance::Chance;
-use super::plan::NodeId;
+use super::plan::{NodeId, TRANSACTIONAL_GROUPS};
 use super::process::Hosted;
 use super::schedule::MS;
 use super::violation::{Check, Checked, broken};
@@ -31,6 +31,8 @@ pub(super) struct Compaction {
     chance: Chance,
     /// Records that completed passes have removed.
     pub(super) removed: u64,
+    /// Those of them that transactions wrote.
+    pub(super) removed_transactional: u64,
 }
 
 /// A pass over one replica.
@@ -51,7 +53,11 @@ enum Stage {
 
 impl Compaction {
     pub(super) fn new(chance: Chance) -> Self {
-        Self { chance, removed: 0 }
+        Self {
+            chance,
+            removed: 0,
+            removed_transactional: 0,
+        }
     }
 }
 
@@ -65,9 +71,15 @@ impl World {
         let chance = &mut self.compaction.chance;
         self.schedule
             .after(chance.within(MS..=300 * MS), Event::LookForDirt);
+        let groups: Vec<_> = self
+            .plan
+            .groups
+            .iter()
+            .chain(&self.plan.transactional)
+            .collect();
         let (id, group) = (
             NodeId(chance.place(self.plan.nodes)),
-            chance.pick(&self.plan.groups).group,
+            chance.pick(&groups).group,
         );
         let Some(hosted) = self
             .hosted_on(id, group)
@@ -107,11 +119,12 @@ impl World {
             hosted,
             stage,
         } = cleaning;
-        let is_first = matches!(stage, Stage::Prepared(..));
-        match self.advance(id, &hosted, stage) {
+        let needs_check =
+            matches!(stage, Stage::Prepared(..)) && !TRANSACTIONAL_GROUPS.contains(&group);
+        match self.advance(id, group, &hosted, stage) {
             Ok(Some(stage)) => {
                 // The ledger must know all records before any is removed.
-                if !is_first || self.check_compacted(group, &hosted)? {
+                if !needs_check || self.check_compacted(group, &hosted)? {
                     self.plan_cleaning(
                         id,
                         Cleaning {
@@ -184,6 +197,7 @@ impl World {
     fn advance(
         &mut self,
         id: NodeId,
+        group: GroupId,
         hosted: &Hosted,
         stage: Stage,
     ) -> Result<Option<Stage>, Error> {
@@ -230,6 +244,9 @@ impl World {
             }
             Step::Done => {
                 self.compaction.removed += pass.removed_records();
+                if TRANSACTIONAL_GROUPS.contains(&group) {
+                    self.compaction.removed_transactional += pass.removed_records();
+                }
                 return Ok(None);
             }
         }

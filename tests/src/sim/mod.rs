@@ -14,7 +14,7 @@
 //!
 //! Some runs have a coordinator of consumer groups beside the partitions, to which a `committer`
 //! commits offsets. In some, records grow old and clocks are days off (`ageing`). Some have
-//! `transactions`, and some `compaction`, though not in the same partitions.
+//! `transactions`, some `compaction`, and some both in the same partitions.
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `replica_repair`
 //! and `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
@@ -77,6 +77,8 @@ pub struct Summary {
     pub transactions: u64,
     /// Records that compaction removed, counted on each replica.
     pub compacted_records: u64,
+    /// Those of them that transactions wrote.
+    pub compacted_transactional_records: u64,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -110,6 +112,7 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             aged_batches: world.ageing.gone,
             transactions: world.transactions.acknowledged(),
             compacted_records: world.compaction.removed,
+            compacted_transactional_records: world.compaction.removed_transactional,
             leaders: world.witness.leaders() as u64,
             time,
         }),

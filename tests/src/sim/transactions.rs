@@ -2,7 +2,8 @@
 //!
 //! The `actors` are futures that this module polls. Their commands cross the simulated network, and
 //! some arrive a second time, much later. At the end, every replica of both partitions must show
-//! the same transactions, among them all that were acknowledged.
+//! the same transactions, among them all that were acknowledged. Where the partitions are
+//! compacted, each key must also have kept its last committed record.
 //!
 //! Left out: offsets in transactions, and the search for orphans.
 
@@ -241,7 +242,7 @@ fn committed(Hosted { shared, reader, .. }: &Hosted) -> Checked<BTreeSet<u64>> {
     if shared.last_stable_offset() != end {
         return broken(Check::NoHangingTransaction, format!("{:?}", view.open));
     }
-    let mut found = BTreeSet::new();
+    let (mut found, mut last_of_key) = (BTreeSet::new(), BTreeMap::new());
     while next < end {
         let frames = reader
             .read(next, end, READ_BYTES)
@@ -257,13 +258,24 @@ fn committed(Hosted { shared, reader, .. }: &Hosted) -> Checked<BTreeSet<u64>> {
             .flat_map(|frame| BatchHeader::parse(&frame.payload))
         {
             let id = header.base_timestamp_ms.unsigned_abs();
-            if !header.control && !aborted.contains(&header) && !found.insert(id) {
+            if header.control || aborted.contains(&header) {
+                continue;
+            }
+            last_of_key.insert(actors::shared_key(id), (id, header.record_count));
+            if !found.insert(id) {
                 return broken(
                     Check::StoredOnce,
                     format!("transaction {id} is there twice"),
                 );
             }
         }
+    }
+    if let Some((id, _)) = last_of_key
+        .values()
+        .find(|(_, records)| *records != actors::RECORDS)
+    {
+        let detail = format!("transaction {id} lost a record that no committed one replaces");
+        return broken(Check::LastValueKept, detail);
     }
     Ok(found)
 }

@@ -1,13 +1,15 @@
 //! Transactions of processes that are killed and frozen, on brokers that are killed and cut off.
 //!
 //! Each round kills one worker. It also hits one broker, in turn, and so with time the controller
-//! and every coordinator and leader.
+//! and every coordinator and leader. Four rounds have seven kills, so `HIGHWATER_TEST_ROUNDS=572`
+//! makes a thousand.
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::process::Command;
 
-use highwater_client::{Client, Record, StartOffset};
+use highwater_client::{Client, Offset, Record, StartOffset};
 use rustix::process::Signal;
 
 use crate::group_processes::{Member, addresses};
@@ -71,11 +73,13 @@ impl Workers {
 
     /// Waits for some more commits. `feed` makes work for them.
     fn progress(&self, feed: &mut impl FnMut(&Self)) {
-        let commits = || self.printed().matches("committed").count();
-        let wanted = commits() + 5;
+        let (mut log, mut printed) = (File::open(&self.log).unwrap(), String::new());
+        log.seek(SeekFrom::End(0)).unwrap();
         feed(self);
-        self.scene
-            .wait_for("more commits", || (commits() >= wanted).then_some(()));
+        self.scene.wait_for("more commits", || {
+            log.read_to_string(&mut printed).unwrap();
+            (printed.matches("committed").count() >= 5).then_some(())
+        });
     }
 
     fn round(&mut self, round: u32, feed: &mut impl FnMut(&Self)) {
@@ -132,12 +136,22 @@ impl Workers {
 
     /// The committed values of each key.
     fn read(&self, topic: &str) -> BTreeMap<String, Vec<i64>> {
+        self.read_on(topic, &mut [0; PARTITIONS as usize])
+    }
+
+    /// The same from a position in each partition, which it advances.
+    fn read_on(&self, topic: &str, positions: &mut [u64]) -> BTreeMap<String, Vec<i64>> {
         let text = |bytes: Option<bytes::Bytes>| String::from_utf8(bytes.unwrap().into()).unwrap();
         self.scene.runtime.block_on(async {
-            let consumer = self.client.consumer().topic(topic, StartOffset::Earliest);
+            let mut consumer = self.client.consumer();
+            for (partition, position) in (0..PARTITIONS).zip(&*positions) {
+                consumer =
+                    consumer.assign(topic, partition, StartOffset::Offset(Offset(*position)));
+            }
             let mut consumer = consumer.build().await.unwrap();
             let mut values = BTreeMap::<_, Vec<_>>::new();
             while let Some(record) = consumer.next_until_end().await.unwrap() {
+                positions[record.partition as usize] = record.offset + 1;
                 values
                     .entry(text(record.key))
                     .or_default()
@@ -152,10 +166,10 @@ impl Workers {
 fn no_transfer_is_torn_lost_or_seen_before_its_commit() {
     let mut bank = Workers::start("transfer", &["accounts"]);
     // Partitions are read one after the other, so a view may have only half of a new transfer.
-    let mut seen = BTreeMap::new();
+    let (mut seen, mut positions) = (BTreeMap::new(), [0; PARTITIONS as usize]);
     for round in 0..rounds() {
         bank.round(round, &mut |_| {});
-        seen.extend(bank.read("accounts"));
+        seen.extend(bank.read_on("accounts", &mut positions));
     }
     bank.stop();
     let transfers = bank.read("accounts");

@@ -16,6 +16,14 @@ use highwater_proto::{PartitionIndex, ProducerId, Sequence, TopicId, TopicIdPart
 
 use super::{Link, Step, TRANSACTIONAL_GROUPS};
 
+/// Records of a transaction in each partition.
+pub(super) const RECORDS: u32 = 2;
+
+/// The key that a transaction shares with others. It is no transaction's id.
+pub(super) fn shared_key(id: u64) -> u64 {
+    u64::MAX - id % 5
+}
+
 pub(super) fn all(link: &Link) -> Vec<Pin<Box<dyn Future<Output = ()>>>> {
     let produce = |name: &str, protocol, is_native| {
         link.0.borrow_mut().producing += 1;
@@ -84,7 +92,9 @@ impl Client {
                         return;
                     }
                 }
-                sequence = sequence.plus((self.protocol == Protocol::V1).into());
+                if self.protocol == Protocol::V1 {
+                    sequence = sequence.plus(RECORDS);
+                }
             }
             link.pause().await;
         }
@@ -113,7 +123,7 @@ impl Client {
         let link = &self.link;
         let survives = || (!link.percent(5)).then_some(());
         end.awaited = partitions()
-            .map(|(partition, _)| (partition, Sequence(1)))
+            .map(|(partition, _)| (partition, Sequence(0).plus(RECORDS)))
             .collect();
         let number = self.number(Action::CheckEnd(end.clone())).await?;
         link.0.borrow_mut().asked.insert(id);
@@ -220,14 +230,19 @@ fn partitions() -> impl Iterator<Item = (TopicIdPartition, GroupId)> {
     (0..).map(partition).zip(TRANSACTIONAL_GROUPS)
 }
 
-/// Appends the record of a transaction, which carries `id` as its timestamp.
+/// Appends the records of a transaction, which carry `id` as their timestamp. One has a key of its
+/// own, so that compaction leaves a trace of each committed transaction.
 fn write(group: GroupId, id: u64, producer: Producer, sequence: Sequence, number: u64) -> Step {
     let mut builder = BatchBuilder::new();
-    let record = NewRecord {
-        timestamp_ms: id.cast_signed(),
-        ..NewRecord::default()
-    };
-    builder.append(&record).expect("the record is small");
+    for key in [id, shared_key(id)].map(u64::to_be_bytes) {
+        let record = NewRecord {
+            key: Some(&key),
+            value: Some(&key),
+            timestamp_ms: id.cast_signed(),
+            ..NewRecord::default()
+        };
+        builder.append(&record).expect("the record is small");
+    }
     let stamp = ProducerStamp {
         id: producer.id,
         epoch: producer.epoch,
