@@ -171,6 +171,7 @@ impl Transactions {
                 Err(error) if !error.is_retriable() => return Err(error),
                 _ => return Ok(None),
             };
+            caller.charge(QuotaKind::Produce, batch.len() as u64);
             let batch =
                 self.appender
                     .check(batch)?
