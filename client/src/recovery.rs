@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_proto::{TopicPartition, v1};
 
 /// A partition that has lost the majority of its replicas, from
 /// [`Admin::lost_partitions`](crate::Admin::lost_partitions).
@@ -65,16 +65,18 @@ pub struct SilentBroker {
 /// What a broker answered, and its number.
 pub(crate) type Answer = (u32, v1::DescribeLeaderlessResponse);
 
-type Key = (String, u32);
-
 /// The partitions that need a decision. Those that a majority of their replicas can still lead are
 /// left out: they elect. So are those that a broker which holds a replica of them knows to be led.
 pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
-    let mut partitions: BTreeMap<Key, Vec<(u32, &v1::LeaderlessPartition)>> = BTreeMap::new();
+    let mut partitions: BTreeMap<TopicPartition, Vec<(u32, &v1::LeaderlessPartition)>> =
+        BTreeMap::new();
     for (broker, answer) in answers {
         for described in &answer.partitions {
             if let Some(named) = &described.partition {
-                let key = (named.topic.clone(), named.partition);
+                let key = TopicPartition {
+                    topic: named.topic.as_str().into(),
+                    partition: named.partition,
+                };
                 partitions
                     .entry(key)
                     .or_default()
@@ -95,7 +97,7 @@ pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
             return None;
         }
         let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect();
-        let mut lost = of_partition(key, &known)?;
+        let mut lost = of_partition(&key, &known)?;
         lost.silent
             .retain(|silent| !answered.contains(&silent.broker));
         Some(lost)
@@ -104,7 +106,7 @@ pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
 }
 
 fn of_partition(
-    (topic, partition): Key,
+    key: &TopicPartition,
     known: &[(u32, &v1::LeaderlessPartition)],
 ) -> Option<OfflinePartition> {
     let (_, placed) = known.first()?;
@@ -137,8 +139,8 @@ fn of_partition(
     let left = best.and_then(|(broker, _)| known.iter().find(|(by, _)| by == broker));
     let groups = left.map_or_else(Vec::new, |(_, at)| at.group_ids.clone());
     Some(OfflinePartition {
-        topic,
-        partition,
+        topic: key.topic.to_string(),
+        partition: key.partition,
         replicas,
         silent: silent(&lost, known),
         groups,

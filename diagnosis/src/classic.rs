@@ -1,9 +1,11 @@
 //! What differs for groups of Kafka's classic protocol: they rebalance as a whole, and one of their
 //! members assigns the partitions.
 
+use highwater_client::TopicPartition;
+
 use crate::age::span;
 use crate::cause::{Cause, Verdict};
-use crate::facts::{GroupFacts, Place};
+use crate::facts::GroupFacts;
 
 /// The verdict that holds for the whole group, if there is one.
 pub(crate) fn explain_group(group: &GroupFacts) -> Option<Verdict> {
@@ -21,10 +23,10 @@ pub(crate) fn explain_group(group: &GroupFacts) -> Option<Verdict> {
 }
 
 /// The verdict for a partition that members subscribe to and the group's leader gave to none.
-pub(crate) fn explain_unassigned(group: &GroupFacts, place: &Place) -> Option<Verdict> {
+pub(crate) fn explain_unassigned(group: &GroupFacts, place: &TopicPartition) -> Option<Verdict> {
     group.classic_protocol_type.as_ref()?;
     let members = &group.members;
-    let is_wanted = members.iter().any(|one| one.topics.contains(&place.0));
+    let is_wanted = members.iter().any(|one| one.topics.contains(&*place.topic));
     let is_assigned = members.iter().any(|one| one.assigned.contains(place));
     let why = "the member that leads the group has assigned it to no member: it is moving between \
                members, or it is new and the leader has not refreshed its metadata yet";

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A partition of a topic.
-pub(crate) type Place = (String, u32);
+use highwater_client::TopicPartition;
 
 /// What is wrong, by the broker's own name for it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -109,11 +108,11 @@ pub(crate) struct MemberFacts {
     pub(crate) is_away: bool,
     /// Several connections use its id.
     pub(crate) id_is_shared: bool,
-    pub(crate) assigned: BTreeSet<Place>,
-    pub(crate) revoking: BTreeSet<Place>,
-    pub(crate) target: BTreeSet<Place>,
+    pub(crate) assigned: BTreeSet<TopicPartition>,
+    pub(crate) revoking: BTreeSet<TopicPartition>,
+    pub(crate) target: BTreeSet<TopicPartition>,
     /// With for how long the coordinator has been told so, where it says that.
-    pub(crate) paused: BTreeMap<Place, Option<u64>>,
+    pub(crate) paused: BTreeMap<TopicPartition, Option<u64>>,
     pub(crate) session_timeout_ms: u64,
     pub(crate) rebalance_timeout_ms: u64,
     pub(crate) heard_ms_ago: Option<u64>,
@@ -130,7 +129,7 @@ pub(crate) struct FencedFacts {
     /// It was slow to let partitions go; otherwise it was silent.
     pub(crate) was_slow: bool,
     pub(crate) at_ms: i64,
-    pub(crate) had: BTreeSet<Place>,
+    pub(crate) had: BTreeSet<TopicPartition>,
 }
 
 /// A committed offset.
@@ -157,5 +156,5 @@ pub(crate) struct GroupFacts {
     pub(crate) empty_since_ms: Option<i64>,
     /// The last one first.
     pub(crate) fenced: Vec<FencedFacts>,
-    pub(crate) committed: BTreeMap<Place, CommittedFacts>,
+    pub(crate) committed: BTreeMap<TopicPartition, CommittedFacts>,
 }

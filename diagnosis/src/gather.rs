@@ -10,11 +10,11 @@ use highwater_client::protocol::{
     PartitionMetadata, PausedPartition, RemovalReason, ReplicaStanding, TopicMetadata,
     TopicPartitions,
 };
-use highwater_client::{Admin, Error, Offset, Reason, TransactionDescription};
+use highwater_client::{Admin, Error, Offset, Reason, TopicPartition, TransactionDescription};
 
 use crate::facts::{
     CommittedFacts, FencedFacts, Finding, GroupFacts, Leaderless, MemberFacts, Moving,
-    PartitionFacts, Place, ReplicaFacts, ReplicaHealth, RequestMemory,
+    PartitionFacts, ReplicaFacts, ReplicaHealth, RequestMemory,
 };
 use crate::question::{self, ANSWER_LIMIT, Silence};
 
@@ -322,7 +322,11 @@ impl GroupFacts {
                 at_ms: offset.committed_at_ms,
                 next_record_ms: None,
             };
-            committed.insert((named.topic, named.partition), facts);
+            let place = TopicPartition {
+                topic: named.topic.into(),
+                partition: named.partition,
+            };
+            committed.insert(place, facts);
         }
         let facts = Self {
             is_rebalancing: described.state() == GroupState::Reconciling,
@@ -340,15 +344,15 @@ impl GroupFacts {
 
     /// Topics that the group has to do with, by name.
     pub(crate) fn topics(&self) -> BTreeSet<String> {
-        let committed = self.committed.keys().map(|(topic, _)| topic);
-        let members = self.members.iter().flat_map(|member| {
+        let of_members = self.members.iter().flat_map(|member| {
             let places = member.assigned.iter().chain(&member.target);
-            let places = places.chain(&member.revoking);
-            member.topics.iter().chain(places.map(|(topic, _)| topic))
+            places.chain(&member.revoking)
         });
-        let fenced = self.fenced.iter().flat_map(|fenced| &fenced.had);
-        let fenced = fenced.map(|(topic, _)| topic);
-        let mut topics: BTreeSet<_> = committed.chain(members).chain(fenced).cloned().collect();
+        let of_fenced = self.fenced.iter().flat_map(|fenced| &fenced.had);
+        let places = self.committed.keys().chain(of_members).chain(of_fenced);
+        let mut topics: BTreeSet<_> = places.map(|place| place.topic.to_string()).collect();
+        let subscribed = self.members.iter().flat_map(|member| &member.topics);
+        topics.extend(subscribed.cloned());
         // What members had of topics that were deleted since.
         topics.remove("");
         topics
@@ -358,16 +362,14 @@ impl GroupFacts {
     pub(crate) async fn look_at_next_records(&mut self, admin: &Admin, of: &[PartitionFacts]) {
         let lagging = self.committed.iter_mut().filter_map(|(place, committed)| {
             let mut partitions = of.iter();
-            let facts =
-                partitions.find(|facts| (&facts.topic, facts.partition) == (&place.0, place.1))?;
+            let facts = partitions.find(|facts| place.is(&facts.topic, facts.partition))?;
             let leads = |replica: &ReplicaFacts| replica.health == ReplicaHealth::Leads;
             let is_readable = facts.replicas.iter().any(leads);
             (is_readable && committed.offset < facts.end).then_some((place, committed))
         });
         let asked = lagging.map(|(place, committed)| async move {
-            let (topic, partition) = place;
             let offset = Offset(committed.offset);
-            let found = admin.record_at(topic, *partition, offset).await;
+            let found = admin.record_at(&place.topic, place.partition, offset).await;
             committed.next_record_ms = found.ok().flatten().and_then(|found| found.timestamp_ms);
         });
         join_all(asked).await;
@@ -416,14 +418,17 @@ impl From<FencedMember> for FencedFacts {
 fn paused(
     partitions: &[TopicPartitions],
     told: &[PausedPartition],
-) -> BTreeMap<Place, Option<u64>> {
+) -> BTreeMap<TopicPartition, Option<u64>> {
     let partitions = places(partitions).into_iter();
     let mut paused: BTreeMap<_, _> = partitions.map(|place| (place, None)).collect();
     for one in told {
         let Some(named) = &one.partition else {
             continue;
         };
-        let place = (named.topic.clone(), named.partition);
+        let place = TopicPartition {
+            topic: named.topic.as_str().into(),
+            partition: named.partition,
+        };
         paused.insert(place, Some(one.told_ms_ago));
     }
     paused
@@ -433,13 +438,14 @@ fn some(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-fn places(topics: &[TopicPartitions]) -> BTreeSet<Place> {
-    let of_topic = |topic: &TopicPartitions| {
-        let name = topic.topic.clone();
-        let partitions = topic.partitions.clone().into_iter();
-        partitions.map(move |partition| (name.clone(), partition))
-    };
-    topics.iter().flat_map(of_topic).collect()
+fn places(topics: &[TopicPartitions]) -> BTreeSet<TopicPartition> {
+    let places = topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|&partition| TopicPartition {
+            topic: topic.topic.as_str().into(),
+            partition,
+        })
+    });
+    places.collect()
 }
 
 fn compaction(seen: &PartitionDescription) -> Option<(u64, String)> {

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use highwater_client::TopicPartition;
+
 use crate::age::{since, span};
 use crate::cause::{Cause, Verdict};
-use crate::facts::{CommittedFacts, FencedFacts, GroupFacts, MemberFacts, PartitionFacts, Place};
+use crate::facts::{CommittedFacts, FencedFacts, GroupFacts, MemberFacts, PartitionFacts};
 use crate::{classic, partition};
 
 /// A member is heard three times in a session at least; one that was not for more than half of it
@@ -17,7 +19,10 @@ pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) 
     if of_partition.cause.stops_readers() || partition.is_refused() {
         return of_partition;
     }
-    let place = (partition.topic.clone(), partition.partition);
+    let place = TopicPartition {
+        topic: partition.topic.as_str().into(),
+        partition: partition.partition,
+    };
     let of_classic = classic::explain_group(group);
     if let Some(verdict) = of_classic.or_else(|| classic::explain_unassigned(group, &place)) {
         return verdict;
@@ -119,7 +124,7 @@ impl MemberFacts {
         regex.is_some_and(|regex| regex.is_match(topic))
     }
 
-    fn holds(&self, place: &Place) -> bool {
+    fn holds(&self, place: &TopicPartition) -> bool {
         self.assigned.contains(place) || self.revoking.contains(place)
     }
 }
@@ -149,7 +154,7 @@ struct Case<'a> {
     group: &'a GroupFacts,
     partition: &'a PartitionFacts,
     committed: Option<&'a CommittedFacts>,
-    place: Place,
+    place: TopicPartition,
 }
 
 impl<'a> Case<'a> {
@@ -178,7 +183,7 @@ impl<'a> Case<'a> {
                         "members"
                     },
                     self.group.group,
-                    self.place.0,
+                    self.place.topic,
                 );
                 Err(Verdict::new(Cause::NoSubscriber, why))
             }
@@ -213,7 +218,7 @@ impl<'a> Case<'a> {
                 let why = format!(
                     "the group has no members{since_when}; {lag}; start one: highwater consume {} \
                      -g {}",
-                    self.place.0, group.group
+                    self.place.topic, group.group
                 );
                 Verdict::new(Cause::NoMember, why)
             }
@@ -340,7 +345,7 @@ impl<'a> Case<'a> {
     fn out_of_range(&self, committed: &CommittedFacts) -> Option<Verdict> {
         let (start, end) = (self.partition.start, self.partition.end);
         let offset = committed.offset;
-        let (topic, group) = (&self.place.0, &self.group.group);
+        let (topic, group) = (&self.place.topic, &self.group.group);
         if offset < start {
             let why = format!(
                 "retention or a trim deleted {} records that the group had not read: it committed \

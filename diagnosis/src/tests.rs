@@ -2,18 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::TopicPartition;
+
 use crate::cause::{Cause, Verdict};
 use crate::facts::{
     CommittedFacts, FencedFacts, Finding, GroupFacts, Leaderless, MemberFacts, Moving,
-    PartitionFacts, Place, ReplicaFacts, ReplicaHealth, RequestMemory,
+    PartitionFacts, ReplicaFacts, ReplicaHealth, RequestMemory,
 };
 use crate::group::explain_partition;
 use crate::partition;
 
 const NOW_MS: i64 = 1_000_000;
 
-fn place() -> Place {
-    ("t".to_owned(), 0)
+fn place() -> TopicPartition {
+    TopicPartition {
+        topic: "t".into(),
+        partition: 0,
+    }
 }
 
 /// A partition on brokers 1 to 3 that 1 leads, with the offsets 10 to 20.

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use futures::future::join_all;
-use highwater_client::Admin;
 use highwater_client::protocol::{Broker, ClusterMetadata, DescribeClusterResponse};
+use highwater_client::{Admin, TopicPartition};
 use highwater_diagnosis::question::{self, Silence, as_others_see_it, join_address};
 
 use crate::context::CommandContext;
@@ -21,8 +21,8 @@ pub(super) struct Cluster {
     views: HashMap<u32, Leaders>,
 }
 
-/// Who leads each partition, by topic and number.
-type Leaders = HashMap<(String, u32), Option<u32>>;
+/// Who leads each partition.
+type Leaders = HashMap<TopicPartition, Option<u32>>;
 
 impl Cluster {
     /// Asks each broker, in order to do `what`.
@@ -86,7 +86,10 @@ impl Cluster {
 
     /// Whether anybody leads a partition of which `named` is said to be the leader.
     fn is_led(&self, topic: &str, partition: u32, named: Option<u32>) -> bool {
-        let place = (topic.to_owned(), partition);
+        let place = TopicPartition {
+            topic: topic.into(),
+            partition,
+        };
         let leader_seen_by = |view: &Leaders| view.get(&place).copied().flatten();
         if let Some(named) = named {
             match self.views.get(&named) {
@@ -123,7 +126,13 @@ fn leaders(metadata: ClusterMetadata) -> Leaders {
     let partitions = topics.flat_map(|topic| {
         let name = topic.name;
         let partitions = topic.partitions.into_iter();
-        partitions.map(move |one| ((name.clone(), one.partition), one.leader_broker_id))
+        partitions.map(move |one| {
+            let place = TopicPartition {
+                topic: name.as_str().into(),
+                partition: one.partition,
+            };
+            (place, one.leader_broker_id)
+        })
     });
     partitions.collect()
 }

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use highwater_client::protocol::{
     CommittedOffset, DescribedGroup, GroupMember, MemberState, TopicPartitions,
 };
-use highwater_client::{Admin, Error, Isolation, Offset, StartOffset};
+use highwater_client::{Admin, Error, Isolation, Offset, StartOffset, TopicPartition};
 use highwater_diagnosis::age::{since, span};
 use highwater_diagnosis::now_ms;
 use highwater_terminal::{Summary, Table, section};
@@ -135,15 +135,19 @@ async fn partitions(
             // Of a topic that was deleted, nothing can be read any more.
             && !named.topic.is_empty()
         {
-            committed.insert((named.topic, named.partition), offset);
+            let place = TopicPartition {
+                topic: named.topic.into(),
+                partition: named.partition,
+            };
+            committed.insert(place, offset);
         }
     }
     // Records behind an open transaction are lag too.
     let admin = &admin.isolation(Isolation::Uncommitted);
     let places: BTreeSet<_> = members.keys().chain(committed.keys()).cloned().collect();
-    let described = places.into_iter().map(|(topic, partition)| {
-        let place = (topic.clone(), partition);
+    let described = places.into_iter().map(|place| {
         let (committed, member) = (committed.get(&place).copied(), members.get(&place).cloned());
+        let (topic, partition) = (place.topic.to_string(), place.partition);
         async move {
             let find = async |start| {
                 let found = admin.find_offset(&topic, partition, start).await;
@@ -219,16 +223,13 @@ fn topics(partitions: &[Partition]) -> Vec<Topic> {
     topics.collect()
 }
 
-fn each(topics: &[TopicPartitions]) -> impl Iterator<Item = (String, u32)> {
-    let of_topic = |topic: &TopicPartitions| {
-        let name = topic.topic.clone();
-        topic
-            .partitions
-            .clone()
-            .into_iter()
-            .map(move |partition| (name.clone(), partition))
-    };
-    topics.iter().flat_map(of_topic)
+fn each(topics: &[TopicPartitions]) -> impl Iterator<Item = TopicPartition> {
+    topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|&partition| TopicPartition {
+            topic: topic.topic.as_str().into(),
+            partition,
+        })
+    })
 }
 
 impl From<GroupMember> for Member {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use highwater_client::protocol::CommittedOffset;
-use highwater_client::{Admin, Isolation, Offset};
+use highwater_client::{Admin, Isolation, Offset, TopicPartition};
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -92,7 +92,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         });
     }
     for sought in &mut plan {
-        let place = (sought.topic.clone(), sought.partition);
+        let place = TopicPartition {
+            topic: sought.topic.as_str().into(),
+            partition: sought.partition,
+        };
         sought.from = committed.get(&place).copied();
     }
     note_target(&options, context);
@@ -117,12 +120,16 @@ fn note_target(options: &Options, context: &CommandContext) {
     context.note(&format!("at {cluster}: group \"{group}\" goes on {place}"));
 }
 
-fn by_place(offsets: Vec<CommittedOffset>) -> BTreeMap<(String, u32), u64> {
-    let place = |offset: CommittedOffset| {
+fn by_place(offsets: Vec<CommittedOffset>) -> BTreeMap<TopicPartition, u64> {
+    let entry = |offset: CommittedOffset| {
         let named = offset.partition.filter(|named| !named.topic.is_empty())?;
-        Some(((named.topic, named.partition), offset.offset?))
+        let place = TopicPartition {
+            topic: named.topic.into(),
+            partition: named.partition,
+        };
+        Some((place, offset.offset?))
     };
-    offsets.into_iter().filter_map(place).collect()
+    offsets.into_iter().filter_map(entry).collect()
 }
 
 /// What is to be set: all partitions of the topics.
@@ -131,18 +138,18 @@ async fn plan(
     what: &str,
     options: &Options,
     to: OffsetSpec,
-    committed: &BTreeMap<(String, u32), u64>,
+    committed: &BTreeMap<TopicPartition, u64>,
 ) -> Result<Vec<Sought>, Failure> {
-    let topics: BTreeSet<&String> = if options.topics.is_empty() {
-        committed.keys().map(|(topic, _)| topic).collect()
+    let topics: BTreeSet<&str> = if options.topics.is_empty() {
+        committed.keys().map(|place| &*place.topic).collect()
     } else {
-        options.topics.iter().collect()
+        options.topics.iter().map(String::as_str).collect()
     };
     let mut plan = Vec::new();
     for topic in topics {
         for position in positions::find(admin, what, topic, &[], to).await? {
             plan.push(Sought {
-                topic: topic.clone(),
+                topic: topic.to_owned(),
                 partition: position.partition,
                 from: None,
                 to: position.nearest_held(),
