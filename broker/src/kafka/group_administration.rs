@@ -1,7 +1,5 @@
 //! ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
 
-use std::collections::HashSet;
-
 use highwater_kafka::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, ConsumerProtocolTopicPartitions,
     PROTOCOL_TYPE,
@@ -17,6 +15,7 @@ use highwater_proto::{ApiError, Reason, TopicIdPartition};
 
 use super::call::Call;
 use super::consumer_groups::by_topic;
+use super::items;
 use crate::access::Resource;
 use crate::ops::classic::Phase;
 use crate::ops::{
@@ -76,7 +75,7 @@ pub(super) async fn describe(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut response = DescribeGroupsResponse::default();
-    for group_id in distinct(request.groups) {
+    for group_id in items::distinct(request.groups, String::clone) {
         let mut described = DescribedGroup::default();
         match groups.describe(&call.caller, &group_id).await {
             Ok(group) => described = as_classic(groups, group),
@@ -155,7 +154,7 @@ pub(super) async fn describe_consumers(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let mut response = ConsumerGroupDescribeResponse::default();
-    for group_id in distinct(request.group_ids) {
+    for group_id in items::distinct(request.group_ids, String::clone) {
         let found = groups.describe(&call.caller, &group_id).await;
         let described = found.and_then(|group| as_consumers(groups, group));
         let described = described.unwrap_or_else(|error| DescribedConsumerGroup {
@@ -225,7 +224,7 @@ pub(super) async fn delete(
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut response = DeleteGroupsResponse::default();
-    for group_id in distinct(request.groups_names) {
+    for group_id in items::distinct(request.groups_names, String::clone) {
         let result = groups.delete(&call.caller, &group_id).await;
         response.results.push(DeletableGroupResult {
             group_id,
@@ -234,13 +233,6 @@ pub(super) async fn delete(
         });
     }
     response
-}
-
-/// Each id once, so that a small request cannot multiply a large group.
-fn distinct(mut ids: Vec<String>) -> Vec<String> {
-    let mut seen = HashSet::new();
-    ids.retain(|id| seen.insert(id.clone()));
-    ids
 }
 
 fn protocol_type(kind: &GroupKind) -> &str {

@@ -14,7 +14,7 @@ use highwater_kafka::messages::{
 use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
-use super::{ids, members};
+use super::{ids, items, members};
 use crate::ops::{
     Asker, CommittedOffset, Groups, OffsetChange, OffsetToCommit, PartitionName, Stability,
 };
@@ -104,13 +104,9 @@ pub(super) async fn fetch(
     };
     if call.version >= BATCHED_FETCH {
         // Repeated groups and partitions are answered once, which bounds the response.
-        let mut seen = HashSet::new();
-        for asked in request.groups {
-            if seen.insert(asked.group_id.clone()) {
-                response
-                    .groups
-                    .push(fetch_group(groups, call, asked, stability).await);
-            }
+        for asked in items::distinct(request.groups, |asked| asked.group_id.clone()) {
+            let group = fetch_group(groups, call, asked, stability).await;
+            response.groups.push(group);
         }
         return response;
     }

@@ -1,6 +1,6 @@
-//! Administration requests that name many topics or partitions, each with an outcome of its own.
+//! Requests that name many topics, partitions or groups, each with an outcome of its own.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -65,6 +65,13 @@ fn screen<K: Clone + Eq + Hash, T>(
         Some((key, item))
     };
     items.into_iter().filter_map(verdict).collect()
+}
+
+/// Keeps the first item with each key, so that a small request cannot multiply a large response.
+pub(super) fn distinct<T, K: Eq + Hash>(mut items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = HashSet::new();
+    items.retain(|item| seen.insert(key(item)));
+    items
 }
 
 /// The partitions of one topic as items. `split` separates a partition's number from the rest.

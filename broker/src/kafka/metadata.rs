@@ -1,6 +1,5 @@
 //! Metadata: the brokers, and the leaders of partitions. Creates topics where that is allowed.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use highwater_kafka::ErrorCode;
@@ -12,7 +11,7 @@ use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
-use super::ids;
+use super::{ids, items};
 use crate::access::Resource;
 use crate::ops::{BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMetadata, Topics};
 
@@ -130,12 +129,10 @@ pub(super) fn partition(
 }
 
 /// Each id and each name once, so that a small request cannot multiply a large topic.
-fn distinct(mut named: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
-    let mut seen = HashSet::new();
-    named.retain(|topic| {
-        seen.insert(ids::topic_id(topic.topic_id).ok_or_else(|| topic.name.clone()))
-    });
-    named
+fn distinct(named: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
+    items::distinct(named, |topic| {
+        ids::topic_id(topic.topic_id).ok_or_else(|| topic.name.clone())
+    })
 }
 
 fn broker(broker: BrokerMetadata) -> MetadataResponseBroker {
