@@ -158,19 +158,7 @@ async fn a_small_request_cannot_multiply_its_work() {
     );
 
     let partitions = vec![ListOffsetsPartition::default(); 2];
-    let topics = vec![ListOffsetsTopic {
-        name: "t".to_owned(),
-        partitions,
-    }];
-    let response = client
-        .ask(
-            9,
-            ListOffsetsRequest {
-                topics,
-                ..Default::default()
-            },
-        )
-        .await;
+    let response = client.ask(9, list_offsets(partitions)).await;
     assert_eq!(
         response.topics[0].partitions[1].error_code,
         ErrorCode::InvalidRequest

@@ -16,19 +16,7 @@ async fn offset_at(client: &mut Connection, timestamp: i64) -> (i64, i64) {
         timestamp,
         ..Default::default()
     }];
-    let topics = vec![ListOffsetsTopic {
-        name: "t".to_owned(),
-        partitions,
-    }];
-    let response = client
-        .ask(
-            9,
-            ListOffsetsRequest {
-                topics,
-                ..Default::default()
-            },
-        )
-        .await;
+    let response = client.ask(9, list_offsets(partitions)).await;
     let found = &response.topics[0].partitions[0];
     assert_eq!(found.error_code, ErrorCode::None);
     (found.offset, found.timestamp)

@@ -146,6 +146,16 @@ pub(crate) fn fetched(mut response: FetchResponse) -> FetchResponsePartition {
     response.responses.remove(0).partitions.remove(0)
 }
 
+pub(crate) fn list_offsets(partitions: Vec<ListOffsetsPartition>) -> ListOffsetsRequest {
+    ListOffsetsRequest {
+        topics: vec![ListOffsetsTopic {
+            name: "t".to_owned(),
+            partitions,
+        }],
+        ..Default::default()
+    }
+}
+
 impl Connection {
     pub(crate) async fn append(&mut self, batch: Bytes) -> Result<i64, ErrorCode> {
         produced(&self.ask(12, produce(batch)).await)
