@@ -1,19 +1,18 @@
 //! One data directory.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use uuid::Uuid;
 
-use crate::checkpoint::{Begun, Checkpoint, LogStart};
+use crate::checkpoint::{Checkpoint, LogStart, Progress};
 use crate::config::Config;
 use crate::directory::{Deleted, Directory, Registered};
 use crate::error::{Error, Result};
 use crate::fs::{Fs, LockGuard};
 use crate::identity::{Format, Identity};
-use crate::journal::{self, Random, Record, Start, Ticket, Turn};
+use crate::journal::{self, Random, Record, Ticket, Turn};
 use crate::last_time;
 use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
 use crate::new_cluster_id::NewClusterId;
@@ -363,6 +362,11 @@ impl Store {
         self.directory.journal.sync()
     }
 
+    /// The highest ticket that was given.
+    pub fn submitted(&self) -> Ticket {
+        self.directory.journal.submitted()
+    }
+
     /// The highest ticket that is done.
     pub fn synced(&self) -> Ticket {
         self.directory.journal.synced()
@@ -386,6 +390,30 @@ impl Store {
     /// As [`Store::sync`].
     pub fn heartbeat_journal(&self) -> Result<()> {
         self.directory.journal.heartbeat()
+    }
+
+    /// Rises when it is time for [`Store::prepare_journal_file`]: the number of the newest journal
+    /// file that is half full.
+    pub fn half_full_journal_file(&self) -> u64 {
+        self.directory.journal.half_full_file()
+    }
+
+    /// Gets the next journal file ready, so that no sync waits for its creation. Optional. Does
+    /// nothing on a disk that is nearly full. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`].
+    pub fn prepare_journal_file(&self) -> Result<()> {
+        let Directory {
+            gauge,
+            config,
+            journal,
+            ..
+        } = &*self.directory;
+        match (gauge.check(config.journal_file_bytes)).and_then(|()| journal.prepare_file()) {
+            Err(error) if error.is_retriable() => Ok(()),
+            prepared => prepared,
+        }
     }
 
     /// How urgent a checkpoint is.
@@ -448,8 +476,16 @@ impl Store {
     /// [`Error::Invalid`] while another is on its way; [`Error::Poisoned`]; a retriable one.
     pub fn begin_checkpoint(&self) -> Result<Checkpoint> {
         self.directory.check()?;
+        let is_busy = self.checkpoint_pressure() > Pressure::None;
         self.progress.begin()?;
-        let begun = Checkpoint::begin(Arc::clone(&self.directory), Arc::clone(&self.progress));
+        // Syncs wait while the checkpoint rolls the journal.
+        let prepared = if is_busy {
+            self.prepare_journal_file()
+        } else {
+            Ok(())
+        };
+        let begin = |()| Checkpoint::begin(Arc::clone(&self.directory), Arc::clone(&self.progress));
+        let begun = prepared.and_then(begin);
         if begun.is_err() {
             self.progress.end();
         }
@@ -550,100 +586,6 @@ fn check_spec(spec: &LogSpec) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-/// Which checkpoints there are, and whether one is on its way.
-#[derive(Debug)]
-pub(crate) struct Progress {
-    state: Mutex<ProgressState>,
-}
-
-#[derive(Debug)]
-struct ProgressState {
-    newest: u64,
-    /// Where the newest checkpoint's journal begins.
-    journal: Start,
-    is_running: bool,
-    /// Bytes that were written when the newest checkpoint began.
-    covered_bytes: u64,
-    /// The snapshot files that the newest checkpoint names.
-    snapshots: BTreeSet<PathBuf>,
-    /// What the last attempt had done, if it was given up.
-    abandoned: Option<Begun>,
-}
-
-impl Progress {
-    /// Checkpoint `newest`, whose journal begins at `journal` and which names these snapshot files,
-    /// is the only one that counts.
-    pub(crate) fn new(newest: u64, journal: Start, snapshots: BTreeSet<PathBuf>) -> Self {
-        let state = ProgressState {
-            newest,
-            journal,
-            is_running: false,
-            covered_bytes: 0,
-            snapshots,
-            abandoned: None,
-        };
-        Self {
-            state: Mutex::new(state),
-        }
-    }
-
-    pub(crate) fn newest(&self) -> u64 {
-        lock(&self.state).newest
-    }
-
-    pub(crate) fn begin(&self) -> Result<()> {
-        let mut state = lock(&self.state);
-        if state.is_running {
-            return Err(Error::invalid("a checkpoint is on its way"));
-        }
-        state.is_running = true;
-        Ok(())
-    }
-
-    /// The checkpoint is done.
-    pub(crate) fn end(&self) {
-        lock(&self.state).is_running = false;
-    }
-
-    /// The checkpoint is given up; the next may go on with what it did.
-    pub(crate) fn abandon(&self, begun: Begun) {
-        let mut state = lock(&self.state);
-        state.is_running = false;
-        state.abandoned = Some(begun);
-    }
-
-    /// What the last attempt had done, if it was given up.
-    pub(crate) fn take_abandoned(&self) -> Option<Begun> {
-        lock(&self.state).abandoned.take()
-    }
-
-    /// Where the newest checkpoint's journal begins.
-    pub(crate) fn journal(&self) -> Start {
-        lock(&self.state).journal
-    }
-
-    fn is_running(&self) -> bool {
-        lock(&self.state).is_running
-    }
-
-    fn covered_bytes(&self) -> u64 {
-        lock(&self.state).covered_bytes
-    }
-
-    /// Makes checkpoint `number` the newest. Returns where the journal of the one before begins.
-    pub(crate) fn advance(&self, number: u64, journal: Start, written_bytes: u64) -> Start {
-        let mut state = lock(&self.state);
-        state.newest = number;
-        state.covered_bytes = written_bytes;
-        std::mem::replace(&mut state.journal, journal)
-    }
-
-    /// Notes which snapshot files the newest checkpoint names. Returns those of the one before.
-    pub(crate) fn swap_snapshots(&self, named: BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
-        std::mem::replace(&mut lock(&self.state).snapshots, named)
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -45,7 +45,19 @@ pub fn files(data_dir: &Path, kind: FileKind) -> io::Result<Vec<PathBuf>> {
     }
     found.retain(|path| path.extension().is_some_and(|found| found == extension));
     found.sort();
+    if matches!(kind, FileKind::Journal)
+        && found.last().map_or(Ok(false), |last| is_unused(last))?
+    {
+        found.pop();
+    }
     Ok(found)
+}
+
+/// Whether a journal file is only prepared: its header does not have its number.
+fn is_unused(journal: &Path) -> io::Result<bool> {
+    let mut number = [0; 8];
+    fs::File::open(journal)?.read_exact_at(&mut number, 16)?;
+    Ok(name_of(journal) != format!("{:012}.journal", u64::from_le_bytes(number)))
 }
 
 /// Copies a folder and all that is in it.

@@ -19,6 +19,7 @@
 mod carry;
 mod entry;
 mod file;
+mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ pub(crate) use entry::{Applied, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snap
 pub(crate) use file::{
     Contents, DIRECTORY, FILES, read, read_whole, snapshot_path, write, write_whole,
 };
+pub(crate) use progress::Progress;
 
 use crate::LogId;
 use crate::directory::{Directory, Registry};
@@ -39,7 +41,6 @@ use crate::error::{Error, Result, Scope};
 use crate::fs;
 use crate::journal::Start;
 use crate::log::Sealed;
-use crate::store::Progress;
 
 /// A checkpoint on its way. Its steps: [`crate::Store::begin_checkpoint`],
 /// [`Checkpoint::sync_segments`] on any thread, then [`crate::Log::capture`] of each log that

@@ -162,6 +162,13 @@ pub trait File: Debug + Send + Sync {
         Ok(())
     }
 
+    /// Where the first block is that was allocated but never written, or the size if none is known.
+    /// A hint that writing ahead makes later syncs cheaper. Copy-on-write file systems give none:
+    /// there it would only use up the allocation.
+    fn first_unwritten(&self) -> u64 {
+        self.len()
+    }
+
     /// Maps the whole file for reading. The map shows what is written later, too.
     fn map(&self) -> Result<Arc<dyn Map>>;
 }

@@ -12,7 +12,7 @@ use rustix::io::{Errno, retry_on_intr};
 
 use super::mmap::FileMap;
 use super::spares::Spares;
-use super::write_back::{Unsynced, WriteBack};
+use super::write_back::{Dirty, WriteBack};
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
 use crate::{SlowKind, SlowLog};
 
@@ -69,7 +69,7 @@ impl RealFs {
             path: self.full(path),
             name: path.display().to_string(),
             slow_log: self.slow_log.clone(),
-            unsynced: Unsynced::default(),
+            dirty: Dirty::default(),
             write_back: self.write_back.clone(),
         })
     }
@@ -264,7 +264,7 @@ struct RealFile {
     path: PathBuf,
     /// The path below the root.
     name: String,
-    unsynced: Unsynced,
+    dirty: Dirty,
     write_back: WriteBack,
     slow_log: SlowLog,
 }
@@ -311,9 +311,8 @@ impl File for RealFile {
                 Err(error) => return Err(self.error(FsOperation::Write, error)),
             }
         }
-        if let Some(pieces) = self.unsynced.add(position - total as u64..position) {
-            self.write_back.request(&self.file, pieces);
-        }
+        let written = position - total as u64..position;
+        self.write_back.written(&self.file, &self.dirty, written);
         Ok(())
     }
 
@@ -325,7 +324,7 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> Result<()> {
-        self.unsynced.clear();
+        self.dirty.clear();
         // A failed sync is never tried again here: the second would answer well for pages that the
         // first one lost.
         self.timed(SlowKind::Sync, || self.file.sync_data())
@@ -343,6 +342,17 @@ impl File for RealFile {
             }
         }
         Ok(())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn first_unwritten(&self) -> u64 {
+        const EXT4: rustix::fs::FsWord = 0xef53;
+        const XFS: rustix::fs::FsWord = 0x5846_5342;
+        let hole = match rustix::fs::fstatfs(&self.file).map(|stat| stat.f_type) {
+            Ok(EXT4 | XFS) => rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Hole(0)).ok(),
+            _ => None,
+        };
+        hole.unwrap_or(self.len)
     }
 
     fn map(&self) -> Result<Arc<dyn Map>> {

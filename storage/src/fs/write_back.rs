@@ -2,7 +2,8 @@
 //!
 //! Left alone, the kernel gathers what is written to a segment and sends it to the disk in one
 //! burst, at the latest when a checkpoint syncs. The journal's next sync, and every acknowledgement
-//! with it, queues behind that burst. So each piece is sent as soon as it is full.
+//! with it, queues behind that burst. So it is sent in pieces. A disk may need 10 ms for a new MiB,
+//! so pieces are as small as the rate of writes allows.
 //!
 //! This promises no durability and hides no error: it does what the kernel may do at any time, and
 //! a failed write is still reported by the file's next sync. That is why it is no part of
@@ -10,21 +11,28 @@
 //! a crash, covers it.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use crate::{SlowKind, SlowLog};
 
-/// Bytes that are sent to the disk together.
-const PIECE_BYTES: u64 = 1 << 20;
+/// The smallest piece. All pieces begin and end at multiples of it.
+const SMALL_PIECE_BYTES: u64 = 64 << 10;
+/// A piece of this size is sent at once.
+const LARGE_PIECE_BYTES: u64 = 1 << 20;
+/// The least time between two smaller pieces, of any files. Bounds what they cost the processor.
+const SMALL_PIECE_INTERVAL: Duration = Duration::from_millis(2);
 /// Requests that wait for a busy disk. Further ones are left to the kernel.
 const QUEUED: usize = 256;
 
 /// The thread that starts write-back, which can block. It ends with the last handle.
 #[derive(Clone, Debug)]
-pub(super) struct WriteBack(SyncSender<(Weak<fs::File>, Range<u64>)>);
+pub(super) struct WriteBack {
+    requests: SyncSender<(Weak<fs::File>, Range<u64>)>,
+    last_small_piece: Arc<Mutex<Instant>>,
+}
 
 impl WriteBack {
     pub(super) fn spawn(slow_log: SlowLog) -> io::Result<Self> {
@@ -40,32 +48,59 @@ impl WriteBack {
                     }
                 }
             })?;
-        Ok(Self(requests))
+        Ok(Self {
+            requests,
+            last_small_piece: Arc::new(Mutex::new(Instant::now())),
+        })
     }
 
-    /// Has `range` sent to the disk soon. Never waits.
-    pub(super) fn request(&self, file: &Arc<fs::File>, range: Range<u64>) {
-        drop(self.0.try_send((Arc::downgrade(file), range)));
+    /// Notes a write, and has the piece that it completes sent to the disk soon. Never waits.
+    pub(super) fn written(&self, file: &Arc<fs::File>, dirty: &Dirty, range: Range<u64>) {
+        if let Some(piece) = dirty.add(range, || self.claim_small_piece()) {
+            drop(self.requests.try_send((Arc::downgrade(file), piece)));
+        }
+    }
+
+    fn claim_small_piece(&self) -> bool {
+        let mut last = (self.last_small_piece.lock()).unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.elapsed() >= SMALL_PIECE_INTERVAL;
+        if is_due {
+            *last = Instant::now();
+        }
+        is_due
     }
 }
 
-/// Counts the bytes that were written to a file after its last sync.
+/// The run of adjacent writes to a file that neither a sync nor write-back has taken up.
 #[derive(Debug, Default)]
-pub(super) struct Unsynced(AtomicU64);
+pub(super) struct Dirty(Mutex<Option<Range<u64>>>);
 
-impl Unsynced {
-    /// The pieces that a write has filled. None in a file that is synced often, like the journal.
-    pub(super) fn add(&self, written: Range<u64>) -> Option<Range<u64>> {
-        let earlier = self
-            .0
-            .fetch_add(written.end - written.start, Ordering::Relaxed);
-        let floor = |position| position / PIECE_BYTES * PIECE_BYTES;
-        let full = floor(written.start)..floor(written.end);
-        (earlier >= PIECE_BYTES / 2 && !full.is_empty()).then_some(full)
+impl Dirty {
+    /// The piece to send after a write. Never one for the first write of a run, so there are none
+    /// in the journal, where a sync follows at once.
+    fn add(&self, written: Range<u64>, may_be_small: impl FnOnce() -> bool) -> Option<Range<u64>> {
+        let mut dirty = self.run();
+        let Some(run) = dirty.as_mut().filter(|run| run.end == written.start) else {
+            *dirty = Some(written);
+            return None;
+        };
+        run.end = written.end;
+        let floor = |position| position / SMALL_PIECE_BYTES * SMALL_PIECE_BYTES;
+        let piece = floor(run.start)..floor(run.end);
+        let bytes = piece.end - piece.start;
+        if bytes == 0 || (bytes < LARGE_PIECE_BYTES && !may_be_small()) {
+            return None;
+        }
+        run.start = piece.end;
+        Some(piece)
     }
 
     pub(super) fn clear(&self) {
-        self.0.store(0, Ordering::Relaxed);
+        *self.run() = None;
+    }
+
+    fn run(&self) -> MutexGuard<'_, Option<Range<u64>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -89,20 +124,23 @@ fn start(_: &fs::File, _: Range<u64>) {}
 mod tests {
     use super::*;
 
-    fn pieces(syncs: bool) -> Vec<Range<u64>> {
-        let unsynced = Unsynced::default();
+    /// The pieces, in KiB, of writes of 50 KiB.
+    fn pieces(writes: u64, may_be_small: bool, syncs: bool) -> Vec<Range<u64>> {
+        let dirty = Dirty::default();
         let write = |number: u64| {
             if syncs {
-                unsynced.clear();
+                dirty.clear();
             }
-            unsynced.add(number * 100_000..(number + 1) * 100_000)
+            let piece = dirty.add(number * 51_200..(number + 1) * 51_200, || may_be_small)?;
+            Some(piece.start / 1024..piece.end / 1024)
         };
-        (0..30).filter_map(write).collect()
+        (0..writes).filter_map(write).collect()
     }
 
     #[test]
-    fn each_full_piece_is_sent_once_unless_syncs_send_it() {
-        assert_eq!(pieces(false), [0..1 << 20, 1 << 20..2 << 20]);
-        assert_eq!(pieces(true), []);
+    fn each_piece_is_sent_once_unless_syncs_send_it() {
+        assert_eq!(pieces(5, true, false), [0..64, 64..128, 128..192]);
+        assert_eq!(pieces(50, false, false), [0..1024, 1024..2048]);
+        assert_eq!(pieces(50, true, true), []);
     }
 }

@@ -15,6 +15,7 @@ mod file;
 mod group;
 mod reader;
 mod record;
+mod supply;
 mod turn;
 mod writer;
 

@@ -1,30 +1,30 @@
 //! Gathering, writing and syncing groups.
 
-use std::collections::VecDeque;
 use std::io::IoSlice;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::file::{DIRECTORY, FILES};
 use super::group::{
     FileHeader, GROUP_HEADER_BYTES, GroupHeader, group_file_bytes, second_header_position,
 };
+use super::supply::{JournalFile, Supply};
 use super::turn::{Ticket, Turn};
-use crate::config::{BLOCK_BYTES, BLOCK_LEN};
+use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result, Scope};
-use crate::fs::{self, File, Fs};
+use crate::fs::{self, Fs};
 use crate::poison::Poison;
 use crate::pool::Pool;
 
-/// What part of a journal file is enough when there is no space for a whole one.
-const SMALL_FILE_PART: u64 = 16;
+/// Bytes that are zeroed at once ahead of small groups.
+const ZERO_AHEAD_LEN: usize = 128 << 10;
+/// The largest group for which zeroing ahead saves more than it costs.
+const SMALL_GROUP_BYTES: u64 = 16 << 10;
 /// Buffers kept for later turns.
 const SPARE_BUFFERS: usize = 64;
 /// The largest buffer kept; an unusually large turn must not hold its memory for ever.
 const SPARE_BUFFER_BYTES: usize = 4 << 20;
 
-const ZEROS: [u8; BLOCK_LEN] = [0; BLOCK_LEN];
+static ZEROS: [u8; ZERO_AHEAD_LEN] = [0; ZERO_AHEAD_LEN];
 
 /// Draws random numbers.
 pub(crate) type Random = Arc<Mutex<dyn FnMut() -> u64 + Send>>;
@@ -47,6 +47,9 @@ pub(crate) struct Start {
 pub(crate) struct Journal {
     gathering: Mutex<Gathering>,
     writer: Mutex<Writer>,
+    supply: Arc<Supply>,
+    /// The number of the newest file that is half full.
+    half_full_file: AtomicU64,
     synced: AtomicU64,
     /// Whether the last group with records is not yet said to be synced by a later one.
     unannounced: AtomicBool,
@@ -66,27 +69,21 @@ struct Gathering {
     spare: Vec<Vec<u8>>,
 }
 
-/// The file that is written now, and those before it that may still be needed.
+/// What only the thread that writes a group may touch.
 struct Writer {
-    fs: Arc<dyn Fs>,
-    pool: Arc<Pool>,
+    supply: Arc<Supply>,
     random: Random,
-    file_bytes: u64,
     current: Option<Current>,
-    next_file: u64,
     next_group: u64,
     /// The last group whose sync has ended.
     synced_group: u64,
-    files: VecDeque<(u64, u64)>,
 }
 
 /// The file that is written now.
 struct Current {
-    file: Arc<dyn File>,
+    open: JournalFile,
     salt: u64,
     position: u64,
-    /// Whether its name is not durable yet.
-    is_new: bool,
 }
 
 impl std::fmt::Debug for Journal {
@@ -110,20 +107,19 @@ impl Journal {
         files: Vec<(u64, u64)>,
     ) -> Self {
         let synced_group = start.group - 1;
+        let supply = Arc::new(Supply::new(fs, pool, file_bytes, start.file, files));
         let writer = Writer {
-            fs,
-            pool,
+            supply: Arc::clone(&supply),
             random,
-            file_bytes,
             current: None,
-            next_file: start.file,
             next_group: start.group,
             synced_group,
-            files: files.into(),
         };
         Self {
             gathering: Mutex::default(),
             writer: Mutex::new(writer),
+            supply,
+            half_full_file: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             unannounced: AtomicBool::new(false),
             written_bytes: AtomicU64::new(0),
@@ -191,6 +187,11 @@ impl Journal {
         self.unannounced.load(Ordering::Acquire) || !lock(&self.gathering).turns.is_empty()
     }
 
+    /// The last ticket given.
+    pub(crate) fn submitted(&self) -> Ticket {
+        lock(&self.gathering).ticket
+    }
+
     /// The highest ticket that is done.
     pub(crate) fn synced(&self) -> Ticket {
         Ticket(self.synced.load(Ordering::Acquire))
@@ -214,22 +215,31 @@ impl Journal {
     pub(crate) fn roll(&self) -> Result<Start> {
         let mut writer = lock(&self.writer);
         self.poison.check(Scope::Directory)?;
-        if let Some(current) = &writer.current
-            && current.position == BLOCK_BYTES
-        {
-            return Ok(Start {
-                file: writer.next_file - 1,
-                group: writer.next_group,
-            });
-        }
-        let start = Start {
-            file: writer.next_file,
-            group: writer.next_group,
+        let file = match &writer.current {
+            Some(current) if current.position == BLOCK_BYTES => current.open.number,
+            _ => writer
+                .open_file(BLOCK_BYTES)
+                .map_err(|error| self.refuse_or_poison(error))?,
         };
-        writer
-            .open_file(BLOCK_BYTES)
-            .map_err(|error| self.refuse_or_poison(error))?;
-        Ok(start)
+        Ok(Start {
+            file,
+            group: writer.next_group,
+        })
+    }
+
+    /// The number of the newest file that is half full.
+    pub(crate) fn half_full_file(&self) -> u64 {
+        self.half_full_file.load(Ordering::Relaxed)
+    }
+
+    /// Gets the next file ready, while groups are written to the current one.
+    ///
+    /// # Errors
+    /// As [`Journal::sync`].
+    pub(crate) fn prepare_file(&self) -> Result<()> {
+        self.poison.check(Scope::Directory)?;
+        let prepared = self.supply.prepare();
+        prepared.map_err(|error| self.refuse_or_poison(error.into()))
     }
 
     /// The last group whose sync has ended.
@@ -242,17 +252,7 @@ impl Journal {
     /// # Errors
     /// When one cannot be renamed or removed; nothing is in doubt then.
     pub(crate) fn release_below(&self, file: u64) -> fs::Result<()> {
-        let mut writer = lock(&self.writer);
-        while let Some((number, bytes)) = writer
-            .files
-            .front()
-            .copied()
-            .filter(|(number, _)| *number < file)
-        {
-            writer.pool.give(&FILES.path(number), bytes)?;
-            writer.files.pop_front();
-        }
-        Ok(())
+        self.supply.release_below(file)
     }
 
     fn write_gathered(&self, writer: &mut Writer) -> Result<Ticket> {
@@ -264,10 +264,17 @@ impl Journal {
         };
         match writer.write_group(&turns) {
             Ok(bytes) => {
+                // Preparing a file may have failed meanwhile.
+                self.poison.check(Scope::Directory)?;
                 self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
                 // Nothing is lost with an empty group, so none has to vouch for it.
                 self.unannounced.store(!turns.is_empty(), Ordering::Release);
                 self.synced.store(ticket.0, Ordering::Release);
+                if let Some(Current { open, position, .. }) = &writer.current
+                    && *position > open.file.len() / 2
+                {
+                    self.half_full_file.store(open.number, Ordering::Relaxed);
+                }
                 let mut gathering = lock(&self.gathering);
                 turns.into_iter().for_each(|buffer| gathering.keep(buffer));
                 Ok(ticket)
@@ -333,12 +340,10 @@ impl Writer {
         let bytes = group_file_bytes(record_bytes as u64);
         self.make_room(bytes)?;
         let current = self.current.as_mut().expect("made room in it");
-        if current.is_new {
-            // Before there is a group in it: a directory that cannot be opened for the moment then
-            // holds up nothing that is written.
-            self.fs.sync_dir(Path::new(DIRECTORY))?;
-            current.is_new = false;
-        }
+        // Before there is a group in it: a directory that cannot be opened for the moment then
+        // holds up nothing that is written.
+        self.supply.sync_name(&mut current.open)?;
+        current.zero_ahead(bytes)?;
         let header = GroupHeader {
             number: self.next_group,
             synced_through: self.synced_group,
@@ -354,10 +359,9 @@ impl Writer {
         slices.push(IoSlice::new(&head));
         slices.extend(turns.iter().map(|turn| IoSlice::new(turn)));
         slices.push(IoSlice::new(&ZEROS[..filling]));
-        current
-            .file
-            .write_vectored_all_at(&mut slices, current.position)?;
-        current.file.sync_data()?;
+        let file = &current.open.file;
+        file.write_vectored_all_at(&mut slices, current.position)?;
+        file.sync_data()?;
         current.position += bytes;
         self.synced_group = self.next_group;
         self.next_group += 1;
@@ -366,55 +370,59 @@ impl Writer {
 
     fn make_room(&mut self, bytes: u64) -> std::result::Result<(), Failure> {
         let fits = self.current.as_ref().is_some_and(|current| {
-            current.position + bytes <= second_header_position(current.file.len())
+            current.position + bytes <= second_header_position(current.open.file.len())
         });
-        if fits { Ok(()) } else { self.open_file(bytes) }
+        if fits {
+            Ok(())
+        } else {
+            self.open_file(bytes).map(drop)
+        }
     }
 
-    /// Opens the next file, with room for a group of `bytes`, and makes it the current one. On a
-    /// full disk a small one will do.
-    fn open_file(&mut self, bytes: u64) -> std::result::Result<(), Failure> {
-        let (number, path) = (self.next_file, FILES.path(self.next_file));
-        let small = (self.file_bytes / SMALL_FILE_PART).next_multiple_of(BLOCK_BYTES);
-        let take = |wanted: u64| self.pool.take(&path, wanted.max(bytes + 2 * BLOCK_BYTES));
-        let taken = take(self.file_bytes).or_else(|error| {
-            if error.is_no_space() {
-                take(small)
-            } else {
-                Err(error)
-            }
-        });
-        let file = taken?;
+    /// Makes the next file, with room for a group of `bytes`, the current one. Returns its number.
+    fn open_file(&mut self, bytes: u64) -> std::result::Result<u64, Failure> {
         let salt = (self.random.lock().unwrap_or_else(PoisonError::into_inner))();
-        let header = FileHeader {
-            number,
-            salt,
-            first_group: self.next_group,
-        };
-        // Twice: without it no group of the file could be told from its former life.
-        let positions = [0, second_header_position(file.len())];
-        let mut written = positions
-            .iter()
-            .map(|position| file.write_all_at(&header.encode(), *position));
-        if let Err(error) = written.try_for_each(|written| written) {
-            drop(file);
-            // The next attempt begins the same file again.
-            self.fs.remove_file(&path)?;
-            return Err(error.into());
-        }
-        self.files.push_back((number, file.len()));
+        let open = self.supply.begin(bytes + 2 * BLOCK_BYTES, |open| {
+            let header = FileHeader {
+                number: open.number,
+                salt,
+                first_group: self.next_group,
+            };
+            // Twice: without it no group of the file could be told from its former life.
+            let mut positions = [0, second_header_position(open.file.len())].into_iter();
+            positions.try_for_each(|position| open.file.write_all_at(&header.encode(), position))
+        })?;
+        let number = open.number;
         self.current = Some(Current {
-            file,
+            open,
             salt,
             position: BLOCK_BYTES,
-            is_new: true,
         });
-        self.next_file += 1;
-        Ok(())
+        Ok(number)
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+impl Current {
+    /// Writes zeros behind the next group, of `bytes`, if it reaches blocks that were never
+    /// written. The first sync of a block must write metadata too, which more than doubles its
+    /// time. This way one sync pays for the next thirty.
+    fn zero_ahead(&mut self, bytes: u64) -> fs::Result<()> {
+        let (open, from) = (&mut self.open, self.position + bytes);
+        if from <= open.initialized || bytes > SMALL_GROUP_BYTES {
+            return Ok(());
+        }
+        let left = second_header_position(open.file.len()) - from;
+        let len = usize::try_from(left).unwrap_or(usize::MAX).min(ZEROS.len());
+        open.initialized = from + len as u64;
+        match open.file.write_all_at(&ZEROS[..len], from) {
+            // There may still be room for the group itself.
+            Err(error) if error.shortage().is_some() => Ok(()),
+            written => written,
+        }
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A panic while a lock is held poisons it. The journal's own state is then still whole: each
     // change is a few plain stores.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -30,7 +30,7 @@ use bytes::Bytes;
 pub(crate) use self::orphans::{OWN_DIRECTORIES, is_marked, remove_remains};
 use self::rebuild::{Evidence, Rebuilder, Rebuilt};
 use self::replay::LogReplay;
-use crate::checkpoint::{self, Applied, Checkpoint, Contents, LogEntry, Snapshot};
+use crate::checkpoint::{self, Applied, Checkpoint, Contents, LogEntry, Progress, Snapshot};
 use crate::config::Config;
 use crate::directory::{Deleted, Directory, Registered, Registry};
 use crate::error::{Error, Result};
@@ -44,7 +44,7 @@ use crate::pool::Pool;
 use crate::run_mark::{LastRun, RunMark};
 use crate::segment::{self, Limits, SealedSegment, SegmentFiles};
 use crate::space::Gauge;
-use crate::store::{Progress, RecoveredLog};
+use crate::store::RecoveredLog;
 use crate::{LogId, RaftIndex};
 
 /// What recovery hands to the store.

@@ -316,7 +316,9 @@ impl SegmentFiles {
 
     /// A file of the pool under its new name.
     fn take(&self, file_bytes: u64, path: &Path) -> fs::Result<Option<Arc<dyn File>>> {
-        self.collect()?;
+        if !self.has_pooled(file_bytes) {
+            self.collect()?;
+        }
         let Some(pooled) = self.pop(file_bytes) else {
             return Ok(None);
         };

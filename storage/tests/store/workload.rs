@@ -224,6 +224,10 @@ impl Workload {
     pub(crate) fn sync(&mut self) -> Result<()> {
         let ticket = self.store.sync()?;
         self.note_synced(ticket);
+        // Some journal files are prepared, others are created when they are needed.
+        if ticket.0.is_multiple_of(5) {
+            self.store.prepare_journal_file()?;
+        }
         Ok(())
     }
 

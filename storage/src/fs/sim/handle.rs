@@ -137,6 +137,15 @@ impl File for Handle {
         result
     }
 
+    /// The hint may be wrong. This one has each file used in both ways.
+    fn first_unwritten(&self) -> u64 {
+        if self.fs.machine().disk.is_copy_on_write {
+            self.len
+        } else {
+            self.len / 2
+        }
+    }
+
     fn map(&self) -> Result<Arc<dyn Map>> {
         self.fs.look(FsOperation::Map, &self.name, |machine| {
             Ok(Arc::new(Handle::new(&self.fs, machine, self.id, &self.name)) as Arc<dyn Map>)

@@ -1,0 +1,108 @@
+//! What outlives a single checkpoint.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::Begun;
+use crate::error::{Error, Result};
+use crate::journal::Start;
+
+/// Which checkpoints there are, and whether one is on its way.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    state: Mutex<ProgressState>,
+}
+
+#[derive(Debug)]
+struct ProgressState {
+    newest: u64,
+    /// Where the newest checkpoint's journal begins.
+    journal: Start,
+    is_running: bool,
+    /// Bytes that were written when the newest checkpoint began.
+    covered_bytes: u64,
+    /// The snapshot files that the newest checkpoint names.
+    snapshots: BTreeSet<PathBuf>,
+    /// What the last attempt had done, if it was given up.
+    abandoned: Option<Begun>,
+}
+
+impl Progress {
+    /// Checkpoint `newest`, whose journal begins at `journal` and which names these snapshot files,
+    /// is the only one that counts.
+    pub(crate) fn new(newest: u64, journal: Start, snapshots: BTreeSet<PathBuf>) -> Self {
+        let state = ProgressState {
+            newest,
+            journal,
+            is_running: false,
+            covered_bytes: 0,
+            snapshots,
+            abandoned: None,
+        };
+        Self {
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(crate) fn newest(&self) -> u64 {
+        self.state().newest
+    }
+
+    pub(crate) fn begin(&self) -> Result<()> {
+        let mut state = self.state();
+        if state.is_running {
+            return Err(Error::invalid("a checkpoint is on its way"));
+        }
+        state.is_running = true;
+        Ok(())
+    }
+
+    /// The checkpoint is done.
+    pub(crate) fn end(&self) {
+        self.state().is_running = false;
+    }
+
+    /// The checkpoint is given up; the next may go on with what it did.
+    pub(crate) fn abandon(&self, begun: Begun) {
+        let mut state = self.state();
+        state.is_running = false;
+        state.abandoned = Some(begun);
+    }
+
+    /// What the last attempt had done, if it was given up.
+    pub(crate) fn take_abandoned(&self) -> Option<Begun> {
+        self.state().abandoned.take()
+    }
+
+    /// Where the newest checkpoint's journal begins.
+    pub(crate) fn journal(&self) -> Start {
+        self.state().journal
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.state().is_running
+    }
+
+    pub(crate) fn covered_bytes(&self) -> u64 {
+        self.state().covered_bytes
+    }
+
+    /// Makes checkpoint `number` the newest. Returns where the journal of the one before begins.
+    pub(crate) fn advance(&self, number: u64, journal: Start, written_bytes: u64) -> Start {
+        let mut state = self.state();
+        state.newest = number;
+        state.covered_bytes = written_bytes;
+        std::mem::replace(&mut state.journal, journal)
+    }
+
+    /// Notes which snapshot files the newest checkpoint names. Returns those of the one before.
+    pub(crate) fn swap_snapshots(&self, named: BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+        std::mem::replace(&mut self.state().snapshots, named)
+    }
+
+    fn state(&self) -> MutexGuard<'_, ProgressState> {
+        // It is changed by plain stores only, so it is whole even after a panic.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
