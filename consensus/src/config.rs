@@ -66,6 +66,8 @@ pub struct Config {
     pub mailbox_bytes: usize,
     /// Operations (start, stop, capture ...) that wait for one shard.
     pub mailbox_operations: usize,
+    /// Bytes of one sender in one sync of the journal, while others send too.
+    pub fair_share_bytes: usize,
 }
 
 impl Default for Config {
@@ -95,6 +97,7 @@ impl Default for Config {
             mailbox_messages: 64 << 10,
             mailbox_bytes: 128 << 20,
             mailbox_operations: 16 << 10,
+            fair_share_bytes: 512 << 10,
         }
     }
 }
@@ -156,6 +159,9 @@ impl Config {
         }
         if self.log_copy_ticks == 0 {
             return refuse("log_copy_ticks", "must be at least 1");
+        }
+        if self.fair_share_bytes == 0 {
+            return refuse("fair_share_bytes", "must be at least 1");
         }
         if self.mailbox_messages == 0 {
             return refuse("mailbox_messages", "must be at least 1");

@@ -6,7 +6,7 @@
 //! its next turn. Whoever synced wakes the shards that wait.
 //!
 //! The journal thread also writes the heartbeat of a journal that fell idle (see
-//! [`Store::heartbeat_journal`]).
+//! [`Store::heartbeat_journal`]). Another thread prepares the next file when one is half full.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -38,6 +38,7 @@ pub(super) struct Journal {
     waiters: Vec<Arc<dyn SyncWaiter>>,
     state: Mutex<State>,
     changed: Condvar,
+    file_wanted: Condvar,
     /// Whether a sync runs or is about to.
     is_syncing: AtomicBool,
     clock: Arc<SyncClock>,
@@ -49,6 +50,7 @@ pub(super) struct Journal {
     instruments: Instruments,
     /// What the store had written when the last sync was measured.
     measured_bytes: AtomicU64,
+    measured_ticket: AtomicU64,
 }
 
 /// When the sync under way began; it outlives the journal.
@@ -78,6 +80,8 @@ struct State {
     is_retrying: bool,
     /// Whether the last sync failed so.
     is_held_up: bool,
+    /// The newest file that is known to be half full.
+    half_full_file: u64,
     is_stopping: bool,
 }
 
@@ -97,10 +101,12 @@ impl Journal {
         Self {
             instruments,
             measured_bytes: AtomicU64::new(store.written_bytes()),
+            measured_ticket: AtomicU64::new(0),
             store,
             waiters,
             state: Mutex::default(),
             changed: Condvar::new(),
+            file_wanted: Condvar::new(),
             is_syncing: AtomicBool::new(false),
             clock: Arc::default(),
             is_armed: AtomicBool::new(false),
@@ -148,6 +154,26 @@ impl Journal {
     pub(super) fn stop(&self) {
         self.state().is_stopping = true;
         self.changed.notify_one();
+        self.file_wanted.notify_one();
+    }
+
+    /// The thread that prepares files.
+    pub(super) fn prepare_files(&self) {
+        let mut prepared_after = 0;
+        loop {
+            let is_idle =
+                |state: &mut State| state.half_full_file == prepared_after && !state.is_stopping;
+            let woken = self.file_wanted.wait_while(self.state(), is_idle);
+            let state = woken.unwrap_or_else(PoisonError::into_inner);
+            if state.is_stopping {
+                return;
+            }
+            prepared_after = state.half_full_file;
+            drop(state);
+            if let Err(error) = self.store.prepare_journal_file() {
+                return self.fail(&error.to_string());
+            }
+        }
     }
 
     /// The journal thread.
@@ -212,6 +238,10 @@ impl Journal {
                 if std::mem::take(&mut self.state().is_held_up) {
                     tracing::info!("the journal goes on");
                 }
+                let half_full = self.store.half_full_journal_file();
+                if std::mem::replace(&mut self.state().half_full_file, half_full) < half_full {
+                    self.file_wanted.notify_one();
+                }
                 if !self.is_armed.swap(true, Ordering::AcqRel) {
                     // The lock makes sure that the thread is either waiting, and hears it, or about
                     // to look.
@@ -250,7 +280,9 @@ impl Journal {
         self.clock.set(None);
         let synced = synced?;
         let took = began.elapsed();
-        let turns = synced.0.saturating_sub(before.0);
+        // Two threads may have waited for the same sync.
+        let measured = self.measured_ticket.fetch_max(synced.0, Ordering::Relaxed);
+        let turns = synced.0.saturating_sub(before.0.max(measured));
         if turns > 0 {
             let written = self.store.written_bytes();
             let measured = self.measured_bytes.swap(written, Ordering::Relaxed);

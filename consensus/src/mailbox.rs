@@ -301,6 +301,7 @@ mod tests {
             group: GroupId(1),
             command: Add("a".to_owned()),
             bytes,
+            sender: None,
             acks: Acks::default(),
             reply,
         });

@@ -17,7 +17,7 @@ use super::log_copy::{LogCopyProgress, Pulled, Source, SourceRefusal};
 use super::machine::{Machine, Role};
 use super::membership::{MemberChange, Members};
 use super::reply::Reply;
-use super::{Error, GroupId, ReplicaId, RewriteStep};
+use super::{Error, GroupId, ReplicaId, RewriteStep, SenderId};
 
 /// When the caller of a command that writes is told that it is done. What stands in the log and how
 /// it is replicated is the same for all.
@@ -55,6 +55,8 @@ pub struct Request<M: Machine> {
     pub command: M::Command,
     /// Memory the command holds, counted against the mailbox until it is decided.
     pub bytes: usize,
+    /// Whose share of the journal it uses. A request without a sender is never held back.
+    pub sender: Option<SenderId>,
     /// When it counts as done, where it writes.
     pub acks: Acks,
     /// Who waits for the answer.

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::checkpoint::{CheckpointSignal, Checkpointer};
 use super::counters::ShardCounters;
 use super::disk_read::DiskReadPool;
+use super::fair_queue::FairQueue;
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncClock, SyncWaiter};
 use super::machine::{Machine, Refusal};
@@ -37,7 +38,7 @@ pub struct ShardThreads<M: Machine> {
     shards: Shards<M>,
     journal: Arc<Journal>,
     shard_threads: Vec<JoinHandle<()>>,
-    journal_thread: JoinHandle<()>,
+    journal_threads: [JoinHandle<()>; 2],
     checkpoint_thread: JoinHandle<()>,
     readers: Arc<DiskReadPool<M>>,
     reader_threads: Vec<JoinHandle<()>>,
@@ -103,6 +104,7 @@ impl<M: Machine> Shards<M> {
             counters.push(shard.counters());
             let thread = ShardThread {
                 shard,
+                fair_queue: FairQueue::new(config.fair_share_bytes, Instant::now()),
                 port: Arc::clone(port),
                 store: Arc::clone(&spec.store),
                 journal: Arc::clone(&journal),
@@ -128,7 +130,6 @@ impl<M: Machine> Shards<M> {
             let readers = Arc::clone(&readers);
             reader_threads.push(spawn(format!("reader-{number}"), move || readers.run())?);
         }
-        let syncing = Arc::clone(&journal);
         let shards = Self {
             ports: ports.into(),
             counters: counters.into(),
@@ -137,9 +138,9 @@ impl<M: Machine> Shards<M> {
         };
         let threads = ShardThreads {
             shards: shards.clone(),
+            journal_threads: spawn_journal(&journal)?,
             journal,
             shard_threads,
-            journal_thread: spawn("journal".to_owned(), move || syncing.run())?,
             checkpoint_thread: spawn("checkpoint".to_owned(), move || checkpointer.run())?,
             readers,
             reader_threads,
@@ -185,6 +186,7 @@ impl<M: Machine> Shards<M> {
             group,
             command,
             bytes,
+            sender: None,
             acks: Acks::default(),
             reply,
         });
@@ -328,7 +330,7 @@ impl<M: Machine> ShardThreads<M> {
             shards,
             journal,
             shard_threads,
-            journal_thread,
+            journal_threads,
             checkpoint_thread,
             readers,
             reader_threads,
@@ -345,8 +347,18 @@ impl<M: Machine> ShardThreads<M> {
         reader_threads.into_iter().for_each(join);
         journal.request();
         journal.stop();
-        join(journal_thread);
+        journal_threads.into_iter().for_each(join);
     }
+}
+
+fn spawn_journal(journal: &Arc<Journal>) -> Result<[JoinHandle<()>; 2], Error> {
+    let (syncing, preparing) = (Arc::clone(journal), Arc::clone(journal));
+    Ok([
+        spawn("journal".to_owned(), move || syncing.run())?,
+        spawn("journal-files".to_owned(), move || {
+            preparing.prepare_files()
+        })?,
+    ])
 }
 
 fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {

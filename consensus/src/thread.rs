@@ -9,6 +9,7 @@ use highwater_storage::{Pressure, SlowKind, Store};
 
 use super::checkpoint::CheckpointSignal;
 use super::disk_read::DiskReadPool;
+use super::fair_queue::{FairQueue, JournalProgress};
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncWaiter};
 use super::machine::{Machine, Timestamp};
@@ -64,6 +65,7 @@ impl<M: Machine> Drop for Closing<M> {
 /// The loop of one shard's thread.
 pub(super) struct ShardThread<M: Machine> {
     pub(super) shard: Shard<M>,
+    pub(super) fair_queue: FairQueue<M>,
     pub(super) port: Arc<ShardPort<M>>,
     pub(super) store: Arc<Store>,
     pub(super) journal: Arc<Journal>,
@@ -82,13 +84,29 @@ impl<M: Machine> ShardThread<M> {
         let mut inbox = Inbox::default();
         let mut ticks = Ticks::new(self.tick_interval);
         let mut wait = Wait::ForEver;
+        let mut was_waiting = false;
         loop {
+            let operations_only = self.must_wait();
+            if std::mem::replace(&mut was_waiting, operations_only) && !operations_only {
+                // The fair queue was left alone meanwhile.
+                wait = Wait::No;
+            }
             let take = Take {
-                operations_only: self.must_wait(),
+                operations_only,
                 wait,
             };
             if !self.port.mailbox.take(&mut inbox, take) {
-                return;
+                inbox.requests = self.fair_queue.drain();
+                if inbox.requests.is_empty() {
+                    return;
+                }
+            } else if !operations_only || !inbox.requests.is_empty() {
+                let journal = JournalProgress {
+                    submitted: self.store.submitted(),
+                    synced: self.store.synced(),
+                };
+                self.fair_queue
+                    .admit(&mut inbox.requests, journal, Instant::now());
             }
             let began = Instant::now();
             let commands = inbox.requests.len();
@@ -109,7 +127,10 @@ impl<M: Machine> ShardThread<M> {
             let took = began.elapsed();
             self.instruments.turned(took, commands);
             slow_log.record(SlowKind::Turn, took, work);
-            wait = self.after_turn(report, &mut ticks);
+            let held_until = self.fair_queue.due(self.store.synced(), began);
+            // The checkpoint that makes room wakes the shard.
+            let held_until = held_until.filter(|_| !operations_only);
+            wait = self.after_turn(report, &mut ticks, held_until);
         }
     }
 
@@ -123,7 +144,12 @@ impl<M: Machine> ShardThread<M> {
     }
 
     /// Sends, syncs or has it synced, and says how long to wait for the next turn.
-    fn after_turn(&mut self, report: TurnReport, ticks: &mut Ticks) -> Wait {
+    fn after_turn(
+        &mut self,
+        report: TurnReport,
+        ticks: &mut Ticks,
+        held_until: Option<Instant>,
+    ) -> Wait {
         if !report.messages.is_empty() {
             self.transport.send(report.messages);
         }
@@ -138,17 +164,18 @@ impl<M: Machine> ShardThread<M> {
         }
         let mailbox = &self.port.mailbox;
         mailbox.release(report.released_messages, report.released_bytes);
-        if report.needs_sync && !mailbox.is_empty() {
+        if report.needs_sync && (held_until.is_some() || !mailbox.is_empty()) {
             self.journal.request();
         } else if report.needs_sync {
             if self.journal.sync_here() {
                 return Wait::No;
             }
-        } else if !report.awaits_sync {
+        } else if !report.awaits_sync && held_until.is_none() {
             self.port.awaits_sync.store(false, Ordering::Release);
         }
         ticks.run(report.wants_ticks);
-        ticks.next.map_or(Wait::ForEver, Wait::Until)
+        let next = ticks.next.into_iter().chain(held_until).min();
+        next.map_or(Wait::ForEver, Wait::Until)
     }
 }
 

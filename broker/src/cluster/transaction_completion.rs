@@ -105,6 +105,7 @@ pub(crate) fn settle_later(
         group: coordinator.partition.group,
         command: replica::Command::Coordinator(command.into()),
         bytes: COMMAND_BYTES,
+        sender: None,
         acks: Acks::None,
         reply: Reply::once().0,
     });

@@ -67,6 +67,10 @@ settings! {
         /// Bytes of requests waiting for one thread; further ones are refused, since they hold
         /// memory.
         pub mailbox_bytes: usize = 128 << 20, in 1 << 20..=1 << 40;
+        /// Bytes of one produce stream or Kafka connection in one sync, while others write to the
+        /// same thread. Less keeps the others' latency lower; more gives a fast producer more of a
+        /// disk whose syncs are slow.
+        pub fair_share_bytes: usize = raft::Config::default().fair_share_bytes, in 4096..=1 << 40;
         /// Bytes that one partition may have proposed and not committed; further batches are
         /// refused until the disk (or a majority) follows.
         pub max_uncommitted_bytes: u64 = 64 << 20, in 1 << 20..=1 << 40;
@@ -85,6 +89,7 @@ impl ShardsConfig {
         raft::Config {
             mailbox_messages: self.mailbox_requests,
             mailbox_bytes: self.mailbox_bytes.max(entry_bytes),
+            fair_share_bytes: self.fair_share_bytes,
             uncommitted_bytes: self.max_uncommitted_bytes,
             log_copy_bytes: self.seeding_bytes,
             entry_bytes,

@@ -27,7 +27,7 @@ use crate::config::Config;
 use crate::coordinator::transaction::Participants;
 use crate::metrics::Metrics;
 use crate::partition;
-use crate::raft::{Acks, GroupId, Reply};
+use crate::raft::{Acks, GroupId, Reply, Request, SenderId};
 use crate::replica::{self, GroupMachine, HostedPartition};
 
 /// Pairs of partition and producer whose enlistment one stream remembers.
@@ -58,7 +58,10 @@ pub(crate) struct Screening {
 
 /// What waits behind batches that are looked into, by partition: of one stream or request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lanes(Arc<Mutex<Held>>);
+pub(crate) struct Lanes {
+    held: Arc<Mutex<Held>>,
+    sender: SenderId,
+}
 
 #[derive(Debug, Default)]
 struct Held {
@@ -96,7 +99,7 @@ impl Screening {
             waiting.push_back(sending);
         } else if sending.checked.is_readable && !held.must_enlist(&sending) {
             drop(held);
-            self.deliver(sending);
+            self.deliver(lanes, sending);
         } else {
             held.waiting.insert(group, VecDeque::from([sending]));
             drop(held);
@@ -117,7 +120,7 @@ impl Screening {
                 continue;
             }
             if sending.checked.is_readable {
-                self.deliver(sending);
+                self.deliver(lanes, sending);
                 continue;
             }
             // Nobody closes the semaphore.
@@ -130,7 +133,7 @@ impl Screening {
                 (sending, checked)
             });
             match checking.await {
-                Ok((sending, Ok(()))) => self.deliver(sending),
+                Ok((sending, Ok(()))) => self.deliver(lanes, sending),
                 Ok((sending, Err(error))) => sending.reply.answer(Err(error)),
                 // Only a panic, which has been logged: the reply was dropped, and so answered.
                 Err(_) => {}
@@ -164,7 +167,7 @@ impl Screening {
         Ok(())
     }
 
-    fn deliver(&self, sending: Sending) {
+    fn deliver(&self, lanes: &Lanes, sending: Sending) {
         let Sending {
             partition,
             checked:
@@ -188,7 +191,14 @@ impl Screening {
             first_sequence,
             transaction: transaction.and_then(|enlistment| enlistment.number),
         };
-        partition.send(command, bytes, acks, reply);
+        partition.shards.send(Request {
+            group: partition.group,
+            command: replica::Command::Partition(command),
+            bytes,
+            sender: Some(lanes.sender),
+            acks,
+            reply,
+        });
         // From here on the shard's mailbox counts the batch.
         drop(charge);
     }
@@ -240,7 +250,7 @@ impl Sending {
 impl Lanes {
     /// A panic while the lock was held leaves the queues whole.
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The next batch that waits for a partition. Where there is none, later ones need not wait any

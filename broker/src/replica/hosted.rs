@@ -61,6 +61,7 @@ impl HostedPartition {
             group: self.group,
             command: Command::Partition(command),
             bytes,
+            sender: None,
             acks,
             reply,
         });

@@ -327,6 +327,7 @@ impl Cluster {
             running.inbox.requests.push(Request {
                 group: GroupId(group),
                 bytes: word.len(),
+                sender: None,
                 command: Add(word),
                 acks,
                 reply: Reply::tagged(sink.clone(), tag as u64),

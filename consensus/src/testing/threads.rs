@@ -83,6 +83,7 @@ fn send(shards: &Shards<Words>, group: u64, word: String) -> oneshot::Receiver<O
     shards.send(Request {
         group: GroupId(group),
         bytes: word.len(),
+        sender: None,
         command: Add(word),
         acks: Acks::default(),
         reply,

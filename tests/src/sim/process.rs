@@ -223,6 +223,7 @@ impl Process {
             group,
             command,
             bytes,
+            sender: None,
             acks: Acks::Quorum { min_in_sync: 0 },
             reply: Reply::tagged(self.answers.clone(), tag),
         });

@@ -1,0 +1,225 @@
+//! Keeps one fast sender from delaying all others.
+//!
+//! An acknowledgement waits for everything that entered the journal ahead of it. So requests enter
+//! in *rounds*. Each sender has a share of bytes in a round, and the rest of its requests wait here,
+//! in order. At most two rounds are not durable: one is synced while the next gathers.
+//!
+//! A sender that is alone is not limited, because large groups make the most of a slow disk.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use highwater_storage::Ticket;
+
+use super::machine::Machine;
+use super::request::Request;
+
+/// A sender counts as alone when no other was seen for this long.
+const ALONE_AFTER: Duration = Duration::from_secs(2);
+/// The longest round. Requests must reach their groups to be refused when the disk is stuck.
+const MAX_ROUND: Duration = Duration::from_millis(100);
+
+/// A connection or stream whose requests keep their order and share a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SenderId(u64);
+
+impl Default for SenderId {
+    /// An id that no other sender has.
+    fn default() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// How far the journal is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct JournalProgress {
+    pub(super) submitted: Ticket,
+    pub(super) synced: Ticket,
+}
+
+/// The requests of one shard that are beyond their senders' shares.
+pub(super) struct FairQueue<M: Machine> {
+    share_bytes: usize,
+    /// Those who sent in this round.
+    senders: BTreeMap<SenderId, Sender<M>>,
+    /// The last ticket of the round before.
+    previous_round: Ticket,
+    round_ends: Instant,
+    last_sender: Option<SenderId>,
+    contended_until: Instant,
+}
+
+struct Sender<M: Machine> {
+    spent_bytes: usize,
+    held: VecDeque<Request<M>>,
+}
+
+impl<M: Machine> FairQueue<M> {
+    pub(super) fn new(share_bytes: usize, now: Instant) -> Self {
+        Self {
+            share_bytes,
+            senders: BTreeMap::new(),
+            previous_round: Ticket::default(),
+            round_ends: now,
+            last_sender: None,
+            contended_until: now,
+        }
+    }
+
+    /// Replaces the requests that have arrived with those that go into the next turn.
+    pub(super) fn admit(
+        &mut self,
+        requests: &mut Vec<Request<M>>,
+        journal: JournalProgress,
+        now: Instant,
+    ) {
+        let share_bytes = self.share(requests, now);
+        let mut resumed = Vec::new();
+        if journal.synced >= self.previous_round || now >= self.round_ends {
+            (self.previous_round, self.round_ends) = (journal.submitted, now + MAX_ROUND);
+            self.senders.retain(|_, sender| !sender.held.is_empty());
+            for sender in self.senders.values_mut() {
+                sender.spent_bytes = 0;
+                while sender.spent_bytes < share_bytes
+                    && let Some(request) = sender.held.pop_front()
+                {
+                    sender.spent_bytes += request.bytes;
+                    resumed.push(request);
+                }
+            }
+        }
+        if share_bytes == usize::MAX && self.senders.is_empty() {
+            return;
+        }
+        let arrived = requests.drain(..);
+        resumed.extend(arrived.filter_map(|request| self.pass_or_hold(request, share_bytes)));
+        requests.append(&mut resumed);
+    }
+
+    /// Takes all held requests, for the last turn.
+    pub(super) fn drain(&mut self) -> Vec<Request<M>> {
+        let senders = std::mem::take(&mut self.senders).into_values();
+        senders.flat_map(|sender| sender.held).collect()
+    }
+
+    /// When held requests can go on at the latest; `None` if there are none. The end of a sync can
+    /// make that earlier.
+    pub(super) fn due(&self, synced: Ticket, now: Instant) -> Option<Instant> {
+        let holds = self.senders.values().any(|sender| !sender.held.is_empty());
+        let is_over = synced >= self.previous_round;
+        holds.then_some(if is_over { now } else { self.round_ends })
+    }
+
+    /// The bytes of a sender in a round, given who has just sent.
+    fn share(&mut self, arrived: &[Request<M>], now: Instant) -> usize {
+        for sender in arrived.iter().filter_map(|request| request.sender) {
+            if (self.last_sender.replace(sender)).is_some_and(|last| last != sender) {
+                self.contended_until = now + ALONE_AFTER;
+            }
+        }
+        if now < self.contended_until {
+            self.share_bytes
+        } else {
+            usize::MAX
+        }
+    }
+
+    fn pass_or_hold(&mut self, request: Request<M>, share_bytes: usize) -> Option<Request<M>> {
+        let Some(id) = request.sender else {
+            return Some(request);
+        };
+        let sender = self.senders.entry(id).or_insert_with(|| Sender {
+            spent_bytes: 0,
+            held: VecDeque::new(),
+        });
+        if sender.held.is_empty() && sender.spent_bytes < share_bytes {
+            sender.spent_bytes += request.bytes;
+            return Some(request);
+        }
+        sender.held.push_back(request);
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::machine::{Add, Words};
+    use crate::{Acks, GroupId, Reply};
+
+    /// A share holds two requests. The first letter of a request is its sender; `_` is none.
+    struct Turns {
+        queue: FairQueue<Words>,
+        submitted: u64,
+        now: Instant,
+    }
+
+    impl Turns {
+        fn new() -> Self {
+            let now = Instant::now();
+            Self {
+                queue: FairQueue::new(20, now),
+                submitted: 0,
+                now,
+            }
+        }
+
+        fn turn(&mut self, synced: u64, arrived: &str) -> String {
+            let request = |word: &str| Request {
+                group: GroupId(1),
+                command: Add(word.to_owned()),
+                bytes: 10,
+                sender: (word != "_").then(|| SenderId(word.as_bytes()[0].into())),
+                acks: Acks::default(),
+                reply: Reply::once().0,
+            };
+            let mut requests = arrived.split_whitespace().map(request).collect();
+            let journal = JournalProgress {
+                submitted: Ticket(self.submitted),
+                synced: Ticket(synced),
+            };
+            self.queue.admit(&mut requests, journal, self.now);
+            self.submitted += u64::from(!requests.is_empty());
+            let words: Vec<_> = requests.into_iter().map(|one| one.command.0).collect();
+            words.join(" ")
+        }
+    }
+
+    #[test]
+    fn a_sender_that_is_alone_is_not_held() {
+        assert_eq!(Turns::new().turn(0, "a1 a2 _ a3 a4"), "a1 a2 _ a3 a4");
+    }
+
+    #[test]
+    fn a_fast_sender_has_two_shares_in_the_journal_and_others_pass_it() {
+        let mut turns = Turns::new();
+        assert_eq!(turns.turn(0, "a1 a2 a3 a4 a5 b1"), "a1 a2 b1");
+        assert_eq!(turns.queue.due(Ticket(0), turns.now), Some(turns.now));
+        assert_eq!(turns.turn(0, ""), "a3 a4");
+        assert_eq!(turns.turn(0, "a6 b2 _"), "b2 _");
+        assert_eq!(turns.turn(1, "a7"), "a5 a6");
+        assert_eq!(turns.turn(3, "a8"), "a7 a8");
+        assert_eq!(turns.queue.due(Ticket(3), turns.now), None);
+    }
+
+    #[test]
+    fn the_last_turn_gets_all_that_is_held() {
+        let mut turns = Turns::new();
+        turns.turn(0, "b1 a1 a2 a3 a4 a5");
+        assert_eq!(turns.queue.drain().len(), 3);
+        assert_eq!(turns.queue.due(Ticket(0), turns.now), None);
+    }
+
+    #[test]
+    fn held_requests_go_on_in_order_when_no_sync_ends() {
+        let mut turns = Turns::new();
+        turns.turn(0, "b1 a1 a2 a3 a4 a5 a6 a7 a8");
+        assert_eq!(turns.turn(0, ""), "a3 a4");
+        turns.now = turns.queue.due(Ticket(0), turns.now).unwrap();
+        assert_eq!(turns.turn(0, ""), "a5 a6");
+        turns.now += ALONE_AFTER;
+        assert_eq!(turns.turn(0, "a9"), "a7 a8 a9");
+    }
+}
