@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::{Client, Consumer, Producer, Record, StartOffset};
-use highwater_terminal::section;
+use highwater_terminal::{Time, section};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -48,6 +48,14 @@ pub struct Options {
         help_heading = "Load"
     )]
     rate: u64,
+
+    /// How long one record in flight is measured [default: --duration]
+    #[arg(long, value_name = "TIME", help_heading = "Load")]
+    #[serde(
+        rename = "alone_duration_seconds",
+        skip_serializing_if = "Option::is_none"
+    )]
+    alone_duration: Option<Time>,
 
     /// List the slowest records of the end-to-end part, with what the brokers did meanwhile
     #[arg(long, help_heading = "Load")]
@@ -139,7 +147,8 @@ async fn measure_alone(
     topic: &Topic,
 ) -> Result<Report<()>, Error> {
     let counter = Arc::new(Counter::default());
-    let window = options.records.window();
+    let duration = options.alone_duration.unwrap_or(options.records.duration);
+    let window = Window::new(Instant::now(), options.records.warmup.0, duration.0);
     let alone = Alone {
         producer: producer(options, &target.client)?,
         topic: topic.name.clone(),
