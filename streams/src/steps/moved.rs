@@ -140,10 +140,12 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             is_idle: pass.is_idle,
         };
         let (now, sender) = (pass.now.wall, pass.partition());
-        let repeats =
-            mark.is_idle && pass.occasion == Occasion::Commit(Announce::ChangesAndIdleness);
+        // Each idle mark lets later stages advance, so the inputs must have confirmed it.
+        if mark.is_idle && pass.occasion != Occasion::Commit(Announce::ChangesAndIdleness) {
+            return Ok(());
+        }
         for (partition, sent) in (0..).zip(&mut self.sent) {
-            if sent.replace(mark) != Some(mark) || repeats {
+            if sent.replace(mark) != Some(mark) || mark.is_idle {
                 write_mark(pass.target().0, sender, partition, mark, now)?;
                 pass.count_mark();
             }
