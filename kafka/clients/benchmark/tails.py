@@ -93,7 +93,11 @@ def fair(folder: Path, seconds: int) -> Figures:
 
 
 def read_slowly(broker: Highwater, topic: str, seconds: int) -> None:
-    settings = {"group.id": "cold", "queued.max.messages.kbytes": 2048, "fetch.queue.backoff.ms": 10}
+    settings = {
+        "group.id": "cold",
+        "queued.max.messages.kbytes": 2048,
+        "fetch.queue.backoff.ms": 10,
+    }
     consumer = Consumer({"bootstrap.servers": broker.bootstrap, **settings})
     consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     began, read = time.monotonic(), 0
