@@ -366,9 +366,6 @@ impl Opening<'_> {
         tls: Option<Tls>,
     ) -> Open {
         let (config, node) = (self.config, self.node);
-        if let Some(tls) = &tls {
-            node.health.watch_certificate(tls.clone());
-        }
         listeners.prepare_logins(config, &self.metrics, self.abort);
         let (budget, stalls) = (Budget::new(config.requests.memory_bytes), Stalls::new());
         let partitions = partitions(config, node);
@@ -387,7 +384,7 @@ impl Opening<'_> {
         let routes = services.routes(&operations);
         let authorizer = Arc::clone(&operations.authorizer);
         let authenticator = Arc::clone(&operations.authenticator);
-        let watching = self.watch(&operations, &stalls);
+        let watching = self.watch(&operations, &stalls, tls.clone());
         if let Some(admin) = self.first_admin {
             let access = operations.access.clone();
             admin.create(access, self.stop.clone()).await;
@@ -437,7 +434,15 @@ impl Opening<'_> {
     }
 
     /// Starts what runs beside the requests, until the last of them has ended.
-    fn watch(&self, operations: &kafka::Operations, stalls: &Stalls) -> JoinHandle<()> {
+    fn watch(
+        &self,
+        operations: &kafka::Operations,
+        stalls: &Stalls,
+        tls: Option<Tls>,
+    ) -> JoinHandle<()> {
+        if let Some(tls) = tls {
+            self.node.health.watch_certificate(tls);
+        }
         let stall_timeout = Duration::from_millis(self.config.server.stall_timeout_ms.into());
         let stalls = stalls.clone().run(stall_timeout, self.abort.clone());
         let audit = self.audit.clone().run(self.abort.clone());

@@ -2,7 +2,7 @@
 //!
 //! Left alone, the kernel gathers what is written to a segment and sends it to the disk in one
 //! burst, at the latest when a checkpoint syncs. The journal's next sync, and every acknowledgement
-//! with it, queues behind that burst. So it is sent in pieces. A disk may need 10 ms for a new MiB,
+//! with it, queues behind that burst. So it is sent in pieces. A disk may need 5 ms for a new MiB,
 //! so pieces are as small as the rate of writes allows.
 //!
 //! This promises no durability and hides no error: it does what the kernel may do at any time, and

@@ -1,5 +1,7 @@
 //! The format version of a directory rises only on demand, and survives crashes.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::fs::{Fault, FsOperation};
 

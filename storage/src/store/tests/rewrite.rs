@@ -1,5 +1,7 @@
 //! Sealed segments are replaced by copies with fewer records.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::fs::{Fault, FsOperation};
 use crate::{Repair, Rewritten};
