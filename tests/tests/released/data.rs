@@ -2,8 +2,8 @@
 //! and setting is there, and the broker goes on with them.
 //!
 //! `data/` has two of format 1, written by release `a34dbf8` with journal files of 1 MiB: one whose
-//! broker was stopped in good order, and the same one later, after `kill -9`. A release that
-//! changes a format adds its own.
+//! broker was stopped in good order, and the same one later, after `kill -9`. In a third, that
+//! release's `repair` gave up a damaged frame. A release that changes a format adds its own.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -57,6 +57,16 @@ async fn a_directory_of_format_1_opens_whole_after_a_kill_and_goes_on() {
         .create_topic(NewTopic::new("deleted"))
         .await
         .unwrap();
+    drop(client);
+    broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_directory_of_format_1_with_a_lost_frame_keeps_its_offsets() {
+    let data = unpacked("format-1-repaired");
+    let (broker, client) = started(&data).await;
+    assert_eq!(values(&client, "t", 0).await, ["one", "three"]);
+    assert_eq!(records(&client, "t", 0).await[1].offset, 2);
     drop(client);
     broker.shutdown().await;
 }
