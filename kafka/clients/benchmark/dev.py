@@ -21,7 +21,7 @@ class Dev:
     pid: int
 
     def bench(self, arguments: str) -> Any:
-        words = f"-b {self.address} bench {arguments} --broker-pid {self.pid} --format json"
+        words = f"--brokers {self.address} bench {arguments} --broker-pid {self.pid} --format json"
         return json.loads(run(self.program, *words.split(), timeout_s=3600))
 
 
