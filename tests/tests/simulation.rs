@@ -6,8 +6,10 @@ use std::sync::Mutex;
 
 use highwater_tests::sim::{self, Bug, Failure, Options, Summary};
 
-/// Seeds that were red once, all without transactions and compaction.
-const KEPT: [u64; 3] = [1307, 1491, 1637];
+/// Seeds that were red once.
+const KEPT: [u64; 2] = [532, 682];
+/// The same, without transactions and compaction.
+const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 /// A seed that finds each bug soon. It is tried first, and may be another one after a change of the
 /// simulator.
 const FINDERS: [(Bug, u64); Bug::ALL.len()] = [
@@ -34,7 +36,7 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Vec<Result<Summary, Box<F
             scope.spawn(|| {
                 while let Some(seed) = next() {
                     let options = Options {
-                        is_plain: KEPT.contains(&seed),
+                        is_plain: KEPT_PLAIN.contains(&seed),
                         ..Options::default()
                     };
                     let outcome = sim::run(seed, options);
@@ -52,7 +54,7 @@ fn a_hundred_seeds_break_no_promise() {
     let (mut compacted, mut compacted_transactional) = (0, 0);
     let (mut acked, mut aged, mut leaders) = (0, 0, 0);
     let mut transactions = 0;
-    for outcome in run_all((0..100).chain(KEPT)) {
+    for outcome in run_all((0..100).chain(KEPT).chain(KEPT_PLAIN)) {
         match outcome {
             Ok(summary) => {
                 acked += summary.acked_batches;

@@ -173,6 +173,8 @@ impl LogReader {
             .segments
             .last()
             .map_or(view.next_offset, |segment| segment.end().next_offset);
+        // A reader that had all records is at the end, even if the last ones are lost.
+        let end = (view.holes.iter()).fold(end, |end, hole| end.max(hole.to_offset));
         let in_hole = view
             .holes
             .iter()

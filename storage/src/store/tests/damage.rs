@@ -283,6 +283,24 @@ fn missing_segment_file_is_damage() {
 }
 
 #[test]
+fn the_end_of_a_log_whose_last_segment_is_missing_is_in_range() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    for index in 1..=40 {
+        append_synced(&opened.store, &mut log, &[batch(index, 1, 1000)]);
+    }
+    checkpoint(&opened.store, &mut [&mut log], 40);
+    let fs = crash(&fs, CrashMode::PowerDropped);
+    let last = format!("topics/t/7/{:010}.segment", log.reader().segments().len());
+    fs.remove_file(Path::new(&last)).unwrap();
+    let reopened = open(&fs);
+    let read = |from| reopened.logs[0].log.reader().read(from, Offset(80), 1);
+    assert!(matches!(read(Offset(79)), Err(Error::Damaged { .. })));
+    assert!(read(Offset(80)).unwrap().frames.is_empty());
+}
+
+#[test]
 fn flipped_bit_in_a_sealed_segment_is_never_served() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
