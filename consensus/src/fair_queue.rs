@@ -1,8 +1,8 @@
 //! Keeps one fast sender from delaying all others.
 //!
 //! An acknowledgement waits for everything that entered the journal ahead of it. So requests enter
-//! in *rounds*. Each sender has a share of bytes in a round, and the rest of its requests wait here,
-//! in order. At most two rounds are not durable: one is synced while the next gathers.
+//! in *rounds*. Each sender has a share of bytes in a round, and the rest of its requests wait
+//! here, in order. At most two rounds are not durable: one is synced while the next gathers.
 //!
 //! A sender that is alone is not limited, because large groups make the most of a slow disk.
 

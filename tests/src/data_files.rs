@@ -57,7 +57,8 @@ pub fn files(data_dir: &Path, kind: FileKind) -> io::Result<Vec<PathBuf>> {
 /// Whether a journal file is only prepared: its header does not have its number.
 fn is_unused(journal: &Path) -> io::Result<bool> {
     let mut number = [0; 8];
-    fs::File::open(journal)?.read_exact_at(&mut number, 16)?;
+    // A kill can leave it empty.
+    fs::File::open(journal)?.read_at(&mut number, 16)?;
     Ok(name_of(journal) != format!("{:012}.journal", u64::from_le_bytes(number)))
 }
 
@@ -121,11 +122,11 @@ mod tests {
     fn one_bit_of_a_copy_changes_and_the_original_stays() {
         let folder = tempfile::tempdir().unwrap();
         let (original, copy) = (folder.path().join("a"), folder.path().join("b"));
-        fs::create_dir_all(original.join("journal")).unwrap();
-        let name = Path::new("journal").join("000000000001.journal");
+        fs::create_dir_all(original.join("checkpoint")).unwrap();
+        let name = Path::new("checkpoint").join("000000000001.checkpoint");
         fs::write(original.join(&name), [0, 1, 2, 3, 0, 0]).unwrap();
         copy_folder(&original, &copy).unwrap();
-        let found = files(&copy, FileKind::Journal).unwrap();
+        let found = files(&copy, FileKind::Checkpoint).unwrap();
         assert_eq!(found, [copy.join(&name)]);
         assert_eq!(flip_bit(&found[0], 0.5).unwrap(), 2);
         assert_eq!(fs::read(copy.join(&name)).unwrap(), [0, 1, 0x12, 3, 0, 0]);

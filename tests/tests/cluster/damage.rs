@@ -329,6 +329,8 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     // The first broker decides, so that two others can be away.
     let setup = setup()
         .set("cluster.moves_at_once", 1)
+        // It must also keep leading both partitions on a busy machine.
+        .set("cluster.missed_heartbeats", 30)
         .set("cluster.controller_voters", 1);
     let mut scene = Scene::around(Cluster::started(&setup, SPARE).unwrap());
     let places = scene.topic("events", 2);
