@@ -22,6 +22,13 @@ SASL_HANDSHAKE, SASL_AUTHENTICATE = 17, 36
 THREADS = 4
 
 
+def tls_context(broker: Secured) -> ssl.SSLContext:
+    """With a fixed key exchange: some systems prefer P-384, which costs several times as much."""
+    context = ssl.create_default_context(cafile=broker.ca)
+    context.set_ecdh_curve("prime256v1")
+    return context
+
+
 def log_in(broker: Secured, tls: ssl.SSLContext | None) -> None:
     """Connects, logs in as `admin`, and disconnects."""
     connection = connect(broker.kafka)
@@ -53,7 +60,7 @@ def log_in(broker: Secured, tls: ssl.SSLContext | None) -> None:
 @contextmanager
 def steady_logins(broker: Secured, per_second: int, achieved: list[float]) -> Iterator[None]:
     """Logs in over TLS by the clock, and appends the rate that it reached to `achieved`."""
-    tls = ssl.create_default_context(cafile=broker.ca)
+    tls = tls_context(broker)
     stop, start = threading.Event(), time.monotonic()
 
     def repeat(thread: int) -> int:

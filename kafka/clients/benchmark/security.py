@@ -15,7 +15,7 @@ from typing import Any
 from confluent_kafka import Producer
 
 from benchmark.compare import report, spread
-from benchmark.scram import log_in, steady_logins
+from benchmark.scram import log_in, steady_logins, tls_context
 from harness.brokers import Highwater, binary
 from harness.half_open import half_open_connections
 from harness.processes import INSTALLED, Process, run
@@ -148,10 +148,7 @@ def in_memory(folder: Path, pairs: int) -> None:
     broker = Secured(folder)
     with broker.running({**SETTINGS, "server.tls.optional": "true"}) as process:
         cli(broker, "admin", CREATE)
-        for name, tls in (
-            ("without", None),
-            ("with", ssl.create_default_context(cafile=broker.ca)),
-        ):
+        for name, tls in (("without", None), ("with", tls_context(broker))):
             cpu_ms = login_cpu_ms(broker, process, tls)
             print(f"broker ms for a connection and a SCRAM login, {name} TLS: {cpu_ms:.2f}")
         disturb_producer(broker, process, pairs)

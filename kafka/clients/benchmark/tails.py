@@ -13,11 +13,11 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
-from benchmark.compare import JAVA, SERVER_OPTIONS, spread
+from benchmark.compare import JAVA, JAVA_CLIENT, SERVER_OPTIONS, spread
 from benchmark.dev import RECYCLING, scratch
 from harness.brokers import Highwater, binary, format_apache_kafka
 from harness.java import tool
-from harness.processes import INSTALLED, Process, run
+from harness.processes import Process, run
 
 Figures = dict[str, float]
 COLD_RECORDS_PER_SECOND = 20_000
@@ -133,9 +133,8 @@ def java(folder: Path, seconds: int) -> Figures:
         server.wait_for_output("Kafka Server started")
         ours.cli("topic create steady -p 1")
         tool("TopicCommand", address, "--create --partitions 1 --topic steady")
-        client = ["java", "-cp", f"{INSTALLED}/kafka/classes:{INSTALLED}/kafka/jars/*", "Steady"]
         # The first turn warms up both JVMs.
-        output = run(*client, seconds, address, ours.bootstrap, address, timeout_s=3600)
+        output = run(*JAVA_CLIENT, "Steady", seconds, address, ours.bootstrap, address, timeout_s=3600)
     _, of_ours, of_kafka = map(json.loads, output.splitlines())
     return {**tail("Highwater", of_ours), **tail("Kafka", of_kafka)}
 
