@@ -134,7 +134,9 @@ def java(folder: Path, seconds: int) -> Figures:
         ours.cli("topic create steady -p 1")
         tool("TopicCommand", address, "--create --partitions 1 --topic steady")
         # The first turn warms up both JVMs.
-        output = run(*JAVA_CLIENT, "Steady", seconds, address, ours.bootstrap, address, timeout_s=3600)
+        output = run(
+            *JAVA_CLIENT, "Steady", seconds, address, ours.bootstrap, address, timeout_s=3600
+        )
     _, of_ours, of_kafka = map(json.loads, output.splitlines())
     return {**tail("Highwater", of_ours), **tail("Kafka", of_kafka)}
 
