@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use highwater_tests::sim::{self, Bug, Failure, Options, Summary};
 
 /// Seeds that were red once.
-const KEPT: [u64; 2] = [532, 682];
+const KEPT: [u64; 3] = [532, 682, 1069];
 /// The same, without transactions and compaction.
 const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 /// A seed that finds each bug soon. It is tried first, and may be another one after a change of the
