@@ -2,11 +2,11 @@
 
 import os
 import sys
+from functools import partial
 from pathlib import Path
-from typing import Any
 
-from benchmark.compare import report
-from benchmark.dev import RECYCLING, dev
+from benchmark.compare import in_turn, report
+from benchmark.dev import RECYCLING, Dev, dev
 from harness.brokers import binary
 
 WORKLOADS = {
@@ -22,13 +22,15 @@ WARM_UP_PAIRS = 2
 
 def compare(other: Path, pairs: int, name: str) -> None:
     arguments = f"{WORKLOADS[name]} --topic t --keep-topic --duration 1500ms --warmup 200ms"
-    runs: list[list[Any]] = [[], []]
+
+    def measure(build: Dev) -> str:
+        output = build.bench(arguments)
+        os.sync()
+        return output
+
     with dev(binary("highwater")) as this_build, dev(other) as other_build:
-        for pair in range(WARM_UP_PAIRS + pairs):
-            for side in (pair % 2, 1 - pair % 2):
-                runs[side].append((this_build, other_build)[side].bench(arguments))
-                os.sync()
-    runs = [side[WARM_UP_PAIRS:] for side in runs]
+        sides = partial(measure, this_build), partial(measure, other_build)
+        runs = in_turn(pairs, *sides, warm_up=WARM_UP_PAIRS)
     for figure in ("megabytes_per_second", "broker_cpu_seconds_per_gb"):
         report(f"{name}, {figure}", *([one[figure] for one in side] for side in runs))
     if name != "consume":

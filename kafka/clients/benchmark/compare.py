@@ -9,10 +9,11 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
@@ -36,6 +37,16 @@ SERVER_OPTIONS = ["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
 class Broker:
     address: str
     process: Process
+
+
+@contextmanager
+def kafka_server(folder: Path, *options: str) -> Iterator[Broker]:
+    """Apache Kafka in a JVM that is tuned as in production."""
+    address, config = format_apache_kafka(folder)
+    command = [*JAVA, *SERVER_OPTIONS, "kafka.Kafka", config, *options]
+    with Process(folder / "kafka.log", *command) as process:
+        process.wait_for_output("Kafka Server started")
+        yield Broker(address, process)
 
 
 # Takes an address and a topic, and returns MB/s.
@@ -62,6 +73,15 @@ def java_consumer(address: str, topic: str) -> float:
 def librdkafka(verb: str) -> Workload:
     program = INSTALLED / "throughput"
     return lambda address, topic: MEGABYTES / float(run(program, verb, address, topic, RECORDS))
+
+
+def in_turn(pairs: int, *sides: Callable[[], str], warm_up: int = 1) -> list[list[Any]]:
+    """The JSON that two sides return after `warm_up` pairs. They take turns at going first."""
+    results: list[list[Any]] = [[], []]
+    for pair in range(warm_up + pairs):
+        for side in (pair % 2, 1 - pair % 2):
+            results[side].append(json.loads(sides[side]()))
+    return [side[warm_up:] for side in results]
 
 
 def spread(values: list[float]) -> str:
@@ -148,10 +168,8 @@ def main(folder: Path, pairs: int) -> None:
         ours = Broker(address, process)
         print(f"{IDLE_CONNECTIONS} idle connections: {idle_kib(ours):.1f} KiB each")
         compare_protocols(ours, grpc, pairs)
-        address, config = format_apache_kafka(folder)
-        with Process(folder / "kafka.log", *JAVA, *SERVER_OPTIONS, "kafka.Kafka", config) as kafka:
-            kafka.wait_for_output("Kafka Server started")
-            both = [ours, Broker(address, kafka)]
+        with kafka_server(folder) as kafka:
+            both = [ours, kafka]
             compare(both, pairs, {"Java, produce": java_producer, "Java, consume": java_consumer})
             verbs = ("produce", "consume")
             compare(both, pairs, {f"librdkafka, {verb}": librdkafka(verb) for verb in verbs})

@@ -1,13 +1,11 @@
 """A `highwater dev` with its default settings, and `highwater bench` against it."""
 
-import json
 import os
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from harness.processes import INSTALLED, Process, free_address, run
 
@@ -20,9 +18,9 @@ class Dev:
     address: str
     pid: int
 
-    def bench(self, arguments: str) -> Any:
+    def bench(self, arguments: str) -> str:
         words = f"--brokers {self.address} bench {arguments} --broker-pid {self.pid} --format json"
-        return json.loads(run(self.program, *words.split(), timeout_s=3600))
+        return run(self.program, *words.split(), timeout_s=3600)
 
 
 @contextmanager

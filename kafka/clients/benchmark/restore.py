@@ -9,9 +9,9 @@ from pathlib import Path
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from benchmark.compare import JAVA, JAVA_CLIENT, SERVER_OPTIONS, report
-from harness.brokers import Highwater, binary, format_apache_kafka
-from harness.processes import INSTALLED, Process, run, wait_for
+from benchmark.compare import JAVA_CLIENT, kafka_server, report
+from harness.brokers import Highwater, binary
+from harness.processes import INSTALLED, run, wait_for
 
 TOPIC = "table"
 VALUE_BYTES = 192
@@ -56,14 +56,11 @@ def compare(ours: Highwater, kafka: str, pairs: int, keys: int = 1_000_000) -> N
 
 
 def main(folder: Path) -> None:
-    address, config = format_apache_kafka(folder)
-    command = [*JAVA, *SERVER_OPTIONS, "kafka.Kafka", config]
     with (
         Highwater(folder, settings={"compaction.check_ms": 1000}) as ours,
-        Process(folder / "kafka.log", *command, "--override=log.cleaner.backoff.ms=1000") as kafka,
+        kafka_server(folder, "--override=log.cleaner.backoff.ms=1000") as kafka,
     ):
-        kafka.wait_for_output("Kafka Server started")
-        compare(ours, address, *map(int, sys.argv[1:]))
+        compare(ours, kafka.address, *map(int, sys.argv[1:]))
 
 
 if __name__ == "__main__":

@@ -7,14 +7,12 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from confluent_kafka import Producer
 
-from benchmark.compare import report, spread
+from benchmark.compare import in_turn, report, spread
 from benchmark.scram import log_in, steady_logins, tls_context
 from harness.brokers import Highwater, binary
 from harness.half_open import half_open_connections
@@ -32,9 +30,6 @@ STEADY = BENCH.format("produce --rate 5000")
 LOGINS = 1000
 LOGINS_PER_SECOND = 200
 
-# Runs `highwater bench` and returns its JSON.
-Run = Callable[[], str]
-
 
 def cli(broker: Secured, user: str, arguments: str) -> str:
     password = broker.folder / "admin/password"
@@ -51,15 +46,6 @@ def add_rules(broker: Secured) -> None:
         (broker.folder / "rules").write_text(json.dumps(rules))
         cli(broker, "admin", f"rules apply {broker.folder}/rules")
     cli(broker, "admin", "grant app read,write topic load")
-
-
-def in_turn(pairs: int, one: Run, other: Run) -> list[list[Any]]:
-    """The results of each side. The sides take turns at going first; the first pair warms up."""
-    results: list[list[Any]] = [[], []]
-    for pair in range(1 + pairs):
-        for side in (pair % 2, 1 - pair % 2):
-            results[side].append(json.loads((one, other)[side]()))
-    return [side[1:] for side in results]
 
 
 def compare(plain: Highwater, broker: Secured, process: Process, pairs: int) -> None:

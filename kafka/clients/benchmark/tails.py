@@ -13,11 +13,11 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
-from benchmark.compare import JAVA, JAVA_CLIENT, SERVER_OPTIONS, spread
+from benchmark.compare import JAVA_CLIENT, kafka_server, spread
 from benchmark.dev import RECYCLING, scratch
-from harness.brokers import Highwater, binary, format_apache_kafka
+from harness.brokers import Highwater, binary
 from harness.java import tool
-from harness.processes import Process, run
+from harness.processes import run
 
 Figures = dict[str, float]
 COLD_RECORDS_PER_SECOND = 20_000
@@ -127,10 +127,8 @@ def cold(folder: Path, seconds: int) -> Figures:
 
 def java(folder: Path, seconds: int) -> Figures:
     """Kafka's Java client with its defaults. Kafka does not sync."""
-    address, config = format_apache_kafka(folder)
-    server = Process(folder / "kafka.log", *JAVA, *SERVER_OPTIONS, "kafka.Kafka", config)
-    with server, cluster(folder) as ours:
-        server.wait_for_output("Kafka Server started")
+    with kafka_server(folder) as kafka, cluster(folder) as ours:
+        address = kafka.address
         ours.cli("topic create steady -p 1")
         tool("TopicCommand", address, "--create --partitions 1 --topic steady")
         # The first turn warms up both JVMs.

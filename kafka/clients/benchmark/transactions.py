@@ -5,18 +5,17 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from benchmark.compare import JAVA, JAVA_CLIENT, SERVER_OPTIONS, report, spread
-from harness.brokers import Highwater, format_apache_kafka
+from benchmark.compare import JAVA_CLIENT, kafka_server, report, spread
+from harness.brokers import Highwater
 from harness.java import tool
-from harness.processes import INSTALLED, Process, run
+from harness.processes import INSTALLED, run
 
 WARM_UP_ROUNDS = 5
 
 
 def with_java(folder: Path, ours: Highwater, pairs: int) -> None:
-    address, config = format_apache_kafka(folder)
-    with Process(folder / "kafka.log", *JAVA, *SERVER_OPTIONS, "kafka.Kafka", config) as kafka:
-        kafka.wait_for_output("Kafka Server started")
+    with kafka_server(folder) as kafka:
+        address = kafka.address
         ours.cli("topic create synced -p 4")
         for topic in ("synced --config flush.messages=1", "unsynced"):
             tool("TopicCommand", address, f"--create --partitions 4 --topic {topic}")
