@@ -439,6 +439,11 @@ impl EncodedFrame {
         [&self.head[..self.head_len], &self.body, &PADDING[..padding]]
     }
 
+    /// The second of its [parts](Self::parts), which it shares with the payload.
+    pub(crate) fn body(&self) -> &Bytes {
+        &self.body
+    }
+
     /// The frame in one piece.
     pub fn to_vec(&self) -> Vec<u8> {
         self.parts().concat()

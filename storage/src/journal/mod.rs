@@ -11,6 +11,7 @@
 //! Left out: where the frames go when they are read back (recovery), and when the journal may be
 //! forgotten (checkpoint).
 
+mod buffer;
 mod file;
 mod group;
 mod reader;

@@ -31,6 +31,7 @@
 
 use bytes::Bytes;
 
+use super::buffer::Buffer;
 use crate::checkpoint::LogStart;
 use crate::cursor::{Cursor, put_count, put_string};
 use crate::frame::EncodedFrame;
@@ -42,7 +43,7 @@ use crate::{LogId, Offset, RaftIndex, Term};
 /// Bytes before a record's body.
 const HEADER_BYTES: usize = 16;
 /// Records start at multiples of this, within their group.
-const ALIGNMENT: usize = 8;
+pub(super) const ALIGNMENT: usize = 8;
 /// Bytes of where a term begins.
 const TERM_BYTES: usize = 16;
 /// Bytes of the body of a frames record before the frames.
@@ -146,7 +147,7 @@ impl Record {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = begin(out, self.kind(), self.log());
         self.encode_body(out);
-        finish(out, start);
+        finish(out, start, out.len() - start - HEADER_BYTES);
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
@@ -356,27 +357,26 @@ impl Record {
     }
 }
 
-/// Appends a frames record without a copy in between: this is where payloads enter the journal.
-pub(crate) fn encode_frames(
-    out: &mut Vec<u8>,
+/// Appends a frames record: this is where payloads enter the journal.
+pub(super) fn encode_frames(
+    out: &mut Buffer,
     log: LogId,
     generation: Generation,
     position: u64,
     frames: &[EncodedFrame],
 ) {
-    let bytes: usize = frames
-        .iter()
-        .flat_map(EncodedFrame::parts)
-        .map(<[u8]>::len)
-        .sum();
-    out.reserve(HEADER_BYTES + FRAMES_PREFIX_BYTES + bytes);
-    let start = begin(out, 6, log);
-    put_u64(out, u64::from(generation.0));
-    put_u64(out, position);
-    for part in frames.iter().flat_map(EncodedFrame::parts) {
-        out.extend_from_slice(part);
+    let start = begin(&mut out.copied, 6, log);
+    put_u64(&mut out.copied, u64::from(generation.0));
+    put_u64(&mut out.copied, position);
+    let mut body_bytes = FRAMES_PREFIX_BYTES;
+    for frame in frames {
+        let [head, body, padding] = frame.parts();
+        out.copied.extend_from_slice(head);
+        out.put_payload(frame.body());
+        out.copied.extend_from_slice(padding);
+        body_bytes += head.len() + body.len() + padding.len();
     }
-    finish(out, start);
+    finish(&mut out.copied, start, body_bytes);
 }
 
 /// Writes a record's header; the length follows in [`finish`].
@@ -388,8 +388,8 @@ fn begin(out: &mut Vec<u8>, kind: u8, log: LogId) -> usize {
     start
 }
 
-fn finish(out: &mut Vec<u8>, start: usize) {
-    let len = u32::try_from(out.len() - start - HEADER_BYTES).expect("a record is far below 4 GiB");
+fn finish(out: &mut Vec<u8>, start: usize, body_bytes: usize) {
+    let len = u32::try_from(body_bytes).expect("a record is far below 4 GiB");
     out[start + 4..start + 8].copy_from_slice(&len.to_le_bytes());
     out.resize(out.len().next_multiple_of(ALIGNMENT), 0);
 }
@@ -509,7 +509,7 @@ mod tests {
             payload: Bytes::from_static(b"events"),
         };
         let frame = frame::encode(&new, Offset(5), 77).unwrap();
-        let mut out = vec![];
+        let mut out = Buffer::default();
         encode_frames(
             &mut out,
             LogId(7),
@@ -517,6 +517,7 @@ mod tests {
             4096,
             std::slice::from_ref(&frame),
         );
+        let out = out.slices().collect::<Vec<_>>().concat();
         assert_eq!(out[..8], [6, 0, 0, 0, 80, 0, 0, 0]);
         assert_eq!(
             out[16..32],

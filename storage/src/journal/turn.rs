@@ -1,5 +1,6 @@
 //! What one turn of a shard writes.
 
+use super::buffer::Buffer;
 use super::record::{self, Record};
 use crate::LogId;
 use crate::frame::EncodedFrame;
@@ -12,7 +13,7 @@ pub struct Ticket(pub u64);
 /// The journal records of one turn. All of them become durable together or not at all.
 #[derive(Debug, Default)]
 pub struct Turn {
-    records: Vec<u8>,
+    records: Buffer,
     needs_sync: bool,
     cached_bytes: u64,
 }
@@ -20,7 +21,7 @@ pub struct Turn {
 impl Turn {
     /// A turn that writes into `buffer`, which is empty and was used before: the first touch of
     /// memory costs more than the copy.
-    pub(super) fn new(buffer: Vec<u8>) -> Self {
+    pub(super) fn new(buffer: Buffer) -> Self {
         debug_assert!(buffer.is_empty());
         Self {
             records: buffer,
@@ -37,13 +38,13 @@ impl Turn {
 
     /// Adds a record that must be durable before anybody is answered.
     pub(crate) fn add(&mut self, record: &Record) {
-        record.encode(&mut self.records);
+        record.encode(&mut self.records.copied);
         self.needs_sync = true;
     }
 
     /// Adds a record that may go to disk with whatever goes next.
     pub(crate) fn add_lazily(&mut self, record: &Record) {
-        record.encode(&mut self.records);
+        record.encode(&mut self.records.copied);
     }
 
     /// Adds frames.
@@ -66,7 +67,7 @@ impl Turn {
     /// Where the turn stands, for [`Turn::rewind`].
     pub(crate) fn mark(&self) -> Mark {
         Mark {
-            len: self.records.len(),
+            len: self.records.copied.len(),
             needs_sync: self.needs_sync,
         }
     }
@@ -96,7 +97,7 @@ pub(crate) struct Mark {
 /// A turn as the journal takes it.
 #[derive(Debug)]
 pub(super) struct Parts {
-    pub(super) records: Vec<u8>,
+    pub(super) records: Buffer,
     pub(super) needs_sync: bool,
     pub(super) cached_bytes: u64,
 }

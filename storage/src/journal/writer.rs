@@ -4,6 +4,7 @@ use std::io::IoSlice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::buffer::Buffer;
 use super::group::{
     FileHeader, GROUP_HEADER_BYTES, GroupHeader, group_file_bytes, second_header_position,
 };
@@ -61,12 +62,12 @@ pub(crate) struct Journal {
 /// What waits for the next group.
 #[derive(Debug, Default)]
 struct Gathering {
-    turns: Vec<Vec<u8>>,
+    turns: Vec<Buffer>,
     /// The last ticket given.
     ticket: Ticket,
     /// Whether somebody waits for what is here.
     needs_sync: bool,
-    spare: Vec<Vec<u8>>,
+    spare: Vec<Buffer>,
 }
 
 /// What only the thread that writes a group may touch.
@@ -318,15 +319,15 @@ impl From<fs::Error> for Failure {
 }
 
 impl Gathering {
-    fn keep(&mut self, mut buffer: Vec<u8>) {
-        if self.spare.len() < SPARE_BUFFERS && buffer.capacity() <= SPARE_BUFFER_BYTES {
-            buffer.clear();
+    fn keep(&mut self, mut buffer: Buffer) {
+        if self.spare.len() < SPARE_BUFFERS && buffer.copied.capacity() <= SPARE_BUFFER_BYTES {
+            buffer.truncate(0);
             self.spare.push(buffer);
         }
     }
 
     /// A heartbeat without room leaves nobody waiting who did not wait before.
-    fn put_back(&mut self, mut turns: Vec<Vec<u8>>, needs_sync: bool) {
+    fn put_back(&mut self, mut turns: Vec<Buffer>, needs_sync: bool) {
         turns.append(&mut self.turns);
         self.turns = turns;
         self.needs_sync |= needs_sync;
@@ -335,8 +336,9 @@ impl Gathering {
 
 impl Writer {
     /// Writes one group, syncs it and returns the bytes it took.
-    fn write_group(&mut self, turns: &[Vec<u8>]) -> std::result::Result<u64, Failure> {
-        let record_bytes: usize = turns.iter().map(Vec::len).sum();
+    fn write_group(&mut self, turns: &[Buffer]) -> std::result::Result<u64, Failure> {
+        let records = || turns.iter().flat_map(Buffer::slices);
+        let record_bytes: usize = records().map(<[u8]>::len).sum();
         let bytes = group_file_bytes(record_bytes as u64);
         self.make_room(bytes)?;
         let current = self.current.as_mut().expect("made room in it");
@@ -350,14 +352,14 @@ impl Writer {
             record_bytes: u32::try_from(record_bytes)
                 .expect("turns wait long before 4 GiB have gathered"),
         };
-        let head = header.encode(current.salt, turns.iter().map(Vec::as_slice));
+        let head = header.encode(current.salt, records());
         // The filling makes whole pages: a part of one would first have to be read.
         let filling = usize::try_from(bytes).expect("sum of lengths in memory")
             - GROUP_HEADER_BYTES
             - record_bytes;
-        let mut slices = Vec::with_capacity(turns.len() + 2);
+        let mut slices = Vec::with_capacity(records().count() + 2);
         slices.push(IoSlice::new(&head));
-        slices.extend(turns.iter().map(|turn| IoSlice::new(turn)));
+        slices.extend(records().map(IoSlice::new));
         slices.push(IoSlice::new(&ZEROS[..filling]));
         let file = &current.open.file;
         file.write_vectored_all_at(&mut slices, current.position)?;
