@@ -17,6 +17,8 @@ use super::request::Request;
 
 /// A sender counts as alone when no other was seen for this long.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
+/// The same for a sender that is newer than the other: it may be its successor.
+const SUCCESSOR_ALONE_AFTER: Duration = Duration::from_millis(100);
 /// The longest round. Requests must reach their groups to be refused when the disk is stuck.
 const MAX_ROUND: Duration = Duration::from_millis(100);
 
@@ -25,7 +27,7 @@ const MAX_ROUND: Duration = Duration::from_millis(100);
 pub struct SenderId(u64);
 
 impl Default for SenderId {
-    /// An id that no other sender has.
+    /// An id above that of every earlier sender.
     fn default() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
@@ -47,7 +49,8 @@ pub(super) struct FairQueue<M: Machine> {
     /// The last ticket of the round before.
     previous_round: Ticket,
     round_ends: Instant,
-    last_sender: Option<SenderId>,
+    /// Who sent last, and when.
+    last_sender: Option<(SenderId, Instant)>,
     contended_until: Instant,
 }
 
@@ -115,9 +118,12 @@ impl<M: Machine> FairQueue<M> {
     /// The bytes of a sender in a round, given who has just sent.
     fn share(&mut self, arrived: &[Request<M>], now: Instant) -> usize {
         for sender in arrived.iter().filter_map(|request| request.sender) {
-            if (self.last_sender.replace(sender)).is_some_and(|last| last != sender) {
-                self.contended_until = now + ALONE_AFTER;
-            }
+            let until = match self.last_sender.replace((sender, now)) {
+                Some((other, seen)) if sender < other => seen + ALONE_AFTER,
+                Some((other, seen)) if sender > other => seen + SUCCESSOR_ALONE_AFTER,
+                _ => continue,
+            };
+            self.contended_until = self.contended_until.max(until);
         }
         if now < self.contended_until {
             self.share_bytes
@@ -190,6 +196,16 @@ mod tests {
     #[test]
     fn a_sender_that_is_alone_is_not_held() {
         assert_eq!(Turns::new().turn(0, "a1 a2 _ a3 a4"), "a1 a2 _ a3 a4");
+    }
+
+    #[test]
+    fn a_sender_is_not_held_for_one_that_has_left() {
+        let mut turns = Turns::new();
+        turns.turn(0, "a1");
+        turns.now += SUCCESSOR_ALONE_AFTER;
+        assert_eq!(turns.turn(1, "b1 b2 b3"), "b1 b2 b3");
+        turns.now += ALONE_AFTER;
+        assert_eq!(turns.turn(2, "a2 a3 a4"), "a2 a3 a4");
     }
 
     #[test]
