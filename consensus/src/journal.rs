@@ -235,17 +235,21 @@ impl Journal {
         self.is_syncing.store(false, Ordering::Release);
         match synced {
             Ok(()) => {
-                if std::mem::take(&mut self.state().is_held_up) {
+                let half_full = self.store.half_full_journal_file();
+                let mut state = self.state();
+                let was_held_up = std::mem::take(&mut state.is_held_up);
+                let wants_file =
+                    std::mem::replace(&mut state.half_full_file, half_full) < half_full;
+                // Under the lock, the journal thread is either waiting or about to look.
+                let was_armed = self.is_armed.swap(true, Ordering::AcqRel);
+                drop(state);
+                if was_held_up {
                     tracing::info!("the journal goes on");
                 }
-                let half_full = self.store.half_full_journal_file();
-                if std::mem::replace(&mut self.state().half_full_file, half_full) < half_full {
+                if wants_file {
                     self.file_wanted.notify_one();
                 }
-                if !self.is_armed.swap(true, Ordering::AcqRel) {
-                    // The lock makes sure that the thread is either waiting, and hears it, or about
-                    // to look.
-                    drop(self.state());
+                if !was_armed {
                     self.changed.notify_one();
                 }
                 for waiter in &self.waiters {
