@@ -27,6 +27,7 @@ pub mod network;
 pub mod ordeal;
 pub mod process;
 pub mod sim;
+mod socket_owner;
 pub mod stamp;
 pub mod topic_model;
 pub mod workload;

@@ -4,7 +4,7 @@
 //! Each broker has a *door*, an address that the others are told instead of its own; behind the
 //! door the bytes are passed on to the broker. Who knocks at a door is found out by the process
 //! that owns the other end of the connection, so that each pair of brokers can be treated by
-//! itself. That is looked up when a test first touches the network: it takes the kernel a while.
+//! itself. That is looked up when a test first touches the network.
 //!
 //! A *way* leads from one broker to another and carries the bytes of that direction on all
 //! connections between the two, whoever made them. On a way that is cut, bytes wait and arrive when
@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::time::Instant;
+
+use crate::socket_owner;
 
 /// Bytes that are read in one go.
 const CHUNK_BYTES: usize = 16 << 10;
@@ -219,8 +221,8 @@ impl Shared {
     }
 
     /// The broker whose process has the other end of the connection to a door.
-    fn who_knocks(&self, stranger: SocketAddr, door: SocketAddr, accepted: Instant) -> Option<u32> {
-        let socket = socket_between(stranger, door, accepted)?;
+    fn who_knocks(&self, stranger: SocketAddr, door: SocketAddr) -> Option<u32> {
+        let socket = socket_owner::inode(stranger, door)?;
         let processes = self
             .processes
             .lock()
@@ -228,50 +230,9 @@ impl Shared {
             .clone();
         let knocking = processes
             .into_iter()
-            .find(|(_, process)| owns(*process, &socket));
+            .find(|(_, process)| socket_owner::owns(*process, socket));
         knocking.map(|(broker, _)| broker)
     }
-}
-
-/// The kernel's list of connections, and when it was asked for. It takes the kernel milliseconds to
-/// make, so that all who ask at one time share it.
-static CONNECTIONS: Mutex<Option<(Instant, String)>> = Mutex::new(None);
-
-/// The kernel's name for the socket at `local` that is connected to `remote` since `accepted`, as
-/// it stands among the open files of its process.
-fn socket_between(local: SocketAddr, remote: SocketAddr, accepted: Instant) -> Option<String> {
-    let both = format!(" {} {} ", kernel_form(local)?, kernel_form(remote)?);
-    let mut connections = CONNECTIONS.lock().expect("nobody panics with it");
-    let list = match connections.take() {
-        Some(recent) if recent.0 > accepted => recent,
-        _ => (
-            Instant::now(),
-            std::fs::read_to_string("/proc/net/tcp").ok()?,
-        ),
-    };
-    let (_, list) = connections.insert(list);
-    let behind = &list[list.find(&both)? + both.len()..];
-    let inode = behind.split_whitespace().nth(6)?;
-    Some(format!("socket:[{inode}]"))
-}
-
-/// `0100007F:1F90` for 127.0.0.1:8080.
-fn kernel_form(address: SocketAddr) -> Option<String> {
-    let SocketAddr::V4(address) = address else {
-        return None;
-    };
-    let ip = u32::from_ne_bytes(address.ip().octets());
-    Some(format!("{ip:08X}:{:04X}", address.port()))
-}
-
-fn owns(process: u32, socket: &str) -> bool {
-    let Ok(files) = std::fs::read_dir(format!("/proc/{process}/fd")) else {
-        return false;
-    };
-    files
-        .flatten()
-        .filter_map(|file| std::fs::read_link(file.path()).ok())
-        .any(|target: PathBuf| target.as_os_str() == socket)
 }
 
 /// A connection from a door to its broker.
@@ -280,7 +241,6 @@ struct Connection {
     stranger: SocketAddr,
     door: SocketAddr,
     broker: u32,
-    accepted: Instant,
     ways: OnceCell<Ways>,
 }
 
@@ -300,7 +260,7 @@ impl Connection {
     /// Finds out between whom the connection is.
     fn find_ways(&self) -> Ways {
         let shared = &self.shared;
-        let who = shared.who_knocks(self.stranger, self.door, self.accepted);
+        let who = shared.who_knocks(self.stranger, self.door);
         Ways {
             there: shared.way(who, Some(self.broker)),
             back: shared.way(Some(self.broker), who),
@@ -354,7 +314,6 @@ async fn serve_door(shared: Arc<Shared>, listener: TcpListener, broker: u32, add
             stranger,
             door: listener.local_addr().expect("it listens"),
             broker,
-            accepted: Instant::now(),
             ways: OnceCell::new(),
         });
         shared.note(&connection);
@@ -367,28 +326,30 @@ async fn serve_door(shared: Arc<Shared>, listener: TcpListener, broker: u32, add
 
 /// Carries bytes in both directions until one end closes or the connection is broken.
 async fn carry(near: TcpStream, address: SocketAddr, connection: &Arc<Connection>) -> Result<()> {
-    let carrying = async {
-        // Brokers knock all the time where one is down. As long as nothing is cut, they hear that
-        // at once, whoever they are.
-        if connection.shared.is_cut_anywhere() {
-            // To connect takes packets in both directions.
-            connection.opened(Direction::There).await?;
-            connection.opened(Direction::Back).await?;
+    let mut broken = pin!(connection.broken());
+    // Brokers knock all the time where one is down. As long as nothing is cut, they hear that at
+    // once, and nobody looks up who they are.
+    if connection.shared.is_cut_anywhere() {
+        // To connect takes packets in both directions.
+        for direction in [Direction::There, Direction::Back] {
+            tokio::select! {
+                opened = connection.opened(direction) => opened?,
+                done = &mut broken => return done,
+            };
         }
-        let connecting = TcpStream::connect(address);
-        let far = connecting.await.context("nobody listens")?;
-        near.set_nodelay(true)?;
-        far.set_nodelay(true)?;
-        let (near_reader, near_writer) = near.into_split();
-        let (far_reader, far_writer) = far.into_split();
-        tokio::select! {
-            done = pass(near_reader, far_writer, connection, Direction::There) => done,
-            done = pass(far_reader, near_writer, connection, Direction::Back) => done,
-        }
-    };
+    }
+    let far = TcpStream::connect(address)
+        .await
+        .context("nobody listens")?;
+    near.set_nodelay(true)?;
+    far.set_nodelay(true)?;
+    let (near_reader, near_writer) = near.into_split();
+    let (far_reader, far_writer) = far.into_split();
     tokio::select! {
-        done = carrying => done,
-        done = connection.broken() => done,
+        biased;
+        done = broken => done,
+        done = pass(near_reader, far_writer, connection, Direction::There) => done,
+        done = pass(far_reader, near_writer, connection, Direction::Back) => done,
     }
 }
 
