@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
@@ -13,6 +13,7 @@ use crate::fs::{self, Fs, Shortage};
 use crate::identity::{Format, Identity};
 use crate::journal::{Journal, Random};
 use crate::log::{Frontiers, LogShared, Sealed};
+use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::pool::Pool;
 use crate::run_mark::RunMark;
@@ -100,7 +101,7 @@ impl Directory {
 
     /// See [`Store::require_format`](crate::Store::require_format).
     pub(crate) fn require_format(&self, format: Format) -> Result<()> {
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = lock(&self.identity);
         if identity.format_version < format.version() {
             let raised = Identity {
                 format_version: format.version(),
@@ -113,11 +114,11 @@ impl Directory {
     }
 
     pub(crate) fn random(&self) -> u64 {
-        (self.random.lock().unwrap_or_else(PoisonError::into_inner))()
+        lock(&self.random)()
     }
 
     pub(crate) fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.registry)
     }
 
     /// Creates a segment's file, as large as `spec` says or, where there is no room for that,

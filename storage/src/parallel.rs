@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
+use crate::mutex::lock;
+
 /// Threads at work, the caller's included.
 const THREADS: usize = 32;
 /// What one thread does faster than others are started.
@@ -23,10 +25,7 @@ pub(crate) fn try_for_each<T: Sync, E: Send>(
     let take = || {
         while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
             if let Err(error) = work(item) {
-                failed
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .get_or_insert(error);
+                lock(&failed).get_or_insert(error);
             }
         }
     };

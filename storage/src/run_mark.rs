@@ -15,13 +15,14 @@
 //! The CRC is CRC-32 (IEEE) over what follows it.
 
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use crate::checked;
 use crate::checkpoint::{read_whole, write_whole};
 use crate::cursor::put_string;
 use crate::fs::{self, Fs};
+use crate::mutex::lock;
 
 const PATH: &str = "run";
 const MAGIC: [u8; 4] = *b"HWR1";
@@ -87,7 +88,7 @@ impl RunMark {
     /// # Errors
     /// When the mark cannot be written.
     pub(crate) fn set_clean(&self, fs: &dyn Fs) -> fs::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = lock(&self.writing);
         write(fs, true)?;
         self.is_running.store(false, Ordering::Release);
         Ok(())
@@ -101,7 +102,7 @@ impl RunMark {
         if self.is_running.load(Ordering::Acquire) {
             return Ok(());
         }
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = lock(&self.writing);
         if !self.is_running.load(Ordering::Acquire) {
             write(fs, false)?;
             self.is_running.store(true, Ordering::Release);

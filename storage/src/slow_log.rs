@@ -3,8 +3,10 @@
 //! It is always on. A fast operation costs two readings of the clock and a comparison.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use crate::mutex::lock;
 
 /// Shorter operations are not recorded.
 const SLOW: Duration = Duration::from_millis(5);
@@ -166,7 +168,7 @@ impl SlowLog {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

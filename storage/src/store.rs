@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use uuid::Uuid;
 
@@ -15,6 +15,7 @@ use crate::identity::{Format, Identity};
 use crate::journal::{self, Random, Record, Ticket, Turn};
 use crate::last_time;
 use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
+use crate::mutex::lock;
 use crate::new_cluster_id::NewClusterId;
 use crate::recovery;
 use crate::segment::Generation;
@@ -586,12 +587,6 @@ fn check_spec(spec: &LogSpec) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is behind these locks is changed by plain stores only, so it is whole even after a
-    // panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

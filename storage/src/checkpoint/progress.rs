@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use super::Begun;
 use crate::error::{Error, Result};
 use crate::journal::Start;
+use crate::mutex::lock;
 
 /// Which checkpoints there are, and whether one is on its way.
 #[derive(Debug)]
@@ -103,6 +104,6 @@ impl Progress {
 
     fn state(&self) -> MutexGuard<'_, ProgressState> {
         // It is changed by plain stores only, so it is whole even after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }

@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use bytes::Bytes;
 
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
+use crate::mutex::lock;
 
 /// A file system in memory. Clones are the same one; it ends with the last of them.
 #[derive(Clone)]
@@ -390,10 +391,6 @@ impl Map for MemoryFile {
         debug_assert!(range.end <= self.contents.len, "{range:?} of {self:?}");
         Ok(())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

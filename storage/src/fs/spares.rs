@@ -7,9 +7,11 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use rustix::io::Errno;
+
+use crate::mutex::lock;
 
 /// Handles kept back for each data directory. Each is used by one file that is opened while nobody
 /// closes any.
@@ -60,7 +62,7 @@ impl Spares {
 
     fn lock(&self) -> MutexGuard<'_, Vec<File>> {
         // A panic while the lock was held leaves a list of open files.
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.kept)
     }
 }
 

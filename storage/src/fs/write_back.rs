@@ -12,10 +12,11 @@
 
 use std::ops::Range;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use crate::mutex::lock;
 use crate::{SlowKind, SlowLog};
 
 /// The smallest piece. All pieces begin and end at multiples of it.
@@ -62,7 +63,7 @@ impl WriteBack {
     }
 
     fn claim_small_piece(&self) -> bool {
-        let mut last = (self.last_small_piece.lock()).unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last_small_piece);
         let is_due = last.elapsed() >= SMALL_PIECE_INTERVAL;
         if is_due {
             *last = Instant::now();
@@ -100,7 +101,7 @@ impl Dirty {
     }
 
     fn run(&self) -> MutexGuard<'_, Option<Range<u64>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

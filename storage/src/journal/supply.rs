@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use super::file::{DIRECTORY, FILES};
-use super::writer::lock;
 use crate::config::BLOCK_BYTES;
 use crate::fs::{self, File, Fs};
+use crate::mutex::lock;
 use crate::pool::Pool;
 
 /// What part of a journal file is enough when there is no space for a whole one.

@@ -2,7 +2,7 @@
 
 use std::io::IoSlice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::buffer::Buffer;
 use super::group::{
@@ -13,6 +13,7 @@ use super::turn::{Ticket, Turn};
 use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result, Scope};
 use crate::fs::{self, Fs};
+use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::pool::Pool;
 
@@ -383,7 +384,7 @@ impl Writer {
 
     /// Makes the next file, with room for a group of `bytes`, the current one. Returns its number.
     fn open_file(&mut self, bytes: u64) -> std::result::Result<u64, Failure> {
-        let salt = (self.random.lock().unwrap_or_else(PoisonError::into_inner))();
+        let salt = lock(&self.random)();
         let open = self.supply.begin(bytes + 2 * BLOCK_BYTES, |open| {
             let header = FileHeader {
                 number: open.number,
@@ -422,10 +423,4 @@ impl Current {
             written => written,
         }
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic while a lock is held poisons it. The journal's own state is then still whole: each
-    // change is a few plain stores.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::shared::Frontier;
 use crate::error::{Error, Result};
 use crate::fs::Fs;
+use crate::mutex::lock;
 use crate::parallel;
 
 /// Every segment of the directory that may hold bytes, or have a name, that no sync covers.
@@ -108,7 +109,7 @@ impl Frontiers {
         // What fails is looked up below, for the logs that are concerned.
         let _told = parallel::try_for_each(&paths, |path| {
             self.fs.sync_dir(path).map_err(|error| {
-                let mut failed = failed.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut failed = lock(&failed);
                 failed.insert(*path, error);
             })
         });
@@ -131,7 +132,7 @@ impl Frontiers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Frontier>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use arc_swap::ArcSwap;
 
 use super::{Cleaned, MissingFrames};
 use crate::error::{Error, Result, Scope};
+use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::segment::{self, Generation, Segment, SegmentEnd};
 use crate::{LogId, Offset, RaftIndex};
@@ -82,9 +83,7 @@ impl LogShared {
     }
 
     pub(super) fn checkpointed_clean(&self) -> MutexGuard<'_, [Offset; 2]> {
-        self.checkpointed_clean
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.checkpointed_clean)
     }
 
     pub(crate) fn note_change(&self) {
@@ -283,6 +282,6 @@ impl Frontier {
     }
 
     fn lock(&self) -> MutexGuard<'_, SegmentEnd> {
-        self.durable.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.durable)
     }
 }

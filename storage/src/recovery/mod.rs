@@ -38,6 +38,7 @@ use crate::fs::Fs;
 use crate::identity::Identity;
 use crate::journal::{self, FrameSource, Journal, Random, Record, Scan, Start};
 use crate::log::{AppliedState, Frontier, Frontiers, Log, LogParts, LogShared, Sealed};
+use crate::mutex::lock;
 use crate::parallel;
 use crate::poison::Poison;
 use crate::pool::Pool;
@@ -118,11 +119,7 @@ pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
     };
     checkpoint::write(fs, &contents)?;
     RunMark::default().set_clean(fs)?;
-    let identity = Identity::new(
-        &mut *random
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner),
-    );
+    let identity = Identity::new(&mut *lock(random));
     identity.write(fs)?;
     Ok(identity)
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use super::error::{Error, Hole, Result};
 use super::files::SegmentFiles;
@@ -11,6 +11,7 @@ use super::verified::Verified;
 use super::{SegmentEnd, SegmentSpec, header};
 use crate::LogId;
 use crate::fs::{self, File, FsOperation, Map};
+use crate::mutex::lock;
 
 /// Bytes after the end of a closed segment that are worth giving back to the disk.
 const UNUSED_TAIL_BYTES: u64 = 64 * 1024;
@@ -357,10 +358,4 @@ impl Opened {
             verified: Mutex::default(),
         }
     }
-}
-
-/// Locks. What these locks guard is whole at every moment, so a panic of another holder changes
-/// nothing.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

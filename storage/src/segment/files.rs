@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, Weak};
 
 use super::active::ActiveSegment;
 use super::error::Result;
-use super::file::{Segment, lock};
+use super::file::Segment;
 use super::sealed::SealedSegment;
 use super::{Generation, SegmentEnd, SegmentSpec, header};
 use crate::LogId;
 use crate::fs::{self, File, Fs};
+use crate::mutex::lock;
 
 /// The directory of files that wait for another use.
 const POOL_DIRECTORY: &str = "recycled";

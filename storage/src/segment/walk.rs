@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use super::SegmentEnd;
 use super::error::{Error, Hole, Result};
-use super::file::{Opened, Segment, lock};
+use super::file::{Opened, Segment};
 use super::index::INTERVAL_BYTES;
 use crate::RaftIndex;
 use crate::frame::{self, ALIGNMENT, Decoded, Frame, FrameHeader, HEADER_BYTES};
 use crate::fs::{self, Map};
+use crate::mutex::lock;
 
 /// Bytes of the segment that a walk looks at in one piece, at least.
 const WINDOW_BYTES: u64 = 64 * 1024;

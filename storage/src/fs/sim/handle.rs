@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 
@@ -11,6 +11,7 @@ use super::inode::{Inode, to_usize};
 use super::names::{FileId, Name};
 use super::{Machine, SimFs};
 use crate::fs::{File, FsOperation, Map, Result};
+use crate::mutex::lock;
 
 /// The ranges of files that living slices show.
 #[derive(Debug, Default)]
@@ -219,5 +220,5 @@ impl Drop for Slice {
 }
 
 fn slices_of(fs: &SimFs) -> MutexGuard<'_, Slices> {
-    fs.slices.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&fs.slices)
 }

@@ -32,13 +32,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::io;
 use std::path::{Component, Path};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use self::disk::Disk;
 use self::handle::{Handle, Slices};
 use self::inode::{Inode, to_usize};
 use self::names::{Change, FileId, Name, Node, parent};
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Result};
+use crate::mutex::lock;
 
 pub use self::fault::Fault;
 
@@ -218,7 +219,7 @@ impl SimFs {
     }
 
     fn machine(&self) -> MutexGuard<'_, Machine> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.machine)
     }
 
     /// Runs an operation that changes nothing.
