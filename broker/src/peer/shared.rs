@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::{DescribeResponse, Heartbeat, ShardPulse};
 use highwater_storage::{RaftIndex, StagedFrom, Staging};
 use prometheus::IntCounter;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, info, warn};
 
 use super::leaders::LeaderTable;
@@ -51,7 +52,7 @@ pub(crate) trait Groups: Send + Sync + 'static {
         replica: ReplicaId,
         to: ReplicaId,
         upto: RaftIndex,
-    ) -> Asked<Result<Source, SourceRefusal>>;
+    ) -> Asked<'_, Result<Source, SourceRefusal>>;
 
     /// Begins to take over frames for a replica.
     fn stage(
@@ -59,7 +60,7 @@ pub(crate) trait Groups: Send + Sync + 'static {
         group: GroupId,
         replica: ReplicaId,
         from: StagedFrom,
-    ) -> Asked<Result<Staging, raft::Error>>;
+    ) -> Asked<'_, Result<Staging, raft::Error>>;
 
     /// All frames of a pull are there.
     fn pulled(&self, pulled: Pulled);
@@ -75,8 +76,8 @@ pub(crate) trait Groups: Send + Sync + 'static {
     fn log_copy_failed(&self, group: GroupId, to: ReplicaId);
 }
 
-/// An answer that comes, unless a shard has no room for the question or stops.
-pub(crate) type Asked<T> = oneshot::Receiver<T>;
+/// A call of [`Shards::ask`], boxed so that [`Groups`] can be a trait object.
+pub(crate) type Asked<'a, T> = BoxFuture<'a, Result<T, raft::Error>>;
 
 impl Groups for Shards<GroupMachine> {
     fn deliver(&self, message: PeerMessage) {
@@ -135,14 +136,14 @@ impl Groups for Shards<GroupMachine> {
         replica: ReplicaId,
         to: ReplicaId,
         upto: RaftIndex,
-    ) -> Asked<Result<Source, SourceRefusal>> {
-        ask(self, group, |answer| ShardOperation::Source {
+    ) -> Asked<'_, Result<Source, SourceRefusal>> {
+        Box::pin(self.ask(group, move |answer| ShardOperation::Source {
             group,
             replica,
             to,
             upto,
             answer,
-        })
+        }))
     }
 
     fn stage(
@@ -150,13 +151,13 @@ impl Groups for Shards<GroupMachine> {
         group: GroupId,
         replica: ReplicaId,
         from: StagedFrom,
-    ) -> Asked<Result<Staging, raft::Error>> {
-        ask(self, group, |answer| ShardOperation::Stage {
+    ) -> Asked<'_, Result<Staging, raft::Error>> {
+        Box::pin(self.ask(group, move |answer| ShardOperation::Stage {
             group,
             replica,
             from,
             answer,
-        })
+        }))
     }
 
     fn pulled(&self, pulled: Pulled) {
@@ -176,17 +177,6 @@ impl Groups for Shards<GroupMachine> {
     fn log_copy_failed(&self, group: GroupId, to: ReplicaId) {
         tell(self, group, ShardOperation::LogCopyFailed { group, to });
     }
-}
-
-/// Asks a shard. One that takes no question drops whoever would answer, which is heard at once.
-fn ask<T>(
-    shards: &Shards<GroupMachine>,
-    group: GroupId,
-    question: impl FnOnce(oneshot::Sender<T>) -> ShardOperation<GroupMachine>,
-) -> Asked<T> {
-    let (answer, asked) = oneshot::channel();
-    tell(shards, group, question(answer));
-    asked
 }
 
 fn tell(shards: &Shards<GroupMachine>, group: GroupId, operation: ShardOperation<GroupMachine>) {

@@ -69,8 +69,8 @@ impl Groups for Arc<Recorder> {
         _replica: ReplicaId,
         _to: ReplicaId,
         _upto: RaftIndex,
-    ) -> Asked<Result<Source, SourceRefusal>> {
-        nobody_answers()
+    ) -> Asked<'_, Result<Source, SourceRefusal>> {
+        Box::pin(async { Err(RaftError::ShardBusy) })
     }
 
     fn stage(
@@ -78,8 +78,8 @@ impl Groups for Arc<Recorder> {
         _group: GroupId,
         _replica: ReplicaId,
         _from: StagedFrom,
-    ) -> Asked<Result<Staging, RaftError>> {
-        nobody_answers()
+    ) -> Asked<'_, Result<Staging, RaftError>> {
+        Box::pin(async { Err(RaftError::ShardBusy) })
     }
 
     fn pulled(&self, _pulled: Pulled) {}
@@ -91,10 +91,6 @@ impl Groups for Arc<Recorder> {
     fn log_copy_progressed(&self, _group: GroupId, _to: ReplicaId, _progress: LogCopyProgress) {}
 
     fn log_copy_failed(&self, _group: GroupId, _to: ReplicaId) {}
-}
-
-fn nobody_answers<T>() -> Asked<T> {
-    tokio::sync::oneshot::channel().1
 }
 
 /// A broker without anything but its way to the others.
