@@ -1,7 +1,7 @@
 //! The topic that a benchmark writes to and reads from.
 
 use clap::Args;
-use highwater_client::{Admin, Client, NewTopic, Reason};
+use highwater_client::{Client, NewTopic};
 use highwater_terminal::Size;
 use serde::Serialize;
 use uuid::Uuid;
@@ -81,35 +81,21 @@ impl Topic {
             .clone()
             .unwrap_or_else(|| format!("bench-{}", Uuid::new_v4().simple()));
         let what = format!("cannot create topic \"{name}\"");
-        match admin.create_topic(options.new_topic(&name)).await {
-            Ok(created) => Ok(Self {
-                name,
-                partitions: created.partitions,
-                is_new: true,
-                is_temporary: !options.keep_topic,
-            }),
-            Err(error) if error.reason() == Reason::TopicAlreadyExists => {
-                Self::existing(&admin, name).await
-            }
-            // A user may be allowed to use a topic without being allowed to create it.
-            Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
-                let existing = Self::existing(&admin, name).await;
-                existing.map_err(|_| Error::broker(what, error))
-            }
-            Err(error) => Err(Error::broker(what, error)),
-        }
-    }
-
-    async fn existing(admin: &Admin, name: String) -> Result<Self, Error> {
-        let found = admin
-            .describe_topic(&name)
-            .await
-            .map_err(|error| Error::broker(format!("cannot describe topic \"{name}\""), error))?;
+        let ensured = admin.ensure_topic(options.new_topic(&name)).await;
+        let is_new = ensured.map_err(|error| Error::broker(what, error))?;
+        let partitions = if is_new {
+            options.partitions
+        } else {
+            let what = format!("cannot describe topic \"{name}\"");
+            let found = admin.describe_topic(&name).await;
+            let found = found.map_err(|error| Error::broker(what, error))?;
+            u32::try_from(found.partitions.len()).unwrap_or(u32::MAX)
+        };
         Ok(Self {
             name,
-            partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
-            is_new: false,
-            is_temporary: false,
+            partitions,
+            is_new,
+            is_temporary: is_new && !options.keep_topic,
         })
     }
 
