@@ -1,5 +1,6 @@
 //! The rules of a partition.
 
+mod topic_limits;
 mod transactions;
 
 use bytes::{Bytes, BytesMut};
@@ -11,14 +12,12 @@ use highwater_proto::transaction::Marker;
 use highwater_storage::{Offset, RaftIndex};
 use highwater_topic::{TimestampType, TopicConfig};
 
+use self::topic_limits::{check_size, check_timestamps};
 use super::error::Error;
 use super::pending::Pending;
 use super::producers::{ProducerSummary, Progress, SequenceCheck};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 use super::transactions::{OpenTransaction, ProposedStatuses};
-
-/// A batch without a timestamp carries this instead.
-const NO_TIMESTAMP: i64 = -1;
 
 /// What a partition remembers at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -576,50 +575,6 @@ fn propose_events(events: &Events, response: Response) -> Decision<Response> {
         entries: vec![entry],
         response,
     }
-}
-
-fn check_size(config: &TopicConfig, bytes: u64) -> Result<(), Error> {
-    if bytes > config.max_message_bytes {
-        return Err(Error::MessageTooLarge {
-            bytes,
-            limit_bytes: config.max_message_bytes,
-        });
-    }
-    Ok(())
-}
-
-/// Holds first and greatest timestamp against the topic's bounds. What lies between in a compressed
-/// batch is not seen; nothing but time-based retention and lookup depends on it.
-fn check_timestamps(
-    config: &TopicConfig,
-    header: &BatchHeader,
-    now: Timestamp,
-) -> Result<(), Error> {
-    let refuse = |timestamp_ms, limit_name, limit_ms| {
-        Err(Error::InvalidTimestamp {
-            timestamp_ms,
-            now_ms: now.0,
-            limit_name,
-            limit_ms,
-        })
-    };
-    let exceeds = |difference: i64, limit_ms: u64| {
-        u64::try_from(difference).is_ok_and(|difference| difference > limit_ms)
-    };
-    for timestamp_ms in [header.base_timestamp_ms, header.max_timestamp_ms] {
-        if timestamp_ms == NO_TIMESTAMP {
-            continue;
-        }
-        let limit_ms = config.timestamp_after_max_ms;
-        if exceeds(timestamp_ms.saturating_sub(now.0), limit_ms) {
-            return refuse(timestamp_ms, "message.timestamp.after.max.ms", limit_ms);
-        }
-        let limit_ms = config.timestamp_before_max_ms;
-        if exceeds(now.0.saturating_sub(timestamp_ms), limit_ms) {
-            return refuse(timestamp_ms, "message.timestamp.before.max.ms", limit_ms);
-        }
-    }
-    Ok(())
 }
 
 /// The one rewrite of a batch on its way to the log. Copies it only when somebody else still holds

@@ -287,6 +287,7 @@ const PURE: &[&str] = &[
     "partition/src/marks.rs",
     "partition/src/aborted.rs",
     "partition/src/transactions.rs",
+    "partition/src/machine/topic_limits.rs",
     "partition/src/machine/transactions.rs",
     "coordinator/src/transaction/rules.rs",
     "coordinator/src/transaction/table.rs",
@@ -354,6 +355,7 @@ const PURE: &[&str] = &[
     "client/src/producer/plan.rs",
     "client/src/consumer/by_key/key_queues.rs",
     "client/src/consumer/core.rs",
+    "client/src/consumer/core/failures.rs",
     "client/src/consumer/core/following.rs",
     "client/src/consumer/core/stalls.rs",
     "client/src/consumer/core/flow_control.rs",
@@ -440,7 +442,10 @@ const EMPTY_NAMES: &[&str] = &[
 ];
 
 /// Lines before the tests that no file exceeds; about 500 is a sign to split already.
-const MAX_LINES_BEFORE_TESTS: usize = 700;
+const MAX_LINES_BEFORE_TESTS: usize = 600;
+
+/// The limit for files in `tests` and `testing` folders.
+const MAX_LINES_OF_TEST_CODE: usize = 700;
 
 /// Columns of a line at most. It holds for comments, strings and macros too, which rustfmt skips.
 const MAX_COLUMNS: usize = 100;
@@ -824,7 +829,13 @@ fn files_stay_short() {
         .into_iter()
         .filter(|(name, _)| name.contains("/src/") && !name.ends_with("/tests.rs"))
         .map(|(name, text)| (before_tests(&text).count(), name))
-        .filter(|(lines, _)| *lines > MAX_LINES_BEFORE_TESTS)
+        .filter(|(lines, name)| {
+            if name.contains("/tests/") || name.contains("/testing/") {
+                *lines > MAX_LINES_OF_TEST_CODE
+            } else {
+                *lines > MAX_LINES_BEFORE_TESTS
+            }
+        })
         .collect();
     assert!(
         wrong.is_empty(),

@@ -1,0 +1,120 @@
+//! What a consumer does when a read fails: retry, reset the offset, or stop the partition.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_proto::{ApiError, Offset, Reason};
+
+use super::{Core, OffsetReset};
+use crate::consumer::broker_subscription::SubscriptionId;
+use crate::consumer::partition::State;
+use crate::consumer::plan::Cursor;
+use crate::consumer::prefetched::{Content, Item};
+use crate::retry::wants_metadata;
+use crate::{Error, StartOffset};
+
+/// How often in a row a broker may say that a partition which the metadata names does not exist
+/// before that is believed: metadata reaches brokers one after the other.
+pub(super) const MAX_NOT_FOUND: u32 = 6;
+/// A partition that was read for this long without a failure is well: the next failure counts as
+/// the first.
+pub(super) const WELL_AFTER: Duration = Duration::from_secs(5);
+
+impl Core {
+    /// A subscription has ended: what was read through it goes on through another, from behind the
+    /// last batch that came.
+    pub(crate) fn ended(&mut self, now: Instant, id: SubscriptionId, error: &ApiError) {
+        self.subscriptions
+            .retain(|subscription| subscription.id != id);
+        // One wait for all, so that they are assigned together.
+        let random = (self.random)();
+        for place in 0..self.partitions.len() {
+            if self.partitions[place].is_in(id) {
+                self.failed(now, self.cursor(place), error.clone(), random);
+            }
+        }
+    }
+
+    /// The leader has ended the reading of a partition.
+    pub(super) fn refused(&mut self, now: Instant, place: usize, error: ApiError) {
+        let partition = &mut self.partitions[place];
+        if let State::Reading { is_near: true, .. } = partition.state {
+            // Only a leader's word counts.
+            partition.avoids_near = true;
+            return self.leave_subscription(place);
+        }
+        let start = match (error.reason, self.rules.reset) {
+            (_, OffsetReset::Fail) => None,
+            (Reason::OffsetOutOfRange, _) => Some(closest(partition.offset, &error)),
+            _ => None,
+        };
+        match start {
+            Some(start) => {
+                tracing::warn!(
+                    topic = &*partition.topic,
+                    partition = partition.partition,
+                    offset = partition.offset.0,
+                    "the partition does not hold the offset; continuing at {start:?}"
+                );
+                partition.state = State::ToLocate(start);
+            }
+            None => {
+                let random = (self.random)();
+                self.failed(now, self.cursor(place), error, random);
+            }
+        }
+    }
+
+    /// Tries again what a partition was at, after a wait, or gives it up.
+    pub(super) fn failed(&mut self, now: Instant, cursor: Cursor, error: ApiError, random: u64) {
+        let backoff = self.rules.backoff;
+        let Some(partition) = self.partition(cursor) else {
+            return;
+        };
+        partition.state = match partition.state {
+            State::Reading { since, is_near, .. } => {
+                partition.avoids_near |= is_near;
+                if now >= since + WELL_AFTER {
+                    partition.is_well();
+                }
+                State::ToRead
+            }
+            State::Locating(start) => State::ToLocate(start),
+            state => state,
+        };
+        partition.failures += 1;
+        partition.not_found = match error.code() {
+            tonic::Code::NotFound => partition.not_found + 1,
+            _ => 0,
+        };
+        if !error.is_retriable() || partition.not_found >= MAX_NOT_FOUND {
+            return self.give_up(cursor, error);
+        }
+        let wait = backoff.wait_after(&error, partition.failures, random);
+        partition.retry_at = Some(now + wait);
+        self.metadata_is_stale |= wants_metadata(&error);
+    }
+
+    /// Ends the reading of a partition, and says so behind what was fetched of it.
+    pub(super) fn give_up(&mut self, cursor: Cursor, error: ApiError) {
+        self.leave_subscription(cursor.place);
+        let partition = &mut self.partitions[cursor.place];
+        partition.state = State::Halted;
+        let content = Content::Failure(Error::Partition {
+            topic: Arc::clone(&partition.topic),
+            partition: partition.partition,
+            source: error,
+        });
+        self.prefetched.push(Item { cursor, content });
+    }
+}
+
+/// The end of what a partition holds that is closer to an offset which the leader refused.
+fn closest(offset: Offset, error: &ApiError) -> StartOffset {
+    let log_start = error.metadata.get("log_start_offset");
+    match log_start.and_then(|text| text.parse().ok()) {
+        Some(log_start) if offset >= Offset(log_start) => StartOffset::Latest,
+        // Where the leader does not say, nothing is skipped.
+        _ => StartOffset::Earliest,
+    }
+}
