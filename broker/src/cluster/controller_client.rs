@@ -8,6 +8,7 @@
 mod features;
 mod leadership;
 mod propagation;
+mod search;
 mod traces;
 
 use std::collections::BTreeSet;

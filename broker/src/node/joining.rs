@@ -110,16 +110,50 @@ pub(super) async fn join(
 }
 
 /// Makes this start of the broker known to the cluster, and waits until its own image shows it.
-/// That takes a majority of the controllers; this waits for one for as long as it takes.
+/// That takes a majority of the controllers; this waits for one for as long as it takes. An answer
+/// that does not confirm the replica `own` may be returned before the image shows it.
 ///
 /// # Errors
 /// [`Error::Join`] when the cluster does not take the broker.
 pub(super) async fn register(
     controller: &ControllerClient,
     me: &Registration,
+    own: ReplicaId,
     readiness: &Readiness,
 ) -> Result<Registered, Error> {
     let controller = controller.with_timeout(REGISTER_TIMEOUT);
+    tokio::select! {
+        registered = register_with_leader(&controller, me, readiness) => registered,
+        registered = register_until_replaced(&controller, me, own) => registered,
+    }
+}
+
+/// Registers without the help of `own`, and returns only if that replica must be replaced.
+///
+/// The replica may never hear from a leader: the group may have removed it before a crash, and an
+/// idle sole voter sends nothing to its learners until it has a new entry, such as this one.
+async fn register_until_replaced(
+    controller: &ControllerClient,
+    me: &Registration,
+    own: ReplicaId,
+) -> Result<Registered, Error> {
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        if let Some(response) = controller.register_directly(me).await {
+            let registered = Registered::of(&response).map_err(Error::Join)?;
+            if registered != Registered::With(own) {
+                return Ok(registered);
+            }
+        }
+    }
+}
+
+/// Registers with the leader that this broker's replica follows.
+async fn register_with_leader(
+    controller: &ControllerClient,
+    me: &Registration,
+    readiness: &Readiness,
+) -> Result<Registered, Error> {
     loop {
         let error = match controller.ask(Command::RegisterBroker(me.clone())).await {
             Ok(answered) => {

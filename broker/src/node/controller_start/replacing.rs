@@ -277,7 +277,7 @@ impl ControllerStart<'_> {
         findings: &mut Vec<HealthFinding>,
     ) -> Result<(), Error> {
         loop {
-            let registering = joining::register(self.controller, &self.me, self.readiness);
+            let registering = joining::register(self.controller, &self.me, own, self.readiness);
             let (lost, reason) = tokio::select! {
                 registered = registering => match registered? {
                     Registered::With(replica) if replica == own => break,
@@ -330,7 +330,9 @@ impl ControllerStart<'_> {
                 let broker = routes.broker_of(*id);
                 *id != own && broker.is_some_and(|broker| up.borrow().contains(&broker))
             };
-            if members.have_majority(is_there) {
+            let has_majority = members.have_majority(is_there);
+            // A replica that the group has removed keeps an outdated list of members.
+            if has_majority || self.controller.has_majority_elsewhere().await {
                 return Ok(());
             }
             if !is_told {
