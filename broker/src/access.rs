@@ -1,4 +1,4 @@
-//! Who asks, what they may do, and how much of it.
+//! Callers, authorization and quotas.
 //!
 //! Every operation asks its [`Caller`] before it looks up what a request names. Each question is
 //! decided on this broker's newest image, so a change also holds for streams that are open.

@@ -1,4 +1,4 @@
-//! What the layers below refuse, in the words of the API: reason, what failed, and what to do.
+//! Turns errors of lower layers into API errors.
 
 use std::time::Duration;
 

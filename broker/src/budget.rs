@@ -1,4 +1,4 @@
-//! One memory budget for everything that clients make the broker hold.
+//! The memory budget for client requests.
 //!
 //! A request is charged its size before it is decoded and an answer before it is read; both give
 //! the bytes back when the last copy is gone. What does not fit is refused or waits: it never

@@ -1,4 +1,4 @@
-//! The clients that are connected, and what they transfer.
+//! Connected clients and their traffic.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

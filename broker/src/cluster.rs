@@ -1,4 +1,4 @@
-//! Asking the rest of the cluster: its controller, coordinators, and the leaders of partitions.
+//! Requests to the controller, coordinators and partition leaders.
 
 mod controller_client;
 mod coordination;

@@ -1,4 +1,4 @@
-//! Whether the broker serves, and what somebody should know of it.
+//! Readiness and health findings.
 
 mod certificate;
 mod first_found;

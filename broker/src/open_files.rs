@@ -1,4 +1,4 @@
-//! How many files this process may have open, and who may have the last ones.
+//! The limit on open files, and its reserve.
 //!
 //! Connections and the data directory take file handles from the same limit. Clients that come in
 //! great numbers must not take those that a partition needs for its next file, so connections leave

@@ -1,5 +1,6 @@
-//! The machines that this broker's shards run: one type for all of them, because a shard owns
-//! groups of every kind; and the partitions that are here.
+//! The state machines and partitions on this broker.
+//!
+//! All machines share one type, because a shard owns groups of every kind.
 
 mod hosted;
 

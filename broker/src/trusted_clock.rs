@@ -1,4 +1,4 @@
-//! The time for whoever deletes or forgets by age: there only while the clock can be trusted.
+//! The time for retention and expiry, while the clock is trusted.
 
 mod finding;
 mod judgement;

@@ -746,7 +746,7 @@ fn the_architecture_page_shows_the_modules() {
     let mut table = String::new();
     for (module, allowed) in MODULES.iter().rev() {
         let allowed = if EVERYBODYS.contains(module) {
-            "everybody may use it".to_owned()
+            "(usable by all modules)".to_owned()
         } else {
             let allowed: Vec<_> = allowed.iter().map(|other| format!("`{other}`")).collect();
             allowed.join(", ")

@@ -1,5 +1,6 @@
-//! What an operator can set: one struct per component, each default in one place, read from a TOML
-//! file, the environment and flags.
+//! Settings from a TOML file, the environment and flags.
+//!
+//! Each component has one struct, and each default is in one place.
 //!
 //! Every value has its unit in its name. What is wrong is said all at once, each with the key,
 //! where it was set, and what is allowed. Names that do not exist are refused with the nearest one

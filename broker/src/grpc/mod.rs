@@ -1,4 +1,4 @@
-//! The gRPC services: one file each, and beside them what they share.
+//! The gRPC services, one file each.
 //!
 //! A method decodes its request, calls one operation, and encodes the answer. What may be asked,
 //! and by whom, is said there.

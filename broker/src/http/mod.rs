@@ -1,5 +1,7 @@
-//! The HTTP listener: `/livez` answers while the process runs, `/readyz` says whether it serves
-//! clients and what is wrong, `/metrics` and `/metrics/topics` are for Prometheus.
+//! Health probes and metrics pages.
+//!
+//! `/livez` answers while the process runs, `/readyz` says whether it serves clients and what is
+//! wrong, `/metrics` and `/metrics/topics` are for Prometheus.
 
 mod metrics;
 mod pages;

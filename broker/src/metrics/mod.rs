@@ -1,4 +1,4 @@
-//! What a broker measures and counts, for Prometheus.
+//! Prometheus counters, gauges and histograms.
 //!
 //! What happens often is recorded where it happens, through a handle that was made at the start: no
 //! lock, no allocation and no search for a label. What can be read at any time (sizes, levels,

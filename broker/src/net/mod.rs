@@ -1,4 +1,4 @@
-//! Connections: listeners, handshakes, and what every call passes before its handler.
+//! Listeners, handshakes and request admission.
 
 mod authentication;
 mod call_span;

@@ -1,5 +1,4 @@
-//! What runs inside a broker: its data directory, the shards, the controller, and the replicas that
-//! the cluster places here.
+//! Startup steps and background tasks.
 //!
 //! A start opens the data directory, starts the shards, elects the controller, founds the cluster
 //! where there is none, registers this broker, and starts its replicas. From then on the

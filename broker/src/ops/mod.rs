@@ -1,4 +1,4 @@
-//! What a client can ask of a broker, for every protocol that it may ask in.
+//! Client operations, independent of the protocol.
 //!
 //! Each operation takes the caller, checks what it may do before it looks anything up, and answers
 //! in types of its own. Records are appended by a partition's shard; everything that is read comes

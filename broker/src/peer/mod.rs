@@ -1,4 +1,4 @@
-//! The other brokers of the cluster: who they are, how they are reached, what is said to them.
+//! Connections to other brokers, and their liveness.
 //!
 //! Each broker connects to each other one and sends on its own connection; it hears the other one
 //! on the connection that the other made. So a connection has one owner, who makes it anew when it

@@ -1,5 +1,4 @@
-//! A broker as a whole: what it is started with, its ports, its start and its end; and what can be
-//! done while it is stopped.
+//! Wiring, startup, shutdown and offline tools.
 
 mod administrators;
 mod broker;

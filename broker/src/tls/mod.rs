@@ -1,4 +1,4 @@
-//! TLS: what this broker shows to others and whom it trusts.
+//! Certificates, keys and trusted authorities.
 //!
 //! Certificates, keys and authorities are PEM files. They are read again when they change:
 //! connections made from then on use the new ones, those that are open stay as they are. Brokers
