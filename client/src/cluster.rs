@@ -237,8 +237,7 @@ impl Cluster {
         *replaced_since = None;
         drop(replaced_since);
         tracing::warn!(
-            "nobody answers for the cluster of this client any more: it goes over to the one that \
-             does"
+            "this client's cluster no longer answers; switching to the cluster that does"
         );
         let mut metadata = self
             .metadata

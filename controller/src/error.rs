@@ -25,7 +25,7 @@ pub enum Error {
     /// The broker id belongs to another data directory.
     #[error(
         "broker id {id} belongs to the data directory {registered}, and this is another one. Where \
-         that directory is lost for good, `highwater cluster replace {id}` lets this one take its \
+         that directory is unrecoverable, `highwater cluster replace {id}` lets this one take its \
          place; otherwise start it with an id that no broker of the cluster ever had"
     )]
     BrokerIdTaken {

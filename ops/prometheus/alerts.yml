@@ -23,7 +23,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The data directory of {{ $labels.instance }} failed"
-          description: "A write or a sync of the journal failed. Nothing is acknowledged any more, reads go on. Check the disk, then restart the broker."
+          description: "A write or a sync of the journal failed. Nothing is acknowledged any more, reads continue. Check the disk, then restart the broker."
 
       - alert: HighwaterLogFailedOrDamaged
         expr: highwater_failed_logs > 0 or highwater_damaged_logs > 0 or highwater_partitions{state="failed"} > 0
@@ -47,7 +47,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No broker leads the controller"
-          description: "A majority of its voters is not up. Topics cannot be changed and no broker can join; partitions with leaders go on. Start the brokers that are down."
+          description: "A majority of its voters is not up. Topics cannot be changed and no broker can join; partitions with leaders continue. Start the brokers that are down."
 
       - alert: HighwaterTooFewInSync
         expr: highwater_partitions_below_min_insync > 0
@@ -86,7 +86,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses records: its disk is full"
-          description: "Free space, or delete or trim topics, or lower their retention. It goes on by itself."
+          description: "Free space, or delete or trim topics, or lower their retention. It resumes automatically."
 
       - alert: HighwaterDiskFillsUp
         expr: |

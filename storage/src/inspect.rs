@@ -97,7 +97,7 @@ impl Report<'_> {
             for bytes in contents.logs {
                 match LogEntry::decode(bytes) {
                     Some(entry) => self.log_entry(&entry)?,
-                    None => self.line(1, "an entry that is none")?,
+                    None => self.line(1, "an invalid entry")?,
                 }
             }
             for (log, directory) in contents.deleted {

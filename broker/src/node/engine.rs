@@ -51,7 +51,7 @@ impl Drop for Engine {
         };
         let stopping = std::thread::Builder::new().name("stop".to_owned());
         if let Err(error) = stopping.spawn(|| parts.stop()) {
-            warn!(%error, "a broker that was dropped goes on: there is no thread to stop it");
+            warn!(%error, "a dropped broker keeps running: there is no thread to stop it");
         }
     }
 }

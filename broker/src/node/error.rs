@@ -61,7 +61,7 @@ pub enum Error {
     /// The controller's log is damaged, and no other broker has it.
     #[error(
         "the controller's log in {data_dir} is damaged, so it is not known what the cluster \
-         consists of: {reason}. No other broker can have it. To go on without what is lost, run \
+         consists of: {reason}. No other broker can have it. To accept the loss, run \
          `{}`",
         repair_command(.data_dir)
     )]

@@ -201,7 +201,7 @@ impl Reconciler {
             match self.reattach(start).await {
                 Ok(to_start) => starts.extend(to_start),
                 Err(error) => {
-                    error!(%error, "a replica whose place nobody takes cannot go on");
+                    error!(%error, "a replica without a replacement cannot resume");
                     is_done = false;
                 }
             }
@@ -214,7 +214,7 @@ impl Reconciler {
                     topic = %location.topic_id,
                     partition = %location.partition,
                     %error,
-                    "a partition cannot begin again"
+                    "a partition cannot be recovered"
                 );
                 is_done = false;
             } else if self.runs_in(location, group) {

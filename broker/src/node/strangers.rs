@@ -56,7 +56,7 @@ fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> 
             "broker {broker} of cluster {cluster_id} takes this broker for one of its cluster, and \
              it belongs to {own}: topics that are missed here may be there. If that cluster is the \
              one that counts, stop the brokers of this one before they take records. Otherwise \
-             stop broker {broker} for good"
+             stop broker {broker} permanently"
         );
         finding(HealthState::Warning, OTHER_CLUSTER, message)
     });

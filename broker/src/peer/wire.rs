@@ -45,7 +45,7 @@ pub(super) enum Unsendable {
 /// Why a peer's message is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refused {
-    #[error("its type is none that peers send")]
+    #[error("peers do not send messages of this type")]
     Kind,
     #[error("sender and receiver must be two different replicas")]
     Replicas,

@@ -100,7 +100,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
              --accept-loss"
         );
     }
-    if !options.yes && !is_confirmed("give up these records for good")? {
+    if !options.yes && !is_confirmed("discard these records permanently")? {
         anyhow::bail!("nothing was changed");
     }
     plan.execute()?;

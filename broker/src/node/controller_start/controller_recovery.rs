@@ -39,7 +39,7 @@ impl ControllerStart<'_> {
             return Err(Error::ControllerDamaged { data_dir, reason });
         }
         let newest = logs.newest.take();
-        let newest = newest.ok_or_else(|| self.unusable("it is not there to begin again with"))?;
+        let newest = newest.ok_or_else(|| self.unusable("there is no log to recover from"))?;
         let replica = ReplicaId(newest.log.id().0);
         warn!(
             cluster_id = %new_cluster_id.cluster,
@@ -63,7 +63,7 @@ impl ControllerStart<'_> {
         let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;
         if checkpointed != Ok(true) {
             return Err(
-                self.unusable("no checkpoint holds yet that it begins again: start once more")
+                self.unusable("the recovery is not in a checkpoint yet: restart the broker")
             );
         }
         self.change_cluster_id(new_cluster_id).await?;

@@ -109,7 +109,7 @@ impl ControllerStart<'_> {
         testimony: Option<&Testimony>,
     ) -> Result<Option<String>, Error> {
         if self.new_cluster_id.is_some() {
-            return Ok(Some("the cluster goes on as another one".to_owned()));
+            return Ok(Some("the cluster has a new id".to_owned()));
         }
         if let Some(damage) = &logs.damage {
             if self.is_alone(logs) {
@@ -146,9 +146,7 @@ impl ControllerStart<'_> {
             self.note_stale_directory(known).await?;
         }
         if verdict == Verdict::Whole && self.me.is_set_back && testimony.last_start > 0 {
-            warn!(
-                "the data directory was taken for an old copy of itself, and is none: it goes on"
-            );
+            warn!("the data directory was mistaken for an old copy; its replicas stay in use");
             self.me.is_set_back = false;
             self.write_starts().await?;
         }
@@ -189,7 +187,7 @@ impl ControllerStart<'_> {
         if self.me.is_set_back {
             let message = format!(
                 "the data directory {} was set back to an old copy. Its replicas are rebuilt from \
-                 the others; nothing is to be done. Partitions that no other broker holds go on \
+                 the others; nothing is to be done. Partitions that no other broker holds continue \
                  with what the copy holds: what was acknowledged since it was made is lost. This \
                  stays until the next start",
                 self.data_dir()

@@ -379,7 +379,7 @@ impl fmt::Display for Obstacle {
                 "the seeds are empty, and broker {by} of cluster {cluster_id} calls them: they \
                  were in that cluster, and no other is founded beside it. To get back into it, \
                  name broker {by} in cluster.seeds and say which data directories are lost \
-                 (`highwater cluster replace`); where its controllers are gone for good, see \
+                 (`highwater cluster replace`); if its controllers are permanently lost, see \
                  `highwater-broker recover --help`. To begin anew without it, stop broker {by} for \
                  good and start the seeds again"
             ),

@@ -38,7 +38,7 @@ impl Reconciler {
             }
             None if self.begins_without_log(location) => self.start_one(start).await,
             None => {
-                let reason = "its partition is to begin again with it, and its log is not here";
+                let reason = "it was chosen to recover its partition, but its log is missing";
                 return Err(raft::Error::Damaged {
                     replica: location.replica,
                     reason: reason.to_owned(),

@@ -54,7 +54,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
             cluster != own,
             "the data directory belongs to cluster {cluster} already"
         );
-        if !options.yes && !is_confirmed("leave its cluster for the other one for good")? {
+        if !options.yes && !is_confirmed("leave its cluster for the other one permanently")? {
             anyhow::bail!("nothing was changed");
         }
         let part = Part::Follows;
@@ -67,7 +67,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     }
     if let Some(damage) = controller.damage {
         anyhow::bail!(
-            "the controller's log here cannot be used, so the cluster cannot go on with it: \
+            "the controller's log here cannot be used, so the cluster cannot recover from it: \
              {damage}"
         );
     }
@@ -77,7 +77,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
              --accept-loss"
         );
     }
-    if !options.yes && !is_confirmed("give up what the others acknowledged after that for good")? {
+    if !options.yes && !is_confirmed("permanently discard all changes acknowledged after that")? {
         anyhow::bail!("nothing was changed");
     }
     // Asked twice, the cluster that was announced first stays.
@@ -123,7 +123,7 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
          What other controllers acknowledged after that entry is lost: topics that were created, \
          changed or deleted since, replicas that \
          were moved, brokers that came or went, and changes of users, passwords, access rules \
-         and quotas. Of several brokers that are left, go on with the \
+         and quotas. Of several brokers that are left, use the \
          one whose entry has the highest term, and of \
          these the highest number. Stop all others first, and never start one again that does not \
          follow: together they could still be \

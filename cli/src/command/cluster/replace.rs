@@ -11,7 +11,7 @@ use crate::failure::Failure;
 /// Options of `highwater cluster replace`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a broker whose data directory is lost for good and that is down. Afterwards start it again \
+For a broker whose data directory is permanently lost and that is down. Then start it again \
         with its id and an empty data
 directory: it gets new replicas in place of those that it had. Records of which it had the only \
         replica are lost.

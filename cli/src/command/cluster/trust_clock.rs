@@ -11,10 +11,10 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A broker whose clock is in doubt (CLOCK_SKEW in `highwater cluster health`) removes nothing by its \
-        age, and goes on by itself
-after an hour at most once the clock is right. This is for whoever cannot wait, such as on a full \
+        age, and resumes automatically
+after an hour at most once the clock is right. Use this if you cannot wait, such as on a full \
         disk. Look at the clock of
-its machine first: what is too old by it is removed for good.")]
+its machine first: records that are too old by that clock are deleted permanently.")]
 pub(crate) struct Options {
     /// The broker
     #[arg(value_name = "BROKER")]
