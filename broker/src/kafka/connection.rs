@@ -5,15 +5,16 @@
 //! alone. A *window* holds both rules: Produce takes its size from it, the others take all of it.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
 use highwater_kafka::{ApiKey, RequestHeader};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected as _;
 use tracing::{debug, info};
@@ -102,7 +103,7 @@ impl Connection {
         let mut writing = Box::pin(self.write(output, to_write));
         let reading = Box::pin(self.read(BufReader::with_capacity(BUFFER_BYTES, input), in_flight));
         let end = tokio::select! {
-            // A request that can be answered at once is answered in the same turn.
+            // `gathered` depends on this order.
             biased;
             () = self.stop.cancelled() => writing.await,
             read = reading => read.and(timeout(LINGER, writing).await.unwrap_or(Ok(()))),
@@ -302,9 +303,17 @@ fn decoded_bytes(head: Head) -> usize {
 }
 
 /// The responses in order; those that are ready at the same time come together.
+///
+/// The channel registers no waker, so the task must poll this after each poll of the sender. A task
+/// that wakes itself is queued again, and for that the runtime wakes a second thread.
 fn gathered(
-    in_flight: mpsc::Receiver<Answering<'_>>,
+    mut in_flight: mpsc::Receiver<Answering<'_>>,
 ) -> futures::stream::BoxStream<'_, Vec<Result<frames::Response, Disconnect>>> {
-    let responses = ReceiverStream::new(in_flight).then(|answering| answering);
+    let requests = futures::stream::poll_fn(move |_| match in_flight.try_recv() {
+        Ok(answering) => Poll::Ready(Some(answering)),
+        Err(TryRecvError::Empty) => Poll::Pending,
+        Err(TryRecvError::Disconnected) => Poll::Ready(None),
+    });
+    let responses = requests.then(|answering| answering);
     responses.ready_chunks(MAX_GATHERED).boxed()
 }
