@@ -33,13 +33,20 @@ impl SparseIndex {
         }
     }
 
-    /// Adds places that were found on a walk.
+    /// Adds places that were found on a walk, in ascending order. Each read calls this, so only
+    /// the part that the walk covered is merged.
     pub(super) fn add(&mut self, found: Vec<SegmentEnd>) {
-        if !found.is_empty() {
-            self.places.extend(found);
-            self.places.sort_by_key(|place| place.position);
-            self.places.dedup_by_key(|place| place.position);
-        }
+        let (Some(first), Some(last)) = (found.first(), found.last()) else {
+            return;
+        };
+        let places = &mut self.places;
+        let from = places.partition_point(|place| place.position < first.position);
+        let to = places.partition_point(|place| place.position <= last.position);
+        let mut merged = places[from..to].to_vec();
+        merged.extend(found);
+        merged.sort_by_key(|place| place.position);
+        merged.dedup_by_key(|place| place.position);
+        places.splice(from..to, merged);
     }
 
     /// Forgets the places after `end`.
