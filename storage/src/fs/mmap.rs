@@ -98,6 +98,22 @@ impl Map for FileMap {
         self.populate_by_reading(range)
             .map_err(|source| Error::new(FsOperation::Populate, &self.path, source))
     }
+
+    #[cfg(target_os = "linux")]
+    fn is_resident(&self, range: Range<u64>) -> bool {
+        let bounds = self.bounds(&range);
+        // SAFETY: The call takes no pointer.
+        let Ok(page_bytes) = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }) else {
+            return false;
+        };
+        let bytes = &self.map[bounds.start - bounds.start % page_bytes..bounds.end];
+        let mut pages = vec![0_u8; bytes.len().div_ceil(page_bytes)];
+        let start = bytes.as_ptr().cast_mut().cast();
+        // SAFETY: The call does not touch `bytes`. It writes one byte for each of their pages, and
+        // `pages` has that length.
+        let status = unsafe { libc::mincore(start, bytes.len(), pages.as_mut_ptr()) };
+        status == 0 && pages.iter().all(|page| page & 1 == 1)
+    }
 }
 
 /// What the slices own.

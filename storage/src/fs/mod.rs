@@ -198,6 +198,11 @@ pub trait Map: Debug + Send + Sync {
     /// # Errors
     /// Where touching the bytes would have met a disk that cannot read.
     fn populate(&self, range: Range<u64>) -> Result<()>;
+
+    /// Whether all of `range` is known to be in memory now. Never waits for the disk.
+    fn is_resident(&self, _range: Range<u64>) -> bool {
+        false
+    }
 }
 
 /// One name in a directory.

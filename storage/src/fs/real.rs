@@ -394,6 +394,17 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
+    fn only_pages_in_memory_are_resident() {
+        let (_directory, fs) = temporary();
+        let file = fs.create(Path::new("file"), 8 << 20).unwrap();
+        file.write_all_at(&[7; 10_000], 0).unwrap();
+        let map = file.map().unwrap();
+        assert!(map.is_resident(5000..10_000));
+        assert!(!map.is_resident(5000..8 << 20));
+    }
+
+    #[test]
     fn system_says_what_it_knows_of_the_disk() {
         let (_directory, fs) = temporary();
         assert!(fs.free_bytes().unwrap() > 0);

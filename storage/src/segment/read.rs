@@ -47,7 +47,7 @@ impl Segment {
         to: RaftIndex,
         max_bytes: u64,
     ) -> Result<Option<Vec<Frame>>> {
-        if self.may_be_cold() {
+        if self.is_sealed() || !self.is_open() {
             return Ok(None);
         }
         self.read_entries_touching(Touch::Cached, from, to, max_bytes)
@@ -71,12 +71,6 @@ impl Segment {
             place.next_index <= from
         })?;
         collect(&mut walk, &wanted)
-    }
-
-    /// The pages of a sealed segment may be gone from memory, and only a blocking read may find
-    /// that out.
-    fn may_be_cold(&self) -> bool {
-        self.is_sealed() || !self.is_open()
     }
 
     /// The frames with records from the one that holds offset `from` up to offset `upto`: as many
@@ -105,10 +99,15 @@ impl Segment {
         upto: Offset,
         max_bytes: u64,
     ) -> Result<Option<Vec<Frame>>> {
-        if self.may_be_cold() {
+        if !self.is_open() {
             return Ok(None);
         }
-        self.read_records_touching(Touch::Cached, from, upto, max_bytes)
+        // The pages of a sealed segment may be gone from memory.
+        let touch = match self.is_sealed() {
+            true => Touch::Resident,
+            false => Touch::Cached,
+        };
+        self.read_records_touching(touch, from, upto, max_bytes)
     }
 
     fn read_records_touching(
@@ -186,7 +185,7 @@ where
         if (wanted.is_after)(&header) || (bytes > wanted.max_bytes && !frames.is_empty()) {
             return Ok(Some(frames));
         }
-        if !walk.may_touch(&header, position) {
+        if !walk.may_touch(position..position + header.frame_bytes()) {
             return Ok((!frames.is_empty()).then_some(frames));
         }
         match walk.frame(&header, position) {

@@ -248,6 +248,12 @@ fn payloads_are_slices_of_the_map() {
     assert_eq!(one.as_ptr(), again.as_ptr(), "no copy");
     let sealed = active.seal();
     assert_eq!(all(sealed.segment()).unwrap().len(), 10);
+    if cfg!(target_os = "linux") {
+        let cached = sealed
+            .segment()
+            .read_records_cached(Offset(4), Offset(8), u64::MAX);
+        assert_eq!(indexes(&cached.unwrap().unwrap()), [3, 4]);
+    }
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub(super) enum Touch {
     Any,
     /// Only bytes that were written or checked since the file was opened are looked at.
     Cached,
+    /// As `Cached`, and the system must confirm that they are still in memory.
+    Resident,
 }
 
 /// A walk from a known place to the end of the segment.
@@ -41,6 +43,8 @@ pub(super) struct Walk<'a> {
     window: Bytes,
     window_start: u64,
     window_bytes: u64,
+    /// Up to where the bytes ahead are known to be in memory.
+    resident_end: Option<u64>,
     last_place: u64,
     found: Vec<SegmentEnd>,
     /// Where to go on after the hole that the last step met.
@@ -53,7 +57,7 @@ pub(super) enum Step {
     Frame(FrameHeader, u64),
     /// No frame is left.
     End,
-    /// Only for [`Touch::Cached`]: the next frame would have to be read from the disk.
+    /// Never for [`Touch::Any`]: the next frame would have to be read from the disk.
     Cold,
 }
 
@@ -78,6 +82,7 @@ impl<'a> Walk<'a> {
             window: Bytes::new(),
             window_start: at.position,
             window_bytes: window_bytes.max(WINDOW_BYTES),
+            resident_end: None,
             last_place: at.position,
             found: Vec::new(),
             after_hole: None,
@@ -105,9 +110,7 @@ impl<'a> Walk<'a> {
         if position >= self.end.position || self.at.next_index >= self.end.next_index {
             return Ok(Step::End);
         }
-        if self.touch == Touch::Cached
-            && !self.is_verified(&(position..position + HEADER_BYTES as u64))
-        {
+        if !self.may_touch(position..position + HEADER_BYTES as u64) {
             return Ok(Step::Cold);
         }
         let Some(header) = self
@@ -150,9 +153,13 @@ impl<'a> Walk<'a> {
         Ok(header.with_payload(payload))
     }
 
-    /// Whether the frame may be looked at.
-    pub(super) fn may_touch(&self, header: &FrameHeader, position: u64) -> bool {
-        self.touch == Touch::Any || self.is_verified(&(position..position + header.frame_bytes()))
+    /// Whether these bytes of the current frame may be looked at.
+    pub(super) fn may_touch(&mut self, range: Range<u64>) -> bool {
+        match self.touch {
+            Touch::Any => true,
+            Touch::Cached => self.is_verified(&range),
+            Touch::Resident => self.is_verified(&range) && self.is_resident(range),
+        }
     }
 
     /// Where the walk is.
@@ -169,6 +176,18 @@ impl<'a> Walk<'a> {
 
     fn is_verified(&self, range: &Range<u64>) -> bool {
         lock(&self.opened.verified).contains(range)
+    }
+
+    /// Asks about more than `range`, so that most walks need one system call.
+    fn is_resident(&mut self, range: Range<u64>) -> bool {
+        let wanted_end = match self.resident_end {
+            Some(end) if range.end <= end => return true,
+            Some(_) => range.end,
+            None => range.end + self.window_bytes,
+        };
+        let end = self.end.position.min(wanted_end + WINDOW_BYTES);
+        self.resident_end = self.map.is_resident(range.start..end).then_some(end);
+        self.resident_end.is_some()
     }
 
     fn header_at(&mut self, position: u64) -> Result<Option<FrameHeader>> {
