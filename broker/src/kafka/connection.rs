@@ -186,6 +186,7 @@ impl Connection {
             body,
             decoded_bytes,
             max_elements: limits.max_elements as usize,
+            sends_files: self.origin.sends_files,
             call,
         };
         let (answering, memory) = if is_produce {

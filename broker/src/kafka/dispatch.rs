@@ -40,6 +40,8 @@ pub(super) struct Request {
     /// Memory that it may take when it is decoded.
     pub(super) decoded_bytes: usize,
     pub(super) max_elements: usize,
+    /// Whether its connection can use `sendfile`.
+    pub(super) sends_files: bool,
     pub(super) call: Call,
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn answer(
     if let Err(error) = operations.reader.check_count(count) {
         return refuse(call.code(&error));
     }
-    let (polled, memory) = poll(&operations.reader, call, &body).await;
+    let (polled, memory) = poll(&operations.reader, call, &body, request.sends_files).await;
     let mut polled = polled.into_iter();
     let isolation = ids::isolation(body.isolation_level);
     let mut hints = LeaderHints::new(&operations.cluster, call);
@@ -74,6 +74,7 @@ async fn poll(
     reader: &Reader,
     call: &Call,
     request: &FetchRequest,
+    sends_files: bool,
 ) -> (Vec<Polled>, Option<Charge>) {
     let mut readers = Vec::new();
     let mut seen = HashSet::new();
@@ -99,7 +100,13 @@ async fn poll(
         deadline: Instant::now() + wait,
     };
     match reader.poll(&readers, limits, Form::Batches).await {
-        Ok(answer) => (answer.partitions, Some(answer.charge)),
+        Ok(answer) => {
+            if sends_files {
+                #[cfg(target_os = "linux")]
+                reader.prepare_sendfile(&readers, &answer.partitions).await;
+            }
+            (answer.partitions, Some(answer.charge))
+        }
         Err(error) => {
             // Clients fetch again at once.
             tokio::time::sleep(error.retry_after.unwrap_or_default()).await;

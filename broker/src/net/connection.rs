@@ -18,7 +18,7 @@ use tonic::transport::server::Connected;
 use super::listener::ListenerName;
 use super::pending::{MAX_BYTES_BEFORE_LOGIN, Place};
 use super::stall::ConnectionCut;
-use crate::clients::{Client, Listing};
+use crate::clients::{Client, Listing, Protocol};
 use crate::login::Origin;
 use crate::tls::brokers_named;
 
@@ -82,6 +82,8 @@ pub(crate) struct ConnectionInfo {
     pub(crate) client: Option<Arc<Client>>,
     pub(crate) origin: Arc<Origin>,
     pub(crate) place: Arc<Place>,
+    /// Whether slices of segments can leave by `sendfile`. TLS and gRPC copy them.
+    pub(crate) sends_files: bool,
     brokers: Option<Arc<[BrokerId]>>,
 }
 
@@ -144,6 +146,8 @@ impl Connection {
             certificate.cloned(),
             close.clone(),
         );
+        let protocol = listing.as_ref().map(|listing| listing.client.protocol);
+        let is_plain = matches!(transport, Transport::Socket(..));
         Self {
             is_cut: Box::pin(close.cancelled_owned()),
             before_login: Some((Box::pin(place.settled.clone().cancelled_owned()), 0)),
@@ -153,6 +157,7 @@ impl Connection {
                 client: listing.as_ref().map(|listing| Arc::clone(&listing.client)),
                 origin: Arc::new(origin),
                 place,
+                sends_files: is_plain && protocol == Some(Protocol::Kafka),
                 brokers: certificate.map(|certificate| brokers_named(certificate).into()),
             },
             transport,
@@ -241,7 +246,11 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = self.transport.io().poll_write_vectored(cx, slices);
+        let written = match (self.info.sends_files, &mut self.transport) {
+            #[cfg(target_os = "linux")]
+            (true, Transport::Socket(socket, _)) => super::sendfile::poll_write(socket, cx, slices),
+            (_, transport) => transport.io().poll_write_vectored(cx, slices),
+        };
         self.after_write(cx, written)
     }
 

@@ -16,6 +16,8 @@ mod pending;
 #[cfg(test)]
 pub(crate) mod raw_codec;
 pub(crate) mod schema;
+#[cfg(target_os = "linux")]
+mod sendfile;
 mod stall;
 
 pub(crate) use authentication::Authentication;

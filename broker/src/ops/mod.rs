@@ -29,6 +29,8 @@ mod reader;
 mod records;
 mod recovery;
 mod screening;
+#[cfg(target_os = "linux")]
+mod sendfile;
 mod topics;
 mod transactions;
 

@@ -56,7 +56,7 @@ pub(crate) struct ReadFrom<'a> {
 #[derive(Debug)]
 pub(crate) struct PartitionReader {
     pub(super) caller: Caller,
-    partition: Arc<HostedPartition>,
+    pub(super) partition: Arc<HostedPartition>,
     place: ReadPosition,
     isolation: Isolation,
     filtered_by: FilteredBy,

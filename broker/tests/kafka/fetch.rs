@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BatchHeader, Compression};
 use uuid::Uuid;
 
 use crate::connection::Connection;
@@ -189,4 +189,29 @@ async fn each_epoch_ends_where_the_next_leader_began() {
         fetched(client.ask(12, stale).await).error_code,
         ErrorCode::FencedLeaderEpoch
     );
+}
+
+/// The large ones leave by `sendfile`, between others that are copied.
+#[tokio::test]
+async fn large_and_small_batches_from_files_arrive_unchanged() {
+    /// The broker fills in the offset and the leader epoch before this byte.
+    const UNCHANGED_FROM: usize = 16;
+    let directory = tempfile::tempdir().unwrap();
+    let (_broker, mut client) = start(builder().data_dir(directory.path()), &[]).await;
+    let batches = [140_000, 10, 5000, 300_000, 200_000].map(|bytes| {
+        let value: Vec<u8> = (0..251).cycle().take(bytes).collect();
+        batch_of(&value, &[1], Compression::None, None)
+    });
+    for batch in &batches {
+        client.append(batch.clone()).await.unwrap();
+    }
+    let mut received = Vec::new();
+    for (offset, sent) in (0..).zip(&batches) {
+        if received.is_empty() {
+            received = client.batches_from(offset).await;
+        }
+        assert!(received[UNCHANGED_FROM..].starts_with(&sent[UNCHANGED_FROM..]));
+        received = received.split_off(sent.len());
+    }
+    assert!(received.is_empty());
 }

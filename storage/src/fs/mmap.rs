@@ -18,6 +18,9 @@ const FALLBACK_READ_BYTES: usize = 64 * 1024;
 /// A whole file, mapped for reading.
 #[derive(Debug)]
 pub(super) struct FileMap {
+    /// Declared first, so that it is dropped before `map`.
+    #[cfg(target_os = "linux")]
+    _registration: super::sendfile::Registration,
     map: memmap2::Mmap,
     file: Arc<fs::File>,
     path: PathBuf,
@@ -35,6 +38,8 @@ impl FileMap {
         let map = unsafe { memmap2::Mmap::map(&*file) }
             .map_err(|source| Error::new(FsOperation::Map, path, source))?;
         Ok(Self {
+            #[cfg(target_os = "linux")]
+            _registration: super::sendfile::Registration::new(&map, Arc::clone(&file)),
             map,
             file,
             path: path.to_owned(),

@@ -24,6 +24,8 @@ mod error;
 mod memory;
 mod mmap;
 mod real;
+#[cfg(target_os = "linux")]
+mod sendfile;
 mod sim;
 mod spares;
 mod write_back;
@@ -43,6 +45,8 @@ pub use error::FsOperation as Operation;
 pub use error::{Error, FsOperation, Shortage};
 pub use memory::MemoryFs;
 pub use real::RealFs;
+#[cfg(target_os = "linux")]
+pub use sendfile::FileRegion;
 pub use sim::{CrashMode, Fault, Image, SimFs};
 
 /// The result of an operation on files.
@@ -105,6 +109,12 @@ pub trait Fs: Debug + Send + Sync {
 
     /// What names the file system below the root, as far as the system gives one.
     fn filesystem_id(&self) -> Result<u64>;
+
+    /// Whether the file may be overwritten once no slice of it is left. False if a socket may still
+    /// refer to its pages.
+    fn is_recyclable(&self, _path: &Path) -> bool {
+        true
+    }
 
     /// Where slow operations on files are recorded, if they are.
     fn slow_log(&self) -> Option<SlowLog> {

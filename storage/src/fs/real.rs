@@ -221,6 +221,11 @@ impl Fs for RealFs {
         })
     }
 
+    #[cfg(target_os = "linux")]
+    fn is_recyclable(&self, path: &Path) -> bool {
+        !super::sendfile::may_be_marked(&self.full(path))
+    }
+
     fn slow_log(&self) -> Option<SlowLog> {
         Some(self.slow_log.clone())
     }

@@ -371,7 +371,7 @@ impl SegmentFiles {
     /// Puts a file in the pool among the free ones, or removes it.
     fn free(&self, path: PathBuf) -> fs::Result<()> {
         let file_bytes = self.fs.len(&path)?.unwrap_or(0);
-        {
+        if self.fs.is_recyclable(&path) {
             let pool = &mut *lock(&self.pool);
             if file_bytes > header::BLOCK_BYTES
                 && path.extension() != Some(SPARSE_EXTENSION.as_ref())

@@ -257,6 +257,43 @@ fn payloads_are_slices_of_the_map() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_file_that_a_socket_refers_to_is_not_recycled_even_after_a_restart() {
+    use std::io::Read as _;
+    use std::os::fd::AsFd as _;
+
+    let root = tempfile::tempdir().unwrap();
+    let open = || SegmentFiles::open(Arc::new(RealFs::new(root.path()).unwrap()), LIMITS).unwrap();
+    let (socket, mut peer) = std::os::unix::net::UnixStream::pair().unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let (sent, end) = {
+        // Full, because a segment with an unused tail is not recycled anyway.
+        let active = written(&open(), 1 << 20, 5, 200_000);
+        let payload = all(active.segment()).unwrap().remove(1).payload;
+        let region = crate::fs::FileRegion::of(&payload).unwrap();
+        assert!(!region.is_sendable());
+        region.mark();
+        if !region.is_sendable() {
+            eprintln!("skipped: the temporary directory has no extended attributes");
+            return;
+        }
+        let count = region.send(socket.as_fd()).unwrap();
+        (payload[..count].to_vec(), active.end())
+    };
+    drop(socket);
+
+    let files = open();
+    let sealed = files.sealed(LOG, directory(), spec(1, 1, 0, 1 << 20), end);
+    files.retire(sealed).unwrap();
+    let other = written(&files, 1 << 20, 1, 500_000);
+    let mut received = Vec::new();
+    peer.read_to_end(&mut received).unwrap();
+    assert!(received == sent, "the peer read other records");
+    files.retire(other.seal()).unwrap();
+    assert_eq!(files.pool_bytes(), 1 << 20, "other files are recycled");
+}
+
+#[test]
 fn cut_segment_ends_before_the_first_removed_frame() {
     let files = files(&SimFs::new(1));
     for first_removed in 1..=11 {

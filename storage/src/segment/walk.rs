@@ -117,6 +117,10 @@ impl<'a> Walk<'a> {
             .header_at(position)?
             .filter(|header| self.at.continues_with(header))
         else {
+            // The search for the next frame may have to read from the disk.
+            if self.touch == Touch::Resident {
+                return Ok(Step::Cold);
+            }
             return Err(self.lost_header()?);
         };
         self.at = self.at.after(&header);
