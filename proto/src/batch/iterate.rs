@@ -113,7 +113,7 @@ impl IntoIterator for &Headers {
 ///
 /// Uncompressed records share the memory of the batch; compressed ones that of one decompressed
 /// copy. After an error the iterator ends.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Records {
     header: BatchHeader,
     /// The records, decompressed.
@@ -213,6 +213,7 @@ impl Records {
         Ok(Some((layout, timestamp_ms)))
     }
 
+    #[inline]
     fn next_record(&mut self) -> Result<Option<Record>, Error> {
         let Some((layout, timestamp_ms)) = self.next_layout()? else {
             return Ok(None);
@@ -234,6 +235,7 @@ impl Records {
         Ok(Some(record))
     }
 
+    #[inline]
     pub(super) fn offset_at(&self, offset_delta: u32) -> Offset {
         self.header.base_offset.plus(u64::from(offset_delta))
     }
@@ -242,6 +244,7 @@ impl Records {
 impl Iterator for Records {
     type Item = Result<Record, BadBatch>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.ended {
             return None;

@@ -275,12 +275,14 @@ impl Cursor<'_> {
         Ok(byte)
     }
 
+    #[inline(always)]
     fn varint(&mut self) -> Result<i32, Problem> {
         let (value, len) = varint::read_i32(self.rest()).ok_or(Problem::Varint)?;
         self.at += len;
         Ok(value)
     }
 
+    #[inline(always)]
     fn varlong(&mut self) -> Result<i64, Problem> {
         let (value, len) = varint::read_i64(self.rest()).ok_or(Problem::Varint)?;
         self.at += len;
@@ -291,6 +293,7 @@ impl Cursor<'_> {
         self.nullable_range()?.ok_or(Problem::NegativeLength)
     }
 
+    #[inline(always)]
     fn nullable_range(&mut self) -> Result<Option<Range<usize>>, Problem> {
         let length = self.varint()?;
         if length == -1 {

@@ -69,6 +69,9 @@ impl Records {
                 header.max_timestamp_ms = header.max_timestamp_ms.max(timestamp_ms);
                 kept.end = layout.end;
             } else {
+                if body.is_empty() && !kept.is_empty() {
+                    body.reserve(self.body.len() - kept.start);
+                }
                 body.extend_from_slice(&self.body[kept]);
                 kept = layout.end..layout.end;
             }
@@ -116,6 +119,7 @@ impl Records {
     }
 
     /// Control batches have no records to give.
+    #[inline]
     fn next_data(&mut self) -> Result<Option<(Layout, i64)>, Error> {
         if self.header().control {
             return Ok(None);
@@ -123,6 +127,7 @@ impl Records {
         self.next_layout()
     }
 
+    #[inline]
     fn keyed(&self, layout: &Layout) -> KeyedRecord<'_> {
         KeyedRecord {
             offset: self.offset_at(layout.offset_delta),
