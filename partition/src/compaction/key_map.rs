@@ -11,6 +11,8 @@ use siphasher::sip128::SipHasher13;
 const REST_BYTES: usize = 15;
 /// The tag of a free slot.
 const FREE: u8 = 0;
+/// Slots that are loaded ahead of a lookup: as many as fit into a cache line.
+const PREFETCHED_SLOTS: usize = 3;
 
 /// A hash table with linear probing. At least a fifth of its slots stay free.
 pub(super) struct KeyMap {
@@ -28,6 +30,10 @@ struct Slot {
     /// From the first offset of the map. Bytes need no padding.
     distance: [u8; 4],
 }
+
+/// What stands for a key in one map.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyHash(u128);
 
 /// The map has no room for a key or its offset.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,8 +53,23 @@ impl KeyMap {
         }
     }
 
+    pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
+        KeyHash(self.hasher.hash(key).as_u128())
+    }
+
+    /// Loads the slots of some keys into the CPU's cache. The loads do not depend on each other,
+    /// so their cache misses overlap, whereas each lookup would wait for its own.
+    pub(super) fn prefetch(&self, keys: impl Iterator<Item = KeyHash>) {
+        let loaded = keys.fold(0, |loaded, key| {
+            let place = self.home(key);
+            let later = (place + PREFETCHED_SLOTS).min(self.slots.len() - 1);
+            loaded ^ self.tags[place] ^ self.slots[place].rest[0] ^ self.slots[later].rest[0]
+        });
+        std::hint::black_box(loaded);
+    }
+
     /// Notes a key's offset, which is above all before. Returns the offset that it replaces.
-    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> Result<Option<Offset>, Full> {
+    pub(super) fn insert(&mut self, key: KeyHash, offset: Offset) -> Result<Option<Offset>, Full> {
         let first = *self.first.get_or_insert(offset);
         let distance = u32::try_from(offset.0 - first.0)
             .map_err(|_| Full)?
@@ -67,7 +88,7 @@ impl KeyMap {
     }
 
     /// The last offset of a key.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Offset> {
+    pub(super) fn get(&self, key: KeyHash) -> Option<Offset> {
         self.offset_at(self.find(key).0)
     }
 
@@ -81,14 +102,19 @@ impl KeyMap {
         Some(first.plus(u32::from_le_bytes(self.slots[place].distance)))
     }
 
-    /// The slot that has a key or would take it, and both parts of the key's hash.
-    fn find(&self, key: &[u8]) -> (usize, u8, [u8; REST_BYTES]) {
-        let hash = self.hasher.hash(key).as_u128();
-        let [tag, rest @ ..] = hash.to_le_bytes();
-        let tag = tag.max(FREE + 1);
+    /// Where probing for a key begins.
+    fn home(&self, key: KeyHash) -> usize {
         // Scales the upper half of the hash to the table without a division.
-        let scaled = ((hash >> 64) * self.tags.len() as u128) >> 64;
-        let mut place = usize::try_from(scaled).expect("below a length");
+        let scaled = ((key.0 >> 64) * self.tags.len() as u128) >> 64;
+        usize::try_from(scaled).expect("below a length")
+    }
+
+    /// The slot that has a key or would take it, and both parts of the key's hash.
+    #[inline]
+    fn find(&self, key: KeyHash) -> (usize, u8, [u8; REST_BYTES]) {
+        let [tag, rest @ ..] = key.0.to_le_bytes();
+        let tag = tag.max(FREE + 1);
+        let mut place = self.home(key);
         loop {
             let found = self.tags[place];
             if found == FREE || found == tag && self.slots[place].rest == rest {
@@ -117,21 +143,24 @@ mod tests {
     #[test]
     fn a_full_map_takes_known_keys_only_and_does_not_grow() {
         let mut map = KeyMap::new(u64::MAX, 2000, 7);
-        let taken =
-            (0..).take_while(|key: &u64| map.insert(&key.to_le_bytes(), Offset(*key)).is_ok());
+        let taken = (0..).take_while(|key: &u64| {
+            map.insert(map.hash(&key.to_le_bytes()), Offset(*key))
+                .is_ok()
+        });
         assert_eq!(taken.count(), 80);
         assert_eq!(map.tags.len() + size_of_val(&map.slots[..]), 2000);
         for key in 0..100_u64 {
             assert_eq!(
-                map.get(&key.to_le_bytes()),
+                map.get(map.hash(&key.to_le_bytes())),
                 (key < 80).then_some(Offset(key))
             );
         }
-        assert_eq!(map.insert(&[0; 8], Offset(500)), Ok(Some(Offset(0))));
+        let known = map.hash(&[0; 8]);
+        assert_eq!(map.insert(known, Offset(500)), Ok(Some(Offset(0))));
         assert!(
-            map.insert(&[0; 8], Offset(1 << 32)).is_err(),
+            map.insert(known, Offset(1 << 32)).is_err(),
             "too far from the first offset"
         );
-        assert_eq!(map.get(&[0; 8]), Some(Offset(500)));
+        assert_eq!(map.get(known), Some(Offset(500)));
     }
 }

@@ -268,32 +268,18 @@ impl Pass {
 impl Filter {
     /// Maps the keys of a frame. Returns the offset of the first that does not fit.
     fn map(&mut self, frame: &Frame) -> Result<Option<Offset>, batch::Error> {
-        let Some(mut records) = self.open_committed(frame)? else {
-            return Ok(None);
-        };
-        while let Some(record) = records.next_keyed()? {
-            let offset = Offset(record.offset.0);
-            if let Some(key) = record.key
-                && offset >= self.mapped_below
-                && self.replaced.add(key, offset).is_err()
-            {
-                return Ok(Some(offset));
-            }
+        match self.open_committed(frame)? {
+            Some(records) => self.replaced.add(records, self.mapped_below),
+            None => Ok(None),
         }
-        Ok(None)
     }
 
     /// Marks the records of a frame that the mapped keys replace.
     fn mark(&mut self, frame: &Frame) -> Result<(), batch::Error> {
-        let Some(mut records) = self.open_committed(frame)? else {
-            return Ok(());
-        };
-        while let Some(record) = records.next_keyed()? {
-            if let Some(key) = record.key {
-                self.replaced.mark(key, Offset(record.offset.0));
-            }
+        match self.open_committed(frame)? {
+            Some(records) => self.replaced.mark(&records),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Takes the obsolete records out of a batch, and says whether any is left.
@@ -316,10 +302,9 @@ impl Filter {
             self.removed_records += u64::from(header.record_count);
             return Ok(false);
         }
-        match self
-            .open(frame)?
-            .retain(compressor, |record| self.keeps(record))?
-        {
+        let records = self.open(frame)?;
+        self.replaced.mark(&records)?;
+        match records.retain(compressor, |record| self.keeps(record))? {
             Retained::Nothing => return Ok(false),
             Retained::All => {}
             Retained::Part {

@@ -7,12 +7,15 @@
 
 use std::ops::Range;
 
+use highwater_proto::batch::{self, Records};
 use highwater_storage::Offset;
 
-use super::key_map::{Full, KeyMap};
+use super::key_map::{KeyHash, KeyMap};
 
 /// The bitmap takes at most this part of the memory.
 const BITMAP_PART: usize = 4;
+/// Keys whose slots are prefetched together.
+const CHUNK_KEYS: usize = 64;
 
 /// See the module's documentation.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub(super) struct Replaced {
     keys: KeyMap,
     window_start: Offset,
     bitmap: Option<Bitmap>,
+    /// The records that are looked up next.
+    chunk: Vec<(KeyHash, Offset)>,
 }
 
 /// One bit for each offset of a range.
@@ -44,17 +49,28 @@ impl Replaced {
             keys: KeyMap::new(dirty.end.0 - dirty.start.0, left, secret),
             window_start: dirty.start,
             bitmap,
+            chunk: Vec::with_capacity(CHUNK_KEYS),
         }
     }
 
-    /// Extends the window by a record.
-    pub(super) fn add(&mut self, key: &[u8], offset: Offset) -> Result<(), Full> {
-        if let Some(replaced) = self.keys.insert(key, offset)?
-            && let Some(bitmap) = &mut self.bitmap
-        {
-            bitmap.insert(replaced);
+    /// Extends the window by the records from `from` on. Returns the offset of the first that does
+    /// not fit.
+    pub(super) fn add(
+        &mut self,
+        mut records: Records,
+        from: Offset,
+    ) -> Result<Option<Offset>, batch::Error> {
+        while self.next_chunk(&mut records, from)? {
+            for &(key, offset) in &self.chunk {
+                let Ok(replaced) = self.keys.insert(key, offset) else {
+                    return Ok(Some(offset));
+                };
+                if let Some((replaced, bitmap)) = replaced.zip(self.bitmap.as_mut()) {
+                    bitmap.insert(replaced);
+                }
+            }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// The records to [`mark`](Self::mark) before the next window. `None` if there can be none.
@@ -62,13 +78,24 @@ impl Replaced {
         Some(self.bitmap.as_ref()?.first..self.window_start)
     }
 
-    /// Remembers beyond this window whether a record is replaced.
-    pub(super) fn mark(&mut self, key: &[u8], offset: Offset) {
-        if self.contains(key, offset)
-            && let Some(bitmap) = &mut self.bitmap
-        {
-            bitmap.insert(offset);
+    /// Notes in the bitmap which records of a batch the window replaces.
+    pub(super) fn mark(&mut self, records: &Records) -> Result<(), batch::Error> {
+        let base_offset = Offset(records.header().base_offset.0);
+        // Those inside the window were marked when they were replaced.
+        if self.bitmap.is_none() || base_offset >= self.window_start {
+            return Ok(());
         }
+        let mut records = records.clone();
+        while self.next_chunk(&mut records, base_offset)? {
+            for &(key, offset) in &self.chunk {
+                if self.keys.get(key) > Some(offset)
+                    && let Some(bitmap) = &mut self.bitmap
+                {
+                    bitmap.insert(offset);
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn begin_window(&mut self, start: Offset) {
@@ -76,13 +103,32 @@ impl Replaced {
         self.window_start = start;
     }
 
-    /// Whether a record is replaced by one that was added.
+    /// Whether a record is replaced by one that was added. Its batch must have been
+    /// [marked](Self::mark) since.
     pub(super) fn contains(&self, key: &[u8], offset: Offset) -> bool {
         match &self.bitmap {
-            Some(bitmap) if bitmap.contains(offset) => true,
-            Some(_) if offset >= self.window_start => false,
-            _ => self.keys.get(key).is_some_and(|last| last > offset),
+            Some(bitmap) if offset >= bitmap.first => bitmap.contains(offset),
+            _ => self.keys.get(self.keys.hash(key)) > Some(offset),
         }
+    }
+
+    /// Takes the next records that have a key and are not marked. `false` if none is left.
+    fn next_chunk(&mut self, records: &mut Records, from: Offset) -> Result<bool, batch::Error> {
+        self.chunk.clear();
+        while self.chunk.len() < CHUNK_KEYS
+            && let Some(record) = records.next_keyed()?
+        {
+            let offset = Offset(record.offset.0);
+            let is_marked = self
+                .bitmap
+                .as_ref()
+                .is_some_and(|bitmap| bitmap.contains(offset));
+            if let Some(key) = record.key.filter(|_| offset >= from && !is_marked) {
+                self.chunk.push((self.keys.hash(key), offset));
+            }
+        }
+        self.keys.prefetch(self.chunk.iter().map(|(key, _)| *key));
+        Ok(!self.chunk.is_empty())
     }
 }
 
