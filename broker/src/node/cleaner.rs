@@ -26,7 +26,7 @@ use crate::partition::PartitionRole;
 use crate::partition::compaction::{Activity, Error, Status, Survey};
 use crate::partition::retention::SegmentAges;
 use crate::peer::{Peers, Throttle};
-use crate::raft::{ShardOperation, Shards};
+use crate::raft::{self, ShardOperation, Shards};
 use crate::replica::{GroupMachine, Hosted, HostedPartition};
 
 /// Looks that a replica sits out after a failed pass, which may have read the whole log.
@@ -127,19 +127,30 @@ impl Cleaner {
         self.agree(replicas).await;
         for replica in replicas.iter_mut() {
             let survey = self.survey(replica);
-            let HostedPartition { group, reader, .. } = &*replica.partition;
-            let roll = ShardOperation::Roll { group: *group };
             if survey.should_roll(self.config.compaction.active_segment_ms)
-                && let Err(error) = self.shards.operate(*group, roll)
+                && let Err(error) = self.roll(replica).await
             {
-                debug!(group = group.0, %error, "a segment could not be closed now");
+                debug!(partition = ?replica.partition, %error, "a segment could not be closed now");
             }
+            let reader = &replica.partition.reader;
             // It takes two checkpoints to make a cleaning final and to free the old files.
             if reader.durable_clean_offset() < reader.cleaned().clean_offset {
                 self.shards.request_checkpoint();
             }
         }
         self.measure(replicas);
+    }
+
+    /// Closes the active segment. A pass that is due must find it closed, or the whole log would be
+    /// rewritten a second time for that segment.
+    async fn roll(&self, replica: &Tracked) -> Result<(), raft::Error> {
+        let group = replica.partition.group;
+        self.shards.operate(group, ShardOperation::Roll { group })?;
+        if replica.priority.is_some() {
+            // A shard takes its operations in order.
+            self.shards.status(group).await?;
+        }
+        Ok(())
     }
 
     /// Looks at a replica, queues it if it is due, and publishes how it stands.
