@@ -1,11 +1,14 @@
 //! What compaction takes: `cargo run --release -p highwater-client --example compaction_figures --
-//! HOST:PORT [KEYS] [MEGABYTES]`, by default with 10 million keys in 4,000 MB.
+//! HOST:PORT [KEYS] [MEGABYTES] [METRICS]`, by default with 10 million keys in 4,000 MB. With the
+//! broker's HTTP address as `METRICS`, it also prints bytes per CPU second of the whole broker.
 //!
 //! It fills one partition with records of 200 bytes, turns compaction on, and prints how long the
 //! idle broker cleans, without the time that the cleaner waits for its next look. It also does that
 //! with a quarter of the data beside a producer, which makes the broker throttle its cleaner, and
 //! prints that producer's latency. The topics are deleted at the end.
 
+use std::io::{Write as _, read_to_string};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -24,13 +27,14 @@ async fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let address = arguments
         .next()
-        .context("give HOST:PORT [KEYS] [MEGABYTES]")?;
+        .context("give HOST:PORT [KEYS] [MEGABYTES] [METRICS]")?;
     let mut number = |default| {
         arguments
             .next()
             .map_or(Ok(default), |text| text.parse::<u64>())
     };
     let (keys, megabytes) = (number(10_000_000)?, number(4_000)?);
+    let metrics = arguments.next();
     ensure!(
         keys > 0 && megabytes > 0,
         "KEYS and MEGABYTES must be at least 1"
@@ -61,7 +65,7 @@ async fn main() -> Result<()> {
 
     println!("beside a producer:");
     fill(&client, SMALL_TABLE, keys.div_ceil(4), records / 4).await?;
-    let meanwhile = clean(&client, SMALL_TABLE, records / 4, probe).await?;
+    let meanwhile = clean(&client, SMALL_TABLE, records / 4, None, probe).await?;
     println!(
         "the producer's p99: {:.2?} before, {:.2?} meanwhile",
         p99(before),
@@ -75,7 +79,7 @@ async fn main() -> Result<()> {
         tokio::time::sleep(STATUS_INTERVAL).await;
         Ok(())
     };
-    clean(&client, TABLE, records, wait).await?;
+    clean(&client, TABLE, records, metrics.as_deref(), wait).await?;
     for name in [TABLE, SMALL_TABLE, PROBES] {
         client.admin().delete_topic(name, None).await?;
     }
@@ -109,6 +113,7 @@ async fn clean<T>(
     client: &Client,
     topic: &str,
     records: u64,
+    metrics: Option<&str>,
     work: impl AsyncFn() -> Result<T>,
 ) -> Result<Vec<T>> {
     let admin = client.admin();
@@ -125,6 +130,7 @@ async fn clean<T>(
     let compact = ConfigChanges::new()
         .set("cleanup.policy", "compact")
         .set("max.compaction.lag.ms", "1");
+    let before = metrics.map(Usage::read).transpose()?;
     admin.alter_topic(topic, compact).await?;
     loop {
         let began = Instant::now();
@@ -149,7 +155,38 @@ async fn clean<T>(
         "cleaned {dirty:.0} MB to {left:.0} MB in {cleaning:.2?}: {:.0} MB/s",
         dirty / cleaning.as_secs_f64()
     );
+    if let Some((before, after)) = before.zip(metrics.map(Usage::read).transpose()?) {
+        let seconds = after.cpu_seconds - before.cpu_seconds;
+        println!(
+            "in each of the broker's {seconds:.1} CPU seconds: {:.0} MB of log, {:.0} MB read",
+            dirty / seconds,
+            (after.read_bytes - before.read_bytes) / 1e6 / seconds
+        );
+    }
     Ok(meanwhile)
+}
+
+/// What a broker has used, and what its cleaner has read.
+struct Usage {
+    cpu_seconds: f64,
+    read_bytes: f64,
+}
+
+impl Usage {
+    fn read(address: &str) -> Result<Self> {
+        let mut connection = TcpStream::connect(address).context("cannot connect to METRICS")?;
+        write!(connection, "GET /metrics HTTP/1.0\r\n\r\n")?;
+        let page = read_to_string(connection)?;
+        let metric = |name: &str| {
+            page.lines()
+                .find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok())
+                .with_context(|| format!("{address} shows no {name}"))
+        };
+        Ok(Self {
+            cpu_seconds: metric("highwater_process_cpu_seconds_total")?,
+            read_bytes: metric("highwater_compaction_read_bytes_total")?,
+        })
+    }
 }
 
 fn p99(mut latencies: Vec<Duration>) -> Duration {
