@@ -6,6 +6,7 @@ mod leaders;
 mod member_owners;
 mod partitions;
 mod producer_ids;
+mod transaction_commands;
 mod transaction_completion;
 mod transaction_steps;
 mod unwritable;
@@ -17,7 +18,10 @@ pub(crate) use leaders::Leaders;
 pub(crate) use member_owners::MemberOwners;
 pub(crate) use partitions::{Partitions, UnderReplicated};
 pub(crate) use producer_ids::ProducerIds;
+pub(crate) use transaction_commands::{
+    COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction,
+};
 pub(crate) use transaction_completion::settle_later;
-pub(crate) use transaction_steps::{COMPLETION_WAIT, TransactionSteps, ask_about_transaction};
+pub(crate) use transaction_steps::TransactionSteps;
 pub(crate) use unwritable::ELECTION_PATIENCE;
 pub(crate) use watermarks::{MAX_QUESTIONS, Watermarks, high_watermark, measure_lags};

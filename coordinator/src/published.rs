@@ -80,7 +80,8 @@ impl CoordinatorView {
         }
     }
 
-    pub(super) fn wake(&self, groups: &[Arc<str>]) {
+    /// Wakes who [watches](Self::watch) one of these groups or keys.
+    pub fn wake(&self, groups: &[Arc<str>]) {
         let watchers = self.watchers();
         for group in groups {
             for (_, watcher) in watchers.get(group).into_iter().flatten() {

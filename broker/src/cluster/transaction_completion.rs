@@ -11,10 +11,9 @@ use highwater_proto::{ApiError, TopicIdPartition};
 use tracing::debug;
 use wire::take_step_request::Step;
 
-use super::transaction_steps::{COMMAND_BYTES, TransactionSteps};
+use super::{SentCommand, TransactionSteps};
 use crate::coordinator::transaction::{Action, Command, Owner, Transaction};
-use crate::raft::{Acks, Reply, Request};
-use crate::replica::{self, HostedCoordinator};
+use crate::replica::HostedCoordinator;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -101,14 +100,7 @@ pub(crate) fn settle_later(
     outcome: Outcome,
 ) {
     let command = Command::Act(owner, Action::Settle(number, outcome));
-    coordinator.partition.shards.send(Request {
-        group: coordinator.partition.group,
-        command: replica::Command::Coordinator(command.into()),
-        bytes: COMMAND_BYTES,
-        sender: None,
-        acks: Acks::None,
-        reply: Reply::once().0,
-    });
+    drop(SentCommand::new(coordinator, command, 0, None));
 }
 
 async fn until_done<T, F: Future<Output = Result<T, ApiError>>>(attempt: impl Fn() -> F) -> T {

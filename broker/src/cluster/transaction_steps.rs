@@ -8,29 +8,22 @@ use highwater_access::Principal;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::{Marker, Producer, decode_partition};
 use highwater_proto::{ApiError, Reason, Sequence, TopicIdPartition};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 use wire::TakeStepResponse as Taken;
 use wire::take_step_request::Step;
 use wire::transaction_service_client::TransactionServiceClient;
 use wire::transaction_service_server::TransactionService;
 
+use super::transaction_commands::{COMMAND_BYTES, STEP_LIMIT, ask_about_transaction};
 use super::watermarks::check_sender;
 use super::{ControllerClient, MemberOwners, Partitions, coordinator_of};
-use crate::coordinator::transaction::{self, Answer, Command, Owner, Participants, Protocol};
+use crate::coordinator::transaction::{self, Answer, Owner, Participants, Protocol};
 use crate::net::ConnectionInfo;
 use crate::peer::Peers;
 use crate::raft::machine::Refusal;
-use crate::replica::{self, HostedCoordinator, HostedPartition};
-use crate::{api_error, coordinator, partition};
-
-/// How long a request waits for the completion of a transaction. A client that is told to retry
-/// backs off for much longer than a completion takes.
-pub(crate) const COMPLETION_WAIT: Duration = Duration::from_secs(3);
-/// How long a step may take.
-const STEP_LIMIT: Duration = Duration::from_secs(10);
-/// Memory of a command without its lists, for the mailbox.
-pub(super) const COMMAND_BYTES: usize = 512;
+use crate::replica::HostedPartition;
+use crate::{api_error, partition};
 
 /// See the module's documentation.
 #[derive(Clone)]
@@ -146,7 +139,7 @@ impl TransactionSteps {
         let bytes = step.encoded_len();
         let command = transaction::wire::decode_step(step).map_err(malformed)?;
         Ok(
-            match ask_about_transaction(coordinator, command, bytes).await? {
+            match ask_about_transaction(coordinator, command, bytes, None).await? {
                 Answer::Number(number) => Taken {
                     number,
                     ..Taken::default()
@@ -176,67 +169,6 @@ impl TransactionService for TransactionSteps {
             .step
             .ok_or_else(|| malformed("the step is not known".to_owned()))?;
         Ok(Response::new(self.take_here(target, step).await?))
-    }
-}
-
-/// Asks a coordinator on this broker. A command that has to wait for the owner's previous
-/// transaction does so here, for up to [`COMPLETION_WAIT`].
-///
-/// # Errors
-/// What the coordinator refuses.
-pub(crate) async fn ask_about_transaction(
-    coordinator: &HostedCoordinator,
-    command: Command,
-    bytes: usize,
-) -> Result<Answer, ApiError> {
-    let Command::Act(owner, _) = &command else {
-        return ask_once(coordinator, command, bytes).await;
-    };
-    let watch = coordinator.view.watch(&owner.watch_key());
-    let by = Instant::now() + COMPLETION_WAIT;
-    loop {
-        let answer = ask_once(coordinator, command.clone(), bytes).await;
-        let must_wait =
-            matches!(&answer, Err(error) if error.reason == Reason::ConcurrentTransactions);
-        if !must_wait || timeout_at(by, watch.changed()).await.is_err() {
-            return answer;
-        }
-    }
-}
-
-async fn ask_once(
-    coordinator: &HostedCoordinator,
-    command: Command,
-    bytes: usize,
-) -> Result<Answer, ApiError> {
-    let (replica, by) = (&coordinator.partition, Instant::now() + STEP_LIMIT);
-    let answer = match replica
-        .execute(
-            coordinator::Command::from(command),
-            COMMAND_BYTES + bytes,
-            by,
-        )
-        .await
-    {
-        Ok(coordinator::Response::Transaction(answer)) => answer,
-        Ok(_) => return Err(super::unexpected()),
-        Err(replica::Error::Refused(refusal)) => {
-            return Err(api_error::of_raft_to_coordinator(&refusal));
-        }
-        Err(error) => return Err(api_error::of_replica(error)),
-    };
-    // These depend on what the coordinator does not know, and a deposed leader knows too little.
-    if matches!(
-        answer,
-        Answer::Refused(_) | Answer::Claimed(_) | Answer::Transactions(_)
-    ) {
-        let confirmed = replica.shards.confirm_leadership(replica.group, by).await;
-        confirmed
-            .map_err(|_| api_error::of_raft_to_coordinator(&Refusal::NotLeader { leader: None }))?;
-    }
-    match answer {
-        Answer::Refused(error) => Err(api_error::of_coordinator(&error)),
-        answer => Ok(answer),
     }
 }
 

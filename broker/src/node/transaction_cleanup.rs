@@ -114,7 +114,7 @@ impl TransactionUpkeep {
                     trusted,
                 };
                 if !matches!(
-                    ask_about_transaction(coordinator, expire, 0).await,
+                    ask_about_transaction(coordinator, expire, 0, None).await,
                     Ok(Answer::Done)
                 ) {
                     break;

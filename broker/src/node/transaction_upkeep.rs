@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::tasks::every;
-use crate::cluster::{TransactionSteps, ask_about_transaction};
+use crate::cluster::{SentCommand, TransactionSteps};
 use crate::controller::Feature;
 use crate::coordinator::transaction::{Action, Answer, Command, Owner, Phase, Transaction};
 use crate::metrics;
@@ -158,7 +158,12 @@ impl TransactionUpkeep {
             Phase::Staging => Action::Settle(number, self.steps.probe(&transaction).await),
             _ => Action::Abort(number),
         };
-        match ask_about_transaction(&coordinator, Command::Act(owner.clone(), action), 0).await {
+        let sent = SentCommand::new(&coordinator, Command::Act(owner.clone(), action), 0, None);
+        if matches!(phase, Phase::Prepare(_)) {
+            // The commit can be answered: the client's next request is behind the completion.
+            coordinator.view.wake(&[owner.delivery_key(number)]);
+        }
+        match sent.answer(&coordinator).await {
             Ok(Answer::Done) if phase == Phase::Ongoing => {
                 self.metrics.timed_out.inc();
                 info!(%owner, timeout_ms, "aborted a transaction that timed out");

@@ -6,12 +6,12 @@
 mod administration;
 mod commit;
 mod owner;
+mod parallel_writes;
 
 use std::sync::Arc;
 
 use highwater_proto::transaction::{Outcome, Producer};
 use highwater_proto::{ApiError, Reason};
-use tokio::time::{Instant, timeout_at};
 
 use super::coordinators::{LocalCoordinator, unexpected};
 use super::groups::{self, Groups, OffsetChange};
@@ -248,16 +248,7 @@ impl Transactions {
         owner: &Owner,
         action: Action,
     ) -> Result<Answer, ApiError> {
-        let bytes = match &action {
-            Action::Enlist(_, added) => {
-                added.count() * size_of::<highwater_proto::TopicIdPartition>()
-            }
-            Action::End(end) | Action::CheckEnd(end) => end
-                .offsets
-                .as_ref()
-                .map_or(0, |offsets| groups::memory_of(&offsets.items)),
-            _ => 0,
-        };
+        let bytes = memory_of(&action);
         self.ask(place, Command::Act(owner.clone(), action), bytes)
             .await
     }
@@ -268,7 +259,7 @@ impl Transactions {
         command: Command,
         bytes: usize,
     ) -> Result<Answer, ApiError> {
-        let answer = ask_about_transaction(&place.coordinator, command, bytes).await;
+        let answer = ask_about_transaction(&place.coordinator, command, bytes, None).await;
         answer.map_err(|error| self.groups.coordinators.with_coordinator(place, error))
     }
 }
@@ -278,14 +269,28 @@ impl Transactions {
 async fn await_markers(place: &LocalCoordinator, owner: &Owner) {
     let view = &place.coordinator.view;
     let watch = view.watch(&owner.watch_key());
-    if view
-        .transactions
-        .of(owner)
-        .is_some_and(|transaction| transaction.phase.is_ending())
-    {
-        timeout_at(Instant::now() + COMPLETION_WAIT, watch.changed())
-            .await
-            .unwrap_or_default();
+    let transaction = view.transactions.of(owner);
+    let Some(ending) = transaction.filter(|one| one.phase.is_ending()) else {
+        return;
+    };
+    // This comes first, unless it has come already or the coordinator moves.
+    let delivery = view.watch(&owner.delivery_key(ending.number));
+    tokio::select! {
+        () = delivery.changed() => {}
+        () = watch.changed() => {}
+        () = tokio::time::sleep(COMPLETION_WAIT) => {}
+    }
+}
+
+/// Memory of the lists in an action, for the mailbox.
+fn memory_of(action: &Action) -> usize {
+    match action {
+        Action::Enlist(_, added) => added.count() * size_of::<highwater_proto::TopicIdPartition>(),
+        Action::End(end) | Action::CheckEnd(end) => end
+            .offsets
+            .as_ref()
+            .map_or(0, |offsets| groups::memory_of(&offsets.items)),
+        _ => 0,
     }
 }
 

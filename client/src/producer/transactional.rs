@@ -17,7 +17,9 @@ impl Producer {
     /// has reported that already.
     pub(crate) async fn flush_transaction(&self) -> Result<(), Error> {
         let outcomes = self.shared.core().flush();
-        self.shared.wake.notify_one();
+        if !outcomes.is_empty() {
+            self.shared.wake.notify_one();
+        }
         for outcome in outcomes {
             if outcome.done().await.is_err() {
                 break;

@@ -90,6 +90,11 @@ impl Owner {
     pub fn watch_key(&self) -> Arc<str> {
         format!("\0{self}").into()
     }
+
+    /// The same for the moment when all markers of one transaction are delivered.
+    pub fn delivery_key(&self, number: u64) -> Arc<str> {
+        format!("\0{self}\0{number}").into()
+    }
 }
 
 impl fmt::Display for Owner {

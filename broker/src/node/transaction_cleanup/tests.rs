@@ -86,7 +86,7 @@ async fn the_remains_of_interrupted_parallel_commits_are_settled() {
                 broker.hosted().load(),
                 Command::Act(Owner::Id(name.into()), Action::End(end)),
             );
-            ask_about_transaction(hosted.coordinators().next().unwrap(), command, 0)
+            ask_about_transaction(hosted.coordinators().next().unwrap(), command, 0, None)
                 .await
                 .unwrap();
         }

@@ -7,17 +7,19 @@ use highwater_proto::transaction::{Outcome, Producer};
 use highwater_proto::{ApiError, Reason};
 use tokio::time::{Instant, timeout_at};
 
-use super::{TransactionName, Transactions, producer_in};
+use super::parallel_writes::{ParallelWrites, Sent, Unsent};
+use super::{TransactionName, Transactions, memory_of, producer_in};
 use crate::access::{Caller, QuotaKind};
 use crate::budget::Charge;
-use crate::cluster::settle_later;
+use crate::cluster::{NumberHook, ask_about_transaction, settle_later};
 use crate::coordinator::Commit;
-use crate::coordinator::transaction::{self, Action, Answer, End, Owner, Participants, Phase};
+use crate::coordinator::transaction::{
+    self, Action, Answer, Command, End, Owner, Participants, Phase,
+};
 use crate::ops::batch_intake::CheckedBatch;
 use crate::ops::coordinators::LocalCoordinator;
 use crate::ops::{
-    Acks, Appended, Asker, Lanes, OffsetToCommit, Ownership, PartitionName, Pending, Writable,
-    not_in_time,
+    Appended, Asker, OffsetToCommit, Ownership, PartitionName, Writable, not_in_time,
 };
 
 /// Offsets that are committed with a transaction.
@@ -52,7 +54,7 @@ impl From<Producer> for Committed {
 struct Writes {
     /// Offsets that go to the coordinator of their group first.
     staged: Option<Commit>,
-    batches: Vec<(Writable, CheckedBatch)>,
+    parallel: Option<ParallelWrites>,
 }
 
 impl Transactions {
@@ -74,22 +76,35 @@ impl Transactions {
         let writes = async {
             let staged = self.add_offsets(caller, &owner, offsets, &mut end).await?;
             let batches = self.add_batches(caller, name, last.batches, last.ownership, &mut end)?;
-            Ok::<_, ApiError>(batches.map(|batches| Writes { staged, batches }))
+            Ok::<_, ApiError>(batches.map(|batches| {
+                let unsent = (!batches.is_empty()).then(|| Unsent {
+                    appender: Arc::clone(&self.appender),
+                    coordinator: place.coordinator.clone(),
+                    owner: owner.clone(),
+                    end: end.clone(),
+                    batches,
+                    charge: last.charge.clone(),
+                });
+                let parallel = unsent.map(ParallelWrites::new);
+                Writes { staged, parallel }
+            }))
         }
         .await;
-        // The decision checks itself. Only other writes need a check before them.
-        if matches!(&writes, Ok(Some(Writes { staged: None, batches })) if batches.is_empty()) {
-            return Ok(Some(self.decide(&place, &owner, end).await?.into()));
-        }
+        // Offsets must be staged before anything else is sent.
+        let hook = match &writes {
+            Ok(Some(writes)) if writes.staged.is_none() => match &writes.parallel {
+                Some(parallel) => parallel.hook(),
+                // The decision checks itself. Only other writes need a check before them.
+                None => return Ok(Some(self.decide(&place, &owner, end).await?.into())),
+            },
+            _ => None,
+        };
         // A repeated request learns its outcome, whatever has become of its topics since.
-        let number = match self
-            .act(&place, &owner, Action::CheckEnd(end.clone()))
-            .await?
-        {
+        let number = match self.check_end(&place, &owner, end.clone(), hook).await? {
             Answer::Number(number) => number,
             answer => return Ok(Some(producer_in(&answer)?.into())),
         };
-        let Some(Writes { staged, batches }) = writes? else {
+        let Some(Writes { staged, parallel }) = writes? else {
             return Ok(None);
         };
         if let Some(offsets) = staged {
@@ -108,22 +123,27 @@ impl Transactions {
                     .map(Some);
             }
         }
-        if batches.is_empty() {
+        let Some(parallel) = parallel else {
             return Ok(Some(self.decide(&place, &owner, end).await?.into()));
-        }
-        let (lanes, mut pending) = (Lanes::default(), Vec::new());
-        for (to, mut batch) in batches {
-            if let Some(enlistment) = &mut batch.transaction {
-                enlistment.number = Some(number);
-            }
-            pending.push(
-                self.appender
-                    .append(&lanes, to, batch, Acks::All, last.charge.clone()),
-            );
-        }
-        self.commit_in_parallel(&place, owner, end, number, pending)
+        };
+        self.commit_in_parallel(&place, owner, end, number, parallel.send(number))
             .await
             .map(Some)
+    }
+
+    /// Asks whether the transaction can end in this way, or has done so.
+    async fn check_end(
+        &self,
+        place: &LocalCoordinator,
+        owner: &Owner,
+        end: End,
+        hook: Option<NumberHook>,
+    ) -> Result<Answer, ApiError> {
+        let action = Action::CheckEnd(end);
+        let bytes = memory_of(&action);
+        let command = Command::Act(owner.clone(), action);
+        let answer = ask_about_transaction(&place.coordinator, command, bytes, hook).await;
+        answer.map_err(|error| self.groups.coordinators.with_coordinator(place, error))
     }
 
     /// Checks offsets. A member's go into `end`, any others are returned.
@@ -194,20 +214,28 @@ impl Transactions {
         Ok(Some(checked))
     }
 
-    /// Writes the coordinator's entry while the batches are on their way. The transaction is
-    /// committed as soon as all of them are durable.
+    /// Waits for the coordinator's entry and the batches. The transaction is committed as soon as
+    /// all of them are durable.
     async fn commit_in_parallel(
         &self,
         place: &LocalCoordinator,
         owner: Owner,
         end: End,
         number: u64,
-        pending: Vec<Pending>,
+        sent: Sent,
     ) -> Result<Committed, ApiError> {
-        let next = producer_in(&self.act(place, &owner, Action::End(end.clone())).await?)?;
+        let answer = match sent.end.answer(&place.coordinator).await {
+            Ok(answer) => answer,
+            // A copy of the request came first. This waits for its outcome.
+            Err(error) if error.reason == Reason::ConcurrentTransactions => {
+                self.act(place, &owner, Action::End(end.clone())).await?
+            }
+            Err(error) => return Err(self.groups.coordinators.with_coordinator(place, error)),
+        };
+        let next = producer_in(&answer)?;
         let by = Instant::now() + self.appender.config.requests.timeout();
         let outcomes = futures::future::try_join_all(
-            pending
+            sent.batches
                 .into_iter()
                 .map(|one| one.outcome(&self.appender, by)),
         );
@@ -243,7 +271,7 @@ impl Transactions {
         end: End,
         error: ApiError,
     ) -> Result<Committed, ApiError> {
-        match self.act(place, owner, Action::CheckEnd(end)).await {
+        match self.check_end(place, owner, end, None).await {
             Ok(Answer::Producer(next)) => Ok(next.into()),
             Err(unknown) if unknown.is_retriable() => Err(not_in_time()),
             _ => Err(error),
