@@ -35,6 +35,12 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::recv`], or the end of a partition cannot be looked up.
     pub async fn next_until_end(&mut self) -> Result<Option<ConsumedRecord>, Error> {
+        // Looking up the end costs as much as decoding a record, so it is done once per batch.
+        if let Some(at) = self.begun.iter().position(|batch| batch.is_before_end)
+            && let Some(received @ (Ok(Some(_)) | Err(_))) = self.next_of(at)
+        {
+            return received;
+        }
         if self.ends.is_none() {
             self.ends = Some(self.find_ends().await?);
         }
@@ -50,7 +56,7 @@ impl Consumer {
     }
 
     /// The number of offsets between the position and the end, for each partition whose position
-    /// is known. This asks the brokers.
+    /// is known. Offsets of compacted and aborted records count too. This asks the brokers.
     ///
     /// # Errors
     /// A partition's leader cannot be reached.
@@ -116,6 +122,7 @@ impl Consumer {
                         ends.remove(&of);
                     }
                     if record.offset < end {
+                        self.note_end(&of, Offset(end));
                         return Poll::Ready(Ok(Some(record)));
                     }
                     self.seek(&of.topic, of.partition, StartOffset::at(record.offset))?;
@@ -132,6 +139,15 @@ impl Consumer {
             }
         }
         Poll::Ready(Ok(None))
+    }
+
+    /// Notes in the batch that is being received of a partition whether it ends before `end`.
+    fn note_end(&mut self, of: &TopicPartition, end: Offset) {
+        for batch in &mut self.begun {
+            if batch.partition == of.partition && batch.topic == of.topic {
+                batch.is_before_end = batch.records.header().next_offset() < end;
+            }
+        }
     }
 
     /// The partitions of which nothing more will be fetched below their ends.

@@ -115,6 +115,8 @@ struct Begun {
     partition: u32,
     from: Offset,
     records: Records,
+    /// Whether [`Consumer::next_until_end`] has found that it reads past this batch.
+    is_before_end: bool,
 }
 
 /// Reads chosen partitions, each in order.
@@ -542,6 +544,7 @@ impl Consumer {
                     partition: batch.partition,
                     from: batch.from,
                     records,
+                    is_before_end: false,
                 });
                 return None;
             }
