@@ -1,6 +1,15 @@
 """Command lines of Java programs."""
 
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
 from harness.processes import INSTALLED, require, run
+
+# These programs are short-lived, so they are tuned to start quickly.
+JVM_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx1g"]
 
 
 def java(main_class: str, project: str = "kafka", log_level: str = "warn") -> list[str]:
@@ -8,11 +17,7 @@ def java(main_class: str, project: str = "kafka", log_level: str = "warn") -> li
     require("javac", "mvn")
     return [
         "java",
-        # These programs are short-lived, so they are tuned to start quickly.
-        "-XX:TieredStopAtLevel=1",
-        "-XX:+UseSerialGC",
-        "-XX:-UsePerfData",
-        "-Xmx1g",
+        *JVM_FLAGS,
         # Spark reaches into this package.
         "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED",
         f"-Dorg.slf4j.simpleLogger.defaultLogLevel={log_level}",
@@ -20,6 +25,17 @@ def java(main_class: str, project: str = "kafka", log_level: str = "warn") -> li
         f"{INSTALLED}/{project}/classes:{INSTALLED}/{project}/jars/*",
         main_class,
     ]
+
+
+def java_at_least(version: int) -> list[str]:
+    """The command of a JVM on the path or in /usr/lib/jvm. Skips the test if all are older."""
+    require("javac", "mvn")
+    for program in filter(None, [shutil.which("java"), *Path("/usr/lib/jvm").glob("*/bin/java")]):
+        release = Path(str(program)).resolve().parents[1] / "release"
+        found = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
+        if found and int(found[1]) >= version:
+            return [str(program), *JVM_FLAGS]
+    pytest.skip(f"Java {version} or later is not installed")
 
 
 def tool_command(name: str, bootstrap: str, arguments: str) -> list[str]:
