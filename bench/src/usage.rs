@@ -93,8 +93,8 @@ fn status_bytes(status: &str, name: &str) -> Option<u64> {
 /// Processor seconds from the metrics page of a broker.
 async fn read_metrics(address: &str) -> io::Result<f64> {
     let page = tokio::time::timeout(METRICS_TIMEOUT, get_metrics(address)).await??;
-    metric(&page, "process_cpu_seconds_total")
-        .ok_or_else(|| invalid("the metrics have no process_cpu_seconds_total"))
+    metric(&page, "highwater_process_cpu_seconds_total")
+        .ok_or_else(|| invalid("the metrics have no highwater_process_cpu_seconds_total"))
 }
 
 /// A page is all that is ever asked for: HTTP/1.0 does, whose answer ends with the connection.
