@@ -244,7 +244,12 @@ fn put_nullable(out: &mut BytesMut, bytes: Option<&[u8]>) {
 pub(super) fn put_varint(out: &mut BytesMut, value: i64) {
     let mut scratch = [0; varint::MAX_I64_BYTES];
     let len = varint::write(value, &mut scratch);
-    out.put_slice(&scratch[..len]);
+    // Copies of a constant length need no call.
+    match len {
+        1 => out.extend_from_slice(&scratch[..1]),
+        2 => out.extend_from_slice(&scratch[..2]),
+        _ => out.put_slice(&scratch[..len]),
+    }
 }
 
 fn nullable_len(bytes: Option<&[u8]>) -> usize {

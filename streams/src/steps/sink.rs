@@ -22,7 +22,8 @@ pub(crate) fn node<K: Key, V: Value, E: Value>(
             &events,
             |writer, partitions, event| -> Result<(), BoxError> {
                 let key = key_bytes(&event.key, &mut key);
-                let partition = key.map_or(own_partition % partitions, |key| {
+                let hashed = key.filter(|_| partitions > 1);
+                let partition = hashed.map_or(own_partition % partitions, |key| {
                     partition_of_key(key, partitions)
                 });
                 bytes.clear();
@@ -30,7 +31,9 @@ pub(crate) fn node<K: Key, V: Value, E: Value>(
                 let value = encoded.transpose()?.map(|()| &bytes[..]);
                 writer.write(partition, writer.timestamp(event.time, now), key, value)
             },
-        )
+        )?;
+        pass.recycle(0, events);
+        Ok(())
     });
     Node {
         target: Some(topic.settings.clone()),

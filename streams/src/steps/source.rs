@@ -44,12 +44,16 @@ where
         });
     }
 
-    fn take(&mut self) -> Option<Events> {
+    fn take(&mut self, previous: Option<Events>) -> Option<Events> {
         if self.chunk.is_empty() {
             return None;
         }
-        let next = Vec::with_capacity(self.chunk.len());
-        Some(Box::new(std::mem::replace(&mut self.chunk, next)))
+        let previous = previous.and_then(|events| events.downcast().ok());
+        let mut events: Box<Vec<Event<K, V>>> = previous.unwrap_or_default();
+        events.clear();
+        events.reserve_exact(self.chunk.len());
+        std::mem::swap(&mut *events, &mut self.chunk);
+        Some(events)
     }
 }
 

@@ -27,7 +27,8 @@ pub(crate) trait Source: Send {
     fn decode(&mut self, record: &Record) -> Result<Decoded>;
     /// Adds the event decoded last to the chunk.
     fn accept(&mut self, time: Time, origin: Origin);
-    fn take(&mut self) -> Option<Events>;
+    /// Takes the chunk. The next one reuses the memory of `previous`.
+    fn take(&mut self, previous: Option<Events>) -> Option<Events>;
 }
 
 pub(crate) enum Decoded {

@@ -279,9 +279,9 @@ impl Task {
             }
         }
         for input in &mut self.inputs {
-            let events = input.source.take();
-            if let Some(outlet) = self.outlets[input.step].events.first_mut() {
-                *outlet = events;
+            match self.outlets[input.step].events.first_mut() {
+                Some(outlet) => *outlet = input.source.take(outlet.take()),
+                None => drop(input.source.take(None)),
             }
         }
     }

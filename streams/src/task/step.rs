@@ -114,6 +114,19 @@ impl<'a> Pass<'a> {
         }
     }
 
+    /// Gives the memory of taken events back to their source, if they came straight from one. A
+    /// large allocation for each chunk would slow the events' small allocations too.
+    pub(crate) fn recycle<K: Key, V: Value>(&mut self, input: usize, mut events: Vec<Event<K, V>>) {
+        let from = self.step().node.inputs[input].from;
+        let source = &self.steps[from.node];
+        if source.node.reading().is_some()
+            && source.last_readers[from.output] == Some((self.index, input))
+        {
+            events.clear();
+            self.outlets[from.node].events[from.output] = Some(Box::new(events));
+        }
+    }
+
     pub(crate) fn is_read(&self, output: usize) -> bool {
         self.step()
             .last_readers
