@@ -204,7 +204,10 @@ impl ClientBuilder {
                 return Err(error);
             }
             failures += 1;
-            let wait = cluster.settings.backoff.wait(failures, rand::random());
+            let wait = cluster
+                .settings
+                .backoff
+                .wait(failures, crate::random::number());
             tokio::time::sleep(wait.min(left)).await;
         }
         Ok(Client {

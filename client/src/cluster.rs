@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use highwater_proto::{ApiError, Reason, TopicId, is_unsent, v1};
 use hyper::header::HeaderValue;
@@ -214,13 +215,21 @@ impl Cluster {
     /// Each time another one is asked first: one that is cut off from the others does not know that
     /// it is, and tells for ever what was true. The next one is asked as well when one takes its
     /// time; the first answer counts.
-    pub(crate) async fn refresh(&self, topics: &[String]) -> Result<Arc<Metadata>, Error> {
-        match self.ask_everybody(topics).await {
-            Err(error) if error.reason() == Reason::InconsistentClusterId && self.is_replaced() => {
-                self.ask_everybody(topics).await
+    pub(crate) fn refresh<'a>(
+        &'a self,
+        topics: &'a [String],
+    ) -> BoxFuture<'a, Result<Arc<Metadata>, Error>> {
+        // Boxed, so that it is compiled once instead of in each crate that makes a request.
+        Box::pin(async move {
+            match self.ask_everybody(topics).await {
+                Err(error)
+                    if error.reason() == Reason::InconsistentClusterId && self.is_replaced() =>
+                {
+                    self.ask_everybody(topics).await
+                }
+                answer => answer,
             }
-            answer => answer,
-        }
+        })
     }
 
     /// Whether the brokers of this cluster are gone, where others answer at their addresses: then
@@ -466,7 +475,10 @@ impl Cluster {
                 return Ok(topic.clone());
             }
             metadata.check_authorized(name)?;
-            let wait = self.settings.backoff.wait(failures, rand::random());
+            let wait = self
+                .settings
+                .backoff
+                .wait(failures, crate::random::number());
             if Instant::now() + wait > give_up_at {
                 break;
             }

@@ -113,7 +113,7 @@ impl Cluster {
                 continue;
             }
             hints = 0;
-            let wait = backoff.wait_after(&error, failures, rand::random());
+            let wait = backoff.wait_after(&error, failures, crate::random::number());
             if Instant::now() + wait > give_up_at {
                 return Err(Error::Api(error));
             }
@@ -139,7 +139,10 @@ impl Cluster {
                 listed => return listed,
             };
             failures += 1;
-            let wait = self.settings.backoff.wait(failures, rand::random());
+            let wait = self
+                .settings
+                .backoff
+                .wait(failures, crate::random::number());
             if Instant::now() + wait > give_up_at {
                 return Err(error);
             }

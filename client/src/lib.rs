@@ -70,6 +70,7 @@ mod named_producer;
 mod offset_commit;
 mod offsets;
 mod producer;
+mod random;
 mod raw;
 mod recovery;
 mod retry;

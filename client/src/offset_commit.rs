@@ -72,7 +72,7 @@ impl Cluster {
             let Some(error) = first else {
                 return Ok(());
             };
-            let wait = backoff.wait(failures, rand::random());
+            let wait = backoff.wait(failures, crate::random::number());
             if Instant::now() + wait > give_up_at {
                 return Err(error);
             }

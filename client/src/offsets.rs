@@ -136,7 +136,7 @@ where
         failures += 1;
         cluster.hint(topic, partition, &error);
         let backoff = cluster.settings.backoff;
-        let wait = backoff.wait_after(&error, failures, rand::random());
+        let wait = backoff.wait_after(&error, failures, crate::random::number());
         let absent = error.code() == tonic::Code::NotFound && failures > 1;
         if absent || !error.is_retriable() || Instant::now() + wait > give_up_at {
             return Err(Error::Partition {

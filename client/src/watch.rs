@@ -52,7 +52,7 @@ async fn follow(cluster: Arc<Cluster>, topics: Vec<String>, on_news: impl Fn()) 
         }
         failures += 1;
         let backoff = cluster.settings.backoff;
-        tokio::time::sleep(backoff.wait_after(&error, failures, rand::random())).await;
+        tokio::time::sleep(backoff.wait_after(&error, failures, crate::random::number())).await;
     }
 }
 

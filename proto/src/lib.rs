@@ -18,7 +18,7 @@ pub mod transaction;
     clippy::cast_possible_truncation
 )]
 pub mod v1 {
-    tonic::include_proto!("highwater.v1");
+    include!("../generated/highwater.v1.rs");
 }
 
 /// Messages between brokers and in their logs, generated from `proto/highwater/internal/v1`.
@@ -32,7 +32,7 @@ pub mod internal {
         clippy::cast_possible_truncation
     )]
     pub mod v1 {
-        tonic::include_proto!("highwater.internal.v1");
+        include!("../generated/highwater.internal.v1.rs");
     }
 }
 
@@ -56,4 +56,4 @@ pub use reason::{Reason, UnknownReason};
 pub const REMEMBERED_BATCHES: usize = 16;
 
 /// The compiled `.proto` files as an encoded `FileDescriptorSet`, for gRPC reflection.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/highwater.binpb"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("../generated/highwater.binpb");

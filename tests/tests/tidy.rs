@@ -432,6 +432,7 @@ const IMPURE: &[&str] = &[
     "Instant::now",
     "tokio::",
     "rand::",
+    "random::number",
     "thread_rng",
     "Uuid::new_v4",
 ];
@@ -518,7 +519,7 @@ fn collect(folder: &Path, found: &mut Vec<(String, String)>) {
         .collect();
     entries.sort();
     for path in entries {
-        if path.is_dir() {
+        if path.is_dir() && !path.ends_with("proto/generated") {
             collect(&path, found);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let name = path

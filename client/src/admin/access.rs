@@ -238,7 +238,9 @@ async fn derive(current: User, password: Secret) -> Result<Vec<Verifier>, Error>
     if password.expose().is_empty() {
         return Err(Error::config("password", "it is empty"));
     }
-    let deriving = move || current.next_verifiers(&password, rand::random());
+    let mut salts = highwater_access::Salts::default();
+    getrandom::fill(salts.as_flattened_mut()).expect("the operating system has random numbers");
+    let deriving = move || current.next_verifiers(&password, salts);
     tokio::task::spawn_blocking(deriving)
         .await
         .map_err(|_| Error::Closed)

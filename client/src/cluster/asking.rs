@@ -105,7 +105,7 @@ impl Cluster {
             let again = error.is_retriable() && may_repeat && !is_over;
             // A topic or group that does not exist is an answer, even if it may appear later.
             let absent = error.code() == tonic::Code::NotFound;
-            let wait = backoff.wait_after(&error, failures, rand::random());
+            let wait = backoff.wait_after(&error, failures, crate::random::number());
             if !again || absent || Instant::now() + wait > give_up_at {
                 return Err(Error::Api(error));
             }

@@ -208,7 +208,7 @@ impl ConsumerBuilder {
                 return Err(Error::config(name, "must not be 0"));
             }
         }
-        let mut core = Core::new(self.rules, Box::new(rand::random));
+        let mut core = Core::new(self.rules, Box::new(crate::random::number));
         if let Some(rack) = self.rack {
             core.stand_in(rack);
         }

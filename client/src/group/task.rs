@@ -203,7 +203,7 @@ impl Task {
                         return Error::Api(error);
                     }
                     let backoff = self.cluster.settings.backoff;
-                    let wait = backoff.wait_after(&error, failures, rand::random());
+                    let wait = backoff.wait_after(&error, failures, crate::random::number());
                     tokio::time::sleep(wait).await;
                 }
             }

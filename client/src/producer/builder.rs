@@ -232,7 +232,7 @@ impl ProducerBuilder {
             backoff: self.rules.backoff.within(self.rules.delivery_timeout),
             ..self.rules
         };
-        let core = Core::new(rules, Box::new(rand::random));
+        let core = Core::new(rules, Box::new(crate::random::number));
         let shared = Shared::new(core, &self.cluster.monitor);
         let mut task = Task::new(
             Arc::clone(&shared),

@@ -158,7 +158,7 @@ impl Task {
                 let identity = init_producer_id(cluster, backoff).await;
                 if identity.is_err() {
                     // It is asked for again at once.
-                    tokio::time::sleep(backoff.wait(1, rand::random())).await;
+                    tokio::time::sleep(backoff.wait(1, crate::random::number())).await;
                 }
                 identity
             }));

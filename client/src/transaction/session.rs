@@ -202,7 +202,13 @@ impl Session {
                 answer => return answer,
             }
             failures = failures.saturating_add(1);
-            tokio::time::sleep(cluster.settings.backoff.wait(failures, rand::random())).await;
+            tokio::time::sleep(
+                cluster
+                    .settings
+                    .backoff
+                    .wait(failures, crate::random::number()),
+            )
+            .await;
         }
     }
 }

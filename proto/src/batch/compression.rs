@@ -13,6 +13,10 @@ use std::io::{self, Read, Write};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Error;
+#[cfg(feature = "libzstd")]
+use super::zstd_c as zstd;
+#[cfg(not(feature = "libzstd"))]
+use super::zstd_rust as zstd;
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
@@ -26,7 +30,7 @@ pub enum Compression {
     Snappy,
     /// lz4 frames.
     Lz4,
-    /// zstd, level 3.
+    /// zstd, level 3, or about level 1 without the feature `libzstd`.
     Zstd,
 }
 
@@ -95,14 +99,13 @@ const SNAPPY_MAX_RATIO: usize = 22;
 /// The window every zstd decoder should support (RFC 8878, 3.1.1.1.2), as a power of two.
 const ZSTD_MIN_WINDOW_LOG: u32 = 23;
 const ZSTD_MAX_WINDOW_LOG: u32 = 27;
-const ZSTD_LEVEL: i32 = 3;
 
 /// Compresses batches with one codec, one after the other, and keeps the codec's memory between
 /// them: about a MiB for zstd. One serves any number of [`BatchBuilder`](super::BatchBuilder)s.
 pub struct Compressor {
     codec: Compression,
     snappy: Option<Box<snap::raw::Encoder>>,
-    zstd: Option<zstd::bulk::Compressor<'static>>,
+    zstd: zstd::Encoder,
     block: Vec<u8>,
 }
 
@@ -119,7 +122,7 @@ impl Compressor {
         Self {
             codec,
             snappy: None,
-            zstd: None,
+            zstd: zstd::Encoder::default(),
             block: Vec::new(),
         }
     }
@@ -150,7 +153,7 @@ impl Compressor {
                 encoder.write_all(records)?;
                 encoder.finish().map_err(io::Error::other)?;
             }
-            Compression::Zstd => self.zstd(records, out)?,
+            Compression::Zstd => self.zstd.compress(records, out)?,
         }
         Ok(())
     }
@@ -167,18 +170,6 @@ impl Compressor {
             out.put_u32(u32::try_from(len).map_err(io::Error::other)?);
             out.extend_from_slice(&self.block[..len]);
         }
-        Ok(())
-    }
-
-    fn zstd(&mut self, records: &[u8], out: &mut BytesMut) -> io::Result<()> {
-        if self.zstd.is_none() {
-            self.zstd = Some(zstd::bulk::Compressor::new(ZSTD_LEVEL)?);
-        }
-        let compressor = self.zstd.as_mut().expect("set above");
-        self.block
-            .resize(zstd::zstd_safe::compress_bound(records.len()), 0);
-        let len = compressor.compress_to_buffer(records, &mut self.block)?;
-        out.extend_from_slice(&self.block[..len]);
         Ok(())
     }
 }
@@ -236,16 +227,14 @@ fn decompress_zstd(compressed: &[u8], max_bytes: usize) -> io::Result<Option<Vec
     )
 }
 
-fn zstd_decoder(
-    compressed: &[u8],
-    max_bytes: usize,
-) -> io::Result<zstd::stream::read::Decoder<'static, &[u8]>> {
+fn zstd_decoder(compressed: &[u8], max_bytes: usize) -> io::Result<impl Read> {
     // A frame names the window its decoder must keep. More than the output limit is never needed,
     // except that small batches are often written with the default window of their level.
     let limit_log = max_bytes.max(1).ilog2() + 1;
-    let mut decoder = zstd::stream::read::Decoder::with_buffer(compressed)?;
-    decoder.window_log_max(limit_log.clamp(ZSTD_MIN_WINDOW_LOG, ZSTD_MAX_WINDOW_LOG))?;
-    Ok(decoder)
+    zstd::decoder(
+        compressed,
+        limit_log.clamp(ZSTD_MIN_WINDOW_LOG, ZSTD_MAX_WINDOW_LOG),
+    )
 }
 
 /// Decompresses the records of a batch piece by piece, to the same bytes as [`decompress`].

@@ -31,6 +31,10 @@ mod record;
 mod sparse;
 mod validate;
 mod varint;
+#[cfg(feature = "libzstd")]
+mod zstd_c;
+#[cfg(any(test, not(feature = "libzstd")))]
+mod zstd_rust;
 
 pub use compression::{Compression, Compressor, UnknownCompression};
 pub use control::abort_marker;

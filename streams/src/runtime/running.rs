@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use highwater_client::{Client, Error as ClientError, Reason};
 use tokio::task::JoinHandle;
 
@@ -81,33 +82,36 @@ async fn terminated() -> Option<()> {
     None
 }
 
-pub(crate) async fn start(
+pub(crate) fn start(
     client: &Client,
     graph: Graph,
     settings: Settings,
     until: Until,
-) -> Result<Running> {
-    settings.validate()?;
-    Plan::check(&settings.name, &graph)?;
-    let instance = Arc::new(Instance {
-        client: client.clone(),
-        settings,
-        graph,
-        until,
-        started: Instant::now(),
-        stop: Default::default(),
-        board: Default::default(),
-    });
-    let stores = Stores::open(&instance).await?;
-    let deployment = Deployment::new(&instance).await?;
-    let task = tokio::spawn(run_sessions(
-        Arc::clone(&instance),
-        Arc::new(deployment),
-        stores,
-    ));
-    Ok(Running {
-        instance,
-        task: Some(task),
+) -> BoxFuture<'_, Result<Running>> {
+    // Boxed, so that the runtime is compiled in this crate instead of in each app.
+    Box::pin(async move {
+        settings.validate()?;
+        Plan::check(&settings.name, &graph)?;
+        let instance = Arc::new(Instance {
+            client: client.clone(),
+            settings,
+            graph,
+            until,
+            started: Instant::now(),
+            stop: Default::default(),
+            board: Default::default(),
+        });
+        let stores = Stores::open(&instance).await?;
+        let deployment = Deployment::new(&instance).await?;
+        let task = tokio::spawn(run_sessions(
+            Arc::clone(&instance),
+            Arc::new(deployment),
+            stores,
+        ));
+        Ok(Running {
+            instance,
+            task: Some(task),
+        })
     })
 }
 
