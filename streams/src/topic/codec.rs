@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use super::json;
 use crate::{BoxError, Stored};
 
 /// Reads and writes the values of a topic. See [`Topic::with_codec`](crate::Topic::with_codec).
@@ -51,10 +50,10 @@ pub(super) struct Json;
 impl<V: Stored> Codec<V> for Json {
     fn decode(&self, bytes: &Bytes) -> Result<V, BoxError> {
         // One check of the whole text spares the parser a check of each string.
-        Ok(json::read(text(bytes)?)?)
+        Ok(serde_json::from_str(text(bytes)?)?)
     }
 
     fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError> {
-        Ok(json::write(value, out)?)
+        Ok(serde_json::to_writer(out, value)?)
     }
 }

@@ -1,7 +1,6 @@
 //! How the records of a topic become events, and events become records.
 
 mod codec;
-mod json;
 mod key;
 
 use std::marker::PhantomData;
