@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::path::Path;
 
+use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
 use highwater_tests::process::Broker;
 use highwater_tests::workload::api::Api;
 
 use crate::damage::{assert_equal_replicas, replicas};
 use crate::recover::{lost_with, recover};
-use crate::scene::{BROKERS, Scene, calm, wait_for_acks_in};
+use crate::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
 
 /// What a broker says that somebody should know.
 pub(crate) fn reasons(scene: &Scene, broker: u32) -> BTreeSet<String> {
@@ -172,6 +173,37 @@ fn a_broker_that_is_set_back_while_all_are_down_is_rebuilt() {
     Scene::judge(more, &calm());
     places.extend(later);
     assert_equal_replicas(&scene, &places);
+}
+
+#[test]
+fn a_learner_restarts_beside_an_idle_sole_voter() {
+    let mut cluster = Cluster::started(&setup(), 2).unwrap();
+    cluster.kill(2).unwrap();
+    cluster.start(2).unwrap();
+}
+
+#[test]
+fn a_broker_starts_with_a_replica_that_the_controller_has_removed() {
+    let mut scene = Scene::new();
+    let backup = tempfile::tempdir().unwrap();
+    let copy = backup.path().join("copy");
+    let data_dir = scene.cluster.broker(3).data_dir().to_owned();
+    let restore = || {
+        fs::remove_dir_all(&data_dir).unwrap();
+        copy_folder(&copy, &data_dir).unwrap();
+    };
+    scene.cluster.kill(3).unwrap();
+    copy_folder(&data_dir, &copy).unwrap();
+    scene.cluster.start(3).unwrap();
+    scene.cluster.kill(3).unwrap();
+    restore();
+    scene.cluster.start(3).unwrap();
+    scene.cluster.kill(3).unwrap();
+    // What a crash during the replacement leaves: the old replica, and the latest start number.
+    fs::copy(data_dir.join("starts"), copy.join("starts")).unwrap();
+    restore();
+    scene.cluster.start(3).unwrap();
+    assert!(reasons(&scene, 3).contains("CONTROLLER_REPLICA_REPLACED"));
 }
 
 /// Runs `highwater-broker recover` on a stopped broker's data directory. What it printed.
