@@ -131,7 +131,7 @@ pub(super) async fn register(
 /// Registers without the help of `own`, and returns only if that replica must be replaced.
 ///
 /// The replica may never hear from a leader: the group may have removed it before a crash, and an
-/// idle sole voter sends nothing to its learners until it has a new entry, such as this one.
+/// idle sole voter that did not notice the restart sends nothing until it has a new entry.
 async fn register_until_replaced(
     controller: &ControllerClient,
     me: &Registration,

@@ -107,6 +107,15 @@ impl Group {
         if is_news && self.node.raft.state == StateRole::Leader {
             self.wake_all();
         }
+        if self.is_sole_voter() {
+            // It ticks only while a learner has not confirmed the commit index. A single ping could
+            // arrive before the learner's replica has started.
+            for id in self.members.learners.iter().filter(|id| back.contains(*id)) {
+                if let Some(progress) = self.node.raft.mut_prs().get_mut(id.0) {
+                    progress.committed_index = 0;
+                }
+            }
+        }
     }
 
     /// A message that is taken came in. A heartbeat that asks to quiesce is made an ordinary one
