@@ -1,0 +1,11 @@
+//! `group explain` and `topic explain`: each cause is provoked, and said by the command as its user
+//! runs it.
+
+mod faults;
+mod group;
+#[path = "../../../../broker/tests/cluster/reserved_port.rs"]
+mod reserved_port;
+mod silence;
+mod stage;
+mod topic;
+mod transaction;

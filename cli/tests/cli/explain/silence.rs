@@ -1,0 +1,184 @@
+//! One broker that hangs: the commands that look at the cluster show what the others say, and what
+//! is known of that one.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Child, Command, Stdio};
+
+use highwater_broker::Broker;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use super::reserved_port::ReservedPort;
+use super::stage::{Cluster, attempt, numbers, reserved_ports, run, seek};
+
+/// In the environment of a process that is to be a broker: its number, and the ports of all.
+const BROKER: &str = "HIGHWATER_TEST_BROKER";
+
+/// What `cluster health` says of a broker that does not answer, if it does.
+async fn unreachable(addresses: &str, broker: u32) -> Option<String> {
+    let output = attempt(addresses, &["cluster", "health"]).await;
+    let health: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let findings = health["findings"].as_array().unwrap();
+    let is_meant =
+        |finding: &&Value| finding["reason"] == "BROKER_UNREACHABLE" && finding["broker"] == broker;
+    let message = findings.iter().find(is_meant)?["message"].as_str();
+    Some(message.unwrap().to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listener_that_never_answers_silences_nobody() {
+    let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let advertised = mute.local_addr().unwrap().to_string();
+    let mut cluster = Cluster::start_with(|broker, config| {
+        if broker == 3 {
+            config.server.client.advertised.clone_from(&advertised);
+        }
+    })
+    .await;
+    let reached = cluster.addresses_of(&[1, 2]);
+    run(&reached, &["topic", "create", "t", "-p", "3", "-r", "3"]).await;
+    // The one that hangs is asked first.
+    let addresses = format!("{advertised},{reached}");
+    let said = seek(async || unreachable(&addresses, 3).await).await;
+    assert_eq!(
+        said,
+        format!(
+            "{advertised} takes connections and does not answer; the others hear it: look at the \
+             network between here and it, and whether it is out of file handles"
+        )
+    );
+    let brokers = run(&addresses, &["cluster", "brokers"]).await;
+    let health = |at: usize| brokers[at]["health"].as_str();
+    assert!(health(0).is_some() && health(1).is_some(), "{brokers:#}");
+    assert_eq!(health(2), None);
+    for look in [
+        &["cluster", "info"][..],
+        &["topic", "explain", "t"],
+        &["group", "explain", "nobody"],
+        &["top", "--once", "-i", "10ms"],
+    ] {
+        let answer = run(&addresses, look).await;
+        assert!(!answer.is_null(), "{look:?}");
+    }
+    for broker in 1..=3 {
+        cluster.stop(broker).await;
+    }
+}
+
+/// Brokers in processes of their own. Dropping them kills the processes.
+struct Processes {
+    /// With the address of each.
+    brokers: Vec<(Child, String)>,
+    /// Where they listen for each other.
+    _ports: Vec<ReservedPort>,
+}
+
+impl Processes {
+    /// Starts this program again, once for each of three brokers, and waits until all serve.
+    fn start() -> Self {
+        let reserved = reserved_ports();
+        let ports: Vec<_> = numbers(&reserved).iter().map(u16::to_string).collect();
+        let started = (1..=3).map(|number| {
+            let child = Command::new(std::env::current_exe().unwrap())
+                .args([
+                    "--exact",
+                    "explain::silence::a_broker_of_another_test",
+                    "--ignored",
+                ])
+                .arg("--nocapture")
+                .env(BROKER, format!("{number} {}", ports.join(" ")))
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            (child, String::new())
+        });
+        let mut processes = Self {
+            brokers: started.collect(),
+            _ports: reserved,
+        };
+        for (child, address) in &mut processes.brokers {
+            let told = BufReader::new(child.stdout.take().unwrap()).lines();
+            let mut told = told.map(Result::unwrap);
+            // The harness says something, too, and leaves the line open.
+            *address = told
+                .find_map(|line| Some(line.split_once("ready ")?.1.to_owned()))
+                .unwrap();
+        }
+        processes
+    }
+
+    fn addresses(&self) -> String {
+        let addresses: Vec<_> = self
+            .brokers
+            .iter()
+            .map(|(_, address)| &address[..])
+            .collect();
+        addresses.join(",")
+    }
+
+    fn signal(&self, broker: usize, signal: Signal) {
+        let id = i32::try_from(self.brokers[broker - 1].0.id()).unwrap();
+        kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
+    }
+}
+
+impl Drop for Processes {
+    fn drop(&mut self) {
+        for (child, _) in &mut self.brokers {
+            // Fails only when the process has ended already.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "other tests start it, as a process of its own"]
+async fn a_broker_of_another_test() {
+    let told = std::env::var(BROKER).unwrap();
+    let mut numbers = told.split(' ').map(|number| number.parse::<u16>().unwrap());
+    let number = numbers.next().unwrap();
+    let ports: Vec<u16> = numbers.collect();
+    let seeds = ports.iter().zip(1..);
+    let seeds = seeds.map(|(port, number)| format!("{number}@127.0.0.1:{port}"));
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker::builder()
+        .broker_id(number.into())
+        .data_dir(directory.path().join("data"))
+        .peer_address(format!("127.0.0.1:{}", ports[usize::from(number) - 1]))
+        .seeds(seeds.collect::<Vec<_>>().join(","))
+        .configure(|config| {
+            config.shards.threads = 1;
+            config.storage.journal_file_bytes = 1 << 20;
+            config.storage.reserve_bytes = 0;
+            config.storage.min_free_bytes = 0;
+        })
+        .start()
+        .await
+        .unwrap();
+    println!("ready {}", broker.address());
+    // Whoever started it holds the other end.
+    let ended = tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new()));
+    ended.await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_that_stands_still_is_told_with_what_the_others_know_of_it() {
+    let processes = tokio::task::spawn_blocking(Processes::start).await.unwrap();
+    let addresses = processes.addresses();
+    run(&addresses, &["topic", "create", "t", "-p", "3", "-r", "3"]).await;
+    processes.signal(1, Signal::STOP);
+    let said = seek(async || {
+        let said = unreachable(&addresses, 1).await?;
+        said.contains("have not heard it for").then_some(said)
+    })
+    .await;
+    let expected = "takes connections and does not answer; the others have not heard it for ";
+    assert!(said.contains(expected), "{said}");
+    for look in [&["topic", "explain", "t"][..], &["cluster", "info"]] {
+        run(&addresses, look).await;
+    }
+    processes.signal(1, Signal::CONT);
+    seek(async || unreachable(&addresses, 1).await.is_none().then_some(())).await;
+}

@@ -1,0 +1,15 @@
+//! The `highwater` command, run as its users run it.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod bench;
+mod consume_group;
+mod explain;
+mod lost_tail;
+mod mirror;
+mod processes;
+mod released;
+mod support;
+mod tls;
+mod top;
+mod transcripts;
