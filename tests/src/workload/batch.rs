@@ -39,7 +39,9 @@ pub(super) fn encoded(
     producer: Option<ProducerStamp>,
     random: &mut impl Rng,
 ) -> Bytes {
-    let codec = Compression::ALL[random.random_range(0..Compression::ALL.len())];
+    // Most are not compressed, because that is slow in a debug build.
+    let codec = Compression::ALL.get(random.random_range(0..4 * Compression::ALL.len()));
+    let codec = codec.copied().unwrap_or(Compression::None);
     let mut builder = BatchBuilder::new();
     for parts in records {
         let record = NewRecord {

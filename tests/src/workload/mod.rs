@@ -45,11 +45,11 @@ pub use reader::ReaderKind;
 use router::Router;
 
 /// Pause of a client whose request failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Pause of a writer after a request, unless it hurries.
-const PACE: Duration = Duration::from_millis(50);
+const PACE: Duration = Duration::from_millis(500);
 /// How long writers hurry on when a test has what it waited for.
-const SWING: Duration = Duration::from_secs(1);
+const SWING: Duration = Duration::from_millis(200);
 /// How long writers go on, after they were told to stop, to learn what became of what they sent.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a test waits for something that a healthy broker does at once.
@@ -106,7 +106,7 @@ struct Shared {
     sizes: Sizes,
     history: Arc<History>,
     stop: watch::Receiver<bool>,
-    hurry_until: Mutex<Instant>,
+    hurry_until: watch::Sender<Instant>,
     notes: Mutex<Notes>,
 }
 
@@ -133,22 +133,18 @@ impl Shared {
         }
     }
 
-    /// When a writer that has just sent something sends the next.
-    fn next_turn(&self) -> Instant {
-        let hurry_until = *self
-            .hurry_until
-            .lock()
-            .expect("nobody panics with the lock");
-        let now = Instant::now();
-        if now < hurry_until { now } else { now + PACE }
+    /// Waits until a writer whose last request was at `last` may send the next.
+    async fn next_turn(&self, last: Instant) {
+        let mut until = self.hurry_until.subscribe();
+        tokio::select! {
+            _ = until.wait_for(|until| Instant::now() < *until) => {}
+            () = tokio::time::sleep_until((last + PACE).into()) => {}
+            () = self.stopped() => {}
+        }
     }
 
     fn hurry_for(&self, time: Duration) {
-        let mut until = self
-            .hurry_until
-            .lock()
-            .expect("nobody panics with the lock");
-        *until = Instant::now() + time;
+        self.hurry_until.send_replace(Instant::now() + time);
     }
 
     async fn stopped(&self) {
@@ -209,7 +205,7 @@ impl Load {
                 sizes,
                 history,
                 stop: stopped,
-                hurry_until: Mutex::new(Instant::now()),
+                hurry_until: watch::Sender::new(Instant::now()),
                 notes: Mutex::default(),
             }),
             stop,

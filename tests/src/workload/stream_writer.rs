@@ -121,7 +121,7 @@ impl Writer {
         let api = self.router.leader(place).await;
         let mut answers = api.produce_stream(ReceiverStream::new(outgoing)).await?;
         let stopping = self.shared.clone();
-        let mut next_turn = Instant::now();
+        let mut last_turn = Instant::now();
         loop {
             let stopped = stopping.is_stopped();
             if stopped && self.is_idle() {
@@ -129,7 +129,7 @@ impl Writer {
             }
             let open = self.open_places();
             let turn = async {
-                tokio::time::sleep_until(next_turn).await;
+                stopping.next_turn(last_turn.into()).await;
                 requests.reserve().await
             };
             tokio::select! {
@@ -147,7 +147,7 @@ impl Writer {
                 permit = turn, if !stopped && !open.is_empty() => match permit {
                     Ok(permit) => {
                         permit.send(self.next_request(&open));
-                        next_turn = self.shared.next_turn().into();
+                        last_turn = Instant::now();
                     }
                     Err(_) => return Err(Status::unavailable("the stream broke").into()),
                 },

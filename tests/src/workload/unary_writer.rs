@@ -79,7 +79,7 @@ impl Writer {
             if all_failed {
                 tokio::time::sleep(RETRY_PAUSE).await;
             } else {
-                tokio::time::sleep_until(self.shared.next_turn().into()).await;
+                self.shared.next_turn(Instant::now().into()).await;
             }
         }
     }
@@ -129,7 +129,7 @@ impl Writer {
             let outcomes = self.router.produce(batches).await;
             pending = self.settle(pending, outcomes);
             if pending.is_empty() {
-                tokio::time::sleep_until(self.shared.next_turn().into()).await;
+                self.shared.next_turn(Instant::now().into()).await;
             } else {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }

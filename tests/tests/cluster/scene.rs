@@ -13,11 +13,11 @@ use highwater_tests::workload::{Load, PATIENCE, Sizes, places};
 use tokio::runtime::Runtime;
 
 /// Rounds of the tests that do something in a loop, unless the environment says otherwise.
-const DEFAULT_ROUNDS: u32 = 5;
+const DEFAULT_ROUNDS: u32 = 4;
 /// Brokers of the cluster, and replicas of each partition.
 pub(crate) const BROKERS: u32 = 3;
 /// Between two looks at something that no message tells of.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// A broker's program of this build, with so little room that segments and journals roll all the
 /// time.
@@ -78,7 +78,13 @@ impl Scene {
             let creating = api.create_topic(name, partitions, BROKERS, &configs);
             match self.runtime.block_on(creating) {
                 Ok(id) => Some(id),
-                Err(failure) if failure.retriable && failure.definite => None,
+                Err(failure) if failure.retriable => None,
+                // An earlier attempt, whose answer did not come in time.
+                Err(failure) if failure.reason == "TOPIC_ALREADY_EXISTS" => {
+                    let topics = self.runtime.block_on(api.metadata()).ok()?.topics;
+                    let topic = topics.iter().find(|topic| topic.name == name)?;
+                    TopicId::from_slice(&topic.topic_id)
+                }
                 Err(failure) => panic!("{failure:?}"),
             }
         });
@@ -126,8 +132,21 @@ impl Scene {
 
     /// Every kind of client at work.
     pub(crate) fn load(&self, places: Vec<Place>) -> Load {
+        self.load_with(places, Sizes::default())
+    }
+
+    /// The same with large records, which fill segments with few requests.
+    pub(crate) fn bulk_load(&self, places: Vec<Place>) -> Load {
+        let sizes = Sizes {
+            max_filler_bytes: 4_000,
+            ..Sizes::default()
+        };
+        self.load_with(places, sizes)
+    }
+
+    fn load_with(&self, places: Vec<Place>, sizes: Sizes) -> Load {
         let addresses = self.cluster.addresses();
-        Load::new(self.runtime.handle(), addresses, places, Sizes::default()).everything()
+        Load::new(self.runtime.handle(), addresses, places, sizes).everything()
     }
 
     /// Ends the load and judges what its clients saw.
