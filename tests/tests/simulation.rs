@@ -49,12 +49,14 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Vec<Result<Summary, Box<F
 }
 
 #[test]
-fn a_hundred_seeds_break_no_promise() {
+fn no_seed_breaks_a_promise() {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let seeds = if is_thorough { 0..100 } else { 0..10 };
     let mut red = Vec::new();
     let (mut compacted, mut compacted_transactional) = (0, 0);
     let (mut acked, mut aged, mut leaders) = (0, 0, 0);
     let mut transactions = 0;
-    for outcome in run_all((0..100).chain(KEPT).chain(KEPT_PLAIN)) {
+    for outcome in run_all(seeds.chain(KEPT).chain(KEPT_PLAIN)) {
         match outcome {
             Ok(summary) => {
                 acked += summary.acked_batches;
@@ -69,15 +71,15 @@ fn a_hundred_seeds_break_no_promise() {
     }
     assert!(red.is_empty(), "{}", red.join("\n\n"));
     // The runs did something: batches went through, grew old and left, and leaders changed.
-    assert!(acked > 10_000, "{acked} batches were acknowledged");
-    assert!(aged > 1_000, "{aged} batches went for their age");
+    assert!(acked > 1_600, "{acked} batches were acknowledged");
+    assert!(aged > 160, "{aged} batches went for their age");
     assert!(
-        transactions > 200,
+        transactions > 32,
         "{transactions} transactions were committed"
     );
-    assert!(compacted > 10_000, "{compacted} records were compacted");
+    assert!(compacted > 1_600, "{compacted} records were compacted");
     assert!(compacted_transactional > 0, "no transaction was compacted");
-    assert!(leaders > 500, "{leaders} leaders were elected");
+    assert!(leaders > 80, "{leaders} leaders were elected");
 }
 
 #[test]

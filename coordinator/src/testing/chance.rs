@@ -344,8 +344,13 @@ fn topic(number: usize) -> TopicId {
     TopicId(Uuid::from_u128(number as u128 + 1))
 }
 
+/// Whether to do as much as CI does.
+fn is_thorough() -> bool {
+    std::env::var_os("THOROUGH").is_some()
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(if is_thorough() { 300 } else { 40 }))]
 
     #[test]
     fn nobody_reads_what_another_member_reads_and_no_commit_goes_back(
@@ -361,7 +366,7 @@ proptest! {
 }
 
 #[test]
-fn ten_thousand_groups_and_two_thousand_members_of_one_work() {
+fn ten_thousand_groups_and_a_large_one_work() {
     let limits = Limits {
         max_groups: 20_000,
         max_members: 2_000,
@@ -393,7 +398,8 @@ fn ten_thousand_groups_and_two_thousand_members_of_one_work() {
         names: BTreeSet::from(["t0".to_owned()]),
         regex: None,
     };
-    for number in 0..2_000 {
+    let members = if is_thorough() { 2_000 } else { 300 };
+    for number in 0..members {
         let mut join = coordinator.heartbeat(GROUP, &format!("m{number:04}"), HeartbeatKind::Join);
         join.subscription = Some(subscription.clone());
         coordinator

@@ -22,9 +22,11 @@ const MODES: [CrashMode; 3] = [
 const TURNS: usize = 60;
 
 /// What the default run does. A failure says its seed: run that one alone with `CRASH_SEEDS`.
-const DEFAULT_SEEDS: std::ops::Range<u64> = 0..8;
+const DEFAULT_SEEDS: std::ops::Range<u64> = 0..2;
+/// The same with `THOROUGH`.
+const THOROUGH_SEEDS: std::ops::Range<u64> = 0..8;
 
-/// How many crashes the default run has to see.
+/// How many crashes the thorough run has to see.
 const LEAST_CRASHES: u64 = 10_000;
 
 /// Every crash of the workload of `seed`. Says how many there were.
@@ -191,7 +193,12 @@ fn seeds() -> std::ops::Range<u64> {
         let (from, to) = asked.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     };
-    asked.map_or(DEFAULT_SEEDS, |asked| {
+    let default = if crate::is_thorough() {
+        THOROUGH_SEEDS
+    } else {
+        DEFAULT_SEEDS
+    };
+    asked.map_or(default, |asked| {
         parse(asked).expect("CRASH_SEEDS is from..to")
     })
 }
@@ -208,7 +215,12 @@ fn everything_promised_survives_a_crash_after_any_step() {
     });
     println!("{crashes} crashes");
     assert!(
-        seeds != DEFAULT_SEEDS || crashes >= LEAST_CRASHES,
+        crashes
+            >= if seeds == THOROUGH_SEEDS {
+                LEAST_CRASHES
+            } else {
+                1
+            },
         "only {crashes} crashes"
     );
 }

@@ -185,7 +185,8 @@ fn damage_everywhere(
     damage: impl Fn(&mut [u8], Option<&Vec<u8>>, &mut StdRng) -> String,
 ) -> BTreeMap<(String, Outcome), u32> {
     let mut counts = BTreeMap::new();
-    for seed in 0..6 {
+    let seeds = if crate::is_thorough() { 0..6 } else { 0..2 };
+    for seed in seeds {
         let closed = closed(seed);
         assert_eq!(
             outcome(

@@ -12,3 +12,8 @@ mod model;
 mod property;
 mod recovery;
 mod workload;
+
+/// Whether to run as many seeds as CI does.
+fn is_thorough() -> bool {
+    std::env::var_os("THOROUGH").is_some()
+}
