@@ -33,9 +33,9 @@ pub enum GroupMachine {
     Partition(Box<PartitionReplica>),
     /// Of a coordinator of consumer groups.
     Coordinator {
-        /// Its rules.
+        /// The state machine.
         replica: Box<CoordinatorReplica>,
-        /// Where everybody sees who leads it, as that of a partition.
+        /// Publishes its leadership, as for a partition.
         shared: Arc<PartitionShared>,
     },
 }
@@ -71,9 +71,9 @@ pub enum Error {
     Partition(partition::Error),
     /// Of a coordinator.
     Coordinator(coordinator::Error),
-    /// Of a batch that never came to its partition: nobody could read it.
+    /// The batch was unreadable and never reached its partition.
     Batch(batch::Error),
-    /// Of a batch that never came to its partition: it could not join its transaction.
+    /// The batch could not join its transaction and never reached its partition.
     Enlistment(Box<highwater_proto::ApiError>),
     /// Of the Raft layer, or because the command was for another kind of group.
     Refused(Refusal),
@@ -85,7 +85,7 @@ impl From<Refusal> for Error {
     }
 }
 
-/// A command for one kind of group, and what that answers.
+/// A command for one kind of group, with its response type.
 pub(crate) trait CommandOf: Sized {
     type Response;
 
@@ -124,7 +124,7 @@ commands! {
 /// Sends a command of `bytes` bytes to a group, and waits for the answer until `by`.
 ///
 /// # Errors
-/// What the group refuses; [`Refusal::Indefinite`] where nothing was heard.
+/// The group's error, or [`Refusal::Indefinite`] if no response arrived.
 pub(crate) async fn execute<C: CommandOf>(
     shards: &Shards<GroupMachine>,
     group: GroupId,
@@ -138,7 +138,7 @@ pub(crate) async fn execute<C: CommandOf>(
     C::response(response).ok_or(Error::Refused(Refusal::UnknownGroup))
 }
 
-/// Calls the same method of whatever the replica is.
+/// Dispatches a method call to the replica of any variant.
 macro_rules! each {
     ($replica:expr, $machine:ident => $call:expr) => {
         match $replica {
@@ -155,7 +155,7 @@ impl Machine for GroupMachine {
     type Command = Command;
     type Response = Response;
     type Error = Error;
-    /// Only coordinators learn anything so.
+    /// Only coordinators use this.
     type Heard = coordinator::Heard;
 
     fn decide(
@@ -231,7 +231,7 @@ impl Machine for GroupMachine {
 
     fn role_changed(&mut self, role: Role) {
         if let Self::Coordinator { shared, .. } = self {
-            // Who is woken by what follows looks there.
+            // Set the role first: tasks woken below read it.
             shared.set_role(role);
         }
         each!(self, machine => machine.role_changed(role));

@@ -1,9 +1,9 @@
-//! Asking the active controller, wherever it is.
+//! The client of the active controller, local or remote.
 //!
-//! Where this broker leads the controller group, its own replica decides; otherwise the question
-//! goes to the broker of the leader that the replica knows. What surely had no effect there is
-//! asked again, of whoever leads by then; what may have had one is not. The answer is returned once
-//! this broker's own metadata shows the change.
+//! If this broker leads the controller group, its own replica handles a request. Otherwise the
+//! request goes to the leader known to that replica. A request is retried, on the current leader,
+//! only if it definitely had no effect. The answer is returned once this broker's own metadata
+//! shows the change.
 
 mod features;
 mod leadership;
@@ -33,10 +33,9 @@ use crate::replica::{self, GroupMachine, Hosted};
 
 /// Memory of a command beside the text it holds, for the mailbox.
 const COMMAND_BYTES: usize = 512;
-/// Wait before the controller is looked for again. A change of this broker's role in the group ends
-/// it.
+/// Backoff between attempts to find the controller. A local role change ends it early.
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
-/// How long a description waits for the controller before it goes by what this broker knows.
+/// How long a describe request waits for the controller before it uses local metadata.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// Sends commands to the active controller.
@@ -49,14 +48,14 @@ pub(crate) struct ControllerClient {
     timeout: Duration,
 }
 
-/// What is asked.
+/// A request to the controller.
 enum Question {
     Execute(Command),
-    /// What an image must be to show everything that was acknowledged before.
+    /// Asks for an image version that includes all acknowledged changes.
     Barrier,
 }
 
-/// What was answered.
+/// The controller's reply.
 #[derive(Debug)]
 pub(crate) struct ControllerReply {
     /// The result.
@@ -89,7 +88,7 @@ impl ControllerClient {
         }
     }
 
-    /// The same with another limit on how long a question takes.
+    /// Returns a copy with a different request timeout.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout,
@@ -132,7 +131,7 @@ impl ControllerClient {
             .ok_or_else(lagging)
     }
 
-    /// The same for a caller that waits until `deadline`: it learns why there is none before that.
+    /// A read barrier that returns, with an error if necessary, before `deadline`.
     ///
     /// # Errors
     /// As [`read_barrier`](Self::read_barrier).
@@ -197,7 +196,7 @@ impl ControllerClient {
         }
     }
 
-    /// Puts the question to whoever is the active controller.
+    /// Sends the request to the active controller.
     async fn put(
         &self,
         question: &Question,
@@ -278,7 +277,7 @@ impl ControllerClient {
             .collect()
     }
 
-    /// Brokers that nobody has heard for so long that they are not just slow.
+    /// Brokers that have been silent for too long to be merely slow.
     fn brokers_away(&self) -> BTreeSet<BrokerId> {
         let image = self.cluster.image();
         let ids = image.brokers().map(|broker| broker.id);
@@ -287,7 +286,7 @@ impl ControllerClient {
     }
 }
 
-/// The command, told of brokers that new replicas should not go to.
+/// Adds to the command the brokers that should get no new replicas.
 fn avoiding(mut command: Command, down: &BTreeSet<BrokerId>) -> Command {
     match &mut command {
         Command::CreateTopic(create) => create.avoid.clone_from(down),
@@ -303,7 +302,7 @@ fn avoiding(mut command: Command, down: &BTreeSet<BrokerId>) -> Command {
     command
 }
 
-/// Puts the question to the broker at the other end.
+/// Sends the request to a remote broker.
 async fn call(
     channel: CountedChannel,
     cluster_id: Uuid,
@@ -321,7 +320,7 @@ async fn call(
                 asking_broker_id,
             };
             let answered = client.barrier(request).await.map_err(|status| {
-                // Nothing was to be changed, so that nothing is unknown.
+                // The request was read-only, so the failure is definite.
                 not_controller(status.message())
             })?;
             return Ok(ControllerReply {
@@ -350,7 +349,7 @@ async fn call(
     })
 }
 
-/// Whether the same question may be put to the controller again, because it surely did nothing yet.
+/// Whether the request definitely had no effect and can be retried.
 fn is_worth_another_try(error: &ApiError) -> bool {
     matches!(
         error.reason,
@@ -358,7 +357,7 @@ fn is_worth_another_try(error: &ApiError) -> bool {
     )
 }
 
-/// What the controller's replica refused, in the words of who asked the controller.
+/// Converts an error of the controller replica to an API error.
 fn refusal(error: replica::Error) -> ApiError {
     match error {
         replica::Error::Refused(refused) => api_error::of_raft_to_controller(&refused),
@@ -388,7 +387,7 @@ fn not_seen_yet() -> ApiError {
     )
 }
 
-/// The error for an answer to another question.
+/// The error for a response of the wrong type.
 pub(crate) fn unexpected() -> ApiError {
     ApiError::new(
         Reason::UnknownServerError,

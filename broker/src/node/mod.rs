@@ -1,9 +1,8 @@
 //! Startup steps and background tasks.
 //!
-//! A start opens the data directory, starts the shards, elects the controller, founds the cluster
-//! where there is none, registers this broker, and starts its replicas. From then on the
-//! [`reconciler`] follows the cluster's image and
-//! [`upkeep`] what happens by the clock.
+//! Startup opens the data directory, starts the shards, elects the controller, founds the cluster
+//! if none exists, registers this broker, and starts its replicas. After that, the [`reconciler`]
+//! follows the cluster image and [`upkeep`] runs the periodic tasks.
 
 mod auth_comparison;
 mod balance;
@@ -82,12 +81,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts everything. Other brokers come in by `peer_listener`; without it there are none.
-    /// `readiness` is told what the start waits for. `describe` makes this broker's entry in the
-    /// cluster of its data directory's UUID.
+    /// Starts the node. Peers connect through `peer_listener`; without it there are no peers.
+    /// `readiness` reports what startup is waiting for. `describe` builds this broker's
+    /// registration from its data directory's UUID.
     ///
     /// # Errors
-    /// What does not work, with what to do about it.
+    /// Why the start failed and how to fix it.
     pub(crate) async fn start(
         config: &Arc<Config>,
         fs: Arc<dyn Fs>,
@@ -109,7 +108,7 @@ impl Node {
         self.removed.cancelled().await;
     }
 
-    /// Has other brokers take over what this one leads, as far as there are any.
+    /// Transfers this broker's leaderships to other brokers, if there are any.
     pub(crate) async fn hand_over(&self) {
         self.peers.leave();
         let handover = self.shards.transfer_all_away();
@@ -121,8 +120,8 @@ impl Node {
         }
     }
 
-    /// Hands over what it leads by now, stops the tasks and the shards, makes a last checkpoint and
-    /// gives the data directory free.
+    /// Transfers any remaining leaderships, stops the tasks and the shards, writes a final
+    /// checkpoint and releases the data directory.
     pub(crate) async fn stop(self) {
         self.hand_over().await;
         self.tasks.stop().await;
@@ -135,7 +134,7 @@ impl Node {
     }
 }
 
-/// Tells everybody once the cluster has removed this broker.
+/// Signals when the cluster has removed this broker.
 async fn note_removal(
     config: Arc<Config>,
     peers: Peers,
@@ -150,7 +149,7 @@ async fn note_removal(
     told.cancel();
 }
 
-/// Does what blocks on a thread that may.
+/// Runs work on the blocking thread pool.
 async fn blocking<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> highwater_storage::Result<T> + Send + 'static,

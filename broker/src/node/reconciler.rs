@@ -1,7 +1,7 @@
-//! Makes this broker's replicas those that the cluster's image says.
+//! Reconciles this broker's replicas with the cluster image.
 //!
-//! One task follows the images; what to do about each is decided by [`reconcile`]. What fails is
-//! tried again, because most failures here (a full disk) clear by themselves.
+//! One task watches the images, and [`reconcile`] plans the actions for each. Failed actions are
+//! retried, because most failures here (such as a full disk) are temporary.
 
 mod deleting;
 mod detaching;
@@ -33,9 +33,9 @@ use crate::replica::{
 };
 use crate::topic::TopicConfig;
 
-/// Operations on their way to the shards at once.
+/// Maximum number of concurrent shard operations.
 const OPERATIONS_AT_ONCE: usize = 256;
-/// The first and the longest wait before what failed is tried again.
+/// The initial and maximum retry backoff.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(30);
 
@@ -47,7 +47,7 @@ pub(super) struct Parts {
     pub(super) controller: ControllerClient,
     pub(super) hosted: Arc<Hosted>,
     pub(super) health: Arc<Health>,
-    /// Logs found at start that nothing runs in yet.
+    /// Logs found at startup that no replica uses yet.
     pub(super) recovered: BTreeMap<LogId, FoundLog>,
 }
 
@@ -58,9 +58,9 @@ pub(super) struct Reconciler {
     limits: partition::Limits,
     coordinator_limits: coordinator::Limits,
     running: HashMap<Location, Running>,
-    /// Replicas that were detached for others that take their places.
+    /// Replicas that were detached in favour of their replacements.
     detached: HashMap<Location, Running>,
-    /// Why replicas cannot be started whose logs are lost.
+    /// The start errors of replicas whose logs are lost.
     lost: HashMap<Location, String>,
     done: watch::Sender<Arc<ClusterImage>>,
     /// The image that was reconciled last.
@@ -73,7 +73,7 @@ struct Running {
     group: GroupId,
     shared: Arc<PartitionShared>,
     reader: LogReader,
-    /// What is seen of its groups, where it is a coordinator's.
+    /// The view of its consumer groups, if it is a coordinator replica.
     coordinator: Option<Arc<CoordinatorView>>,
 }
 
@@ -119,7 +119,7 @@ impl Work {
 }
 
 impl Reconciler {
-    /// A reconciler, and the images that it has put in force as far as it could.
+    /// Returns a reconciler and a watch of the last image it applied, fully or in part.
     pub(super) fn new(parts: Parts) -> (Self, watch::Receiver<Arc<ClusterImage>>) {
         let (done, reconciled) = watch::channel(Arc::default());
         let topics = &parts.config.topics;
@@ -161,7 +161,7 @@ impl Reconciler {
                 self.last = Some(Arc::clone(&image));
                 retry = FIRST_RETRY;
             }
-            // What could not be done now is tried again, and keeps nobody from the rest.
+            // Failed actions are retried later and must not block waiters.
             self.done.send_replace(image);
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return },
@@ -172,7 +172,7 @@ impl Reconciler {
         }
     }
 
-    /// Does what the image asks for. Whether all of it succeeded.
+    /// Applies the image. Returns whether every action succeeded.
     async fn follow(&mut self, image: &Arc<ClusterImage>) -> bool {
         let present = self.present(image);
         let plan = reconcile(self.last.as_deref(), image, self.me, &present);
@@ -189,10 +189,10 @@ impl Reconciler {
             reports,
         } = Work::of(plan.actions, self.me);
         if !deletions.is_empty() || !detachments.is_empty() {
-            // Readers lose sight of them first.
+            // Hide them from readers first.
             self.publish(image);
         }
-        // A new replica of a group starts where an old one has gone.
+        // A group's old replica must be gone before its new one starts.
         let mut is_done = self.delete_all(deletions).await;
         for (location, group) in detachments {
             is_done &= succeeded(self.detach(location, group).await);
@@ -230,7 +230,7 @@ impl Reconciler {
         is_done & self.report_deletions(reports).await
     }
 
-    /// What is on this broker, as far as the image knows where it belongs.
+    /// The state of each local replica whose location is known.
     fn present(&self, image: &ClusterImage) -> BTreeMap<Location, Presence> {
         let mut present: BTreeMap<_, _> = self
             .running
@@ -267,7 +267,7 @@ impl Reconciler {
         present
     }
 
-    /// Names of what is here and that the image does not place here.
+    /// Names the local logs and replicas that the image does not assign to this broker.
     fn unknown(
         &self,
         running: &[Location],
@@ -338,7 +338,7 @@ impl Reconciler {
         is_done
     }
 
-    /// The log is the replica's from here on.
+    /// Marks the replica as running. It now owns the log.
     fn note_running(&mut self, location: Location, running: Running) {
         self.parts.recovered.remove(&LogId(location.replica.0));
         self.running.insert(location, running);
@@ -374,7 +374,7 @@ impl Reconciler {
         self.start_from(start, origin)
     }
 
-    /// Starts one replica from there.
+    /// Starts one replica from `origin`.
     fn start_from(
         &self,
         start: StartReplica,
@@ -395,8 +395,7 @@ impl Reconciler {
         let coordinator = is_coordinator.then(Arc::<CoordinatorView>::default);
         let build = self.build(&shared, coordinator.clone());
         let shards = self.parts.shards.clone();
-        // Who is to lead first need not wait until it is sure that nobody else does: the group is
-        // new.
+        // A new group has no leader, so its first founder can campaign immediately.
         let leads_first = matches!(origin, LogSource::New { .. })
             && founders.len() > 1
             && founders[0] == location.replica;
@@ -467,7 +466,7 @@ impl Reconciler {
             .await
     }
 
-    /// Shows the image's partitions that run here to who serves requests.
+    /// Publishes the image's locally running partitions to the request handlers.
     fn publish(&self, image: &ClusterImage) {
         let before = self.parts.hosted.load();
         let mut hosted = HostedPartitions::default();
@@ -531,7 +530,7 @@ fn succeeded(result: Result<(), raft::Error>) -> bool {
     result.is_ok()
 }
 
-/// A replica in words.
+/// Describes a replica for messages.
 fn name_of(location: &Location) -> String {
     format!(
         "replica {} of partition {} of topic {}",

@@ -1,9 +1,8 @@
 //! Consumer groups: joining, leaving, committed offsets.
 //!
-//! Any broker is asked; the one whose replica leads the group's coordinator answers, the others say
-//! which that is. What a coordinator answers it has decided while it led, and offsets are read only
-//! after a majority has confirmed that it still does, so that nobody is told of an older offset
-//! than one that was committed.
+//! Clients may ask any broker. The leader of the group's coordinator answers; other brokers
+//! redirect to it. A coordinator only returns decisions that it made as leader. Offsets are read
+//! only after a majority has confirmed its leadership, so clients never see a stale offset.
 
 mod classic;
 mod connections;
@@ -43,7 +42,7 @@ pub(crate) use unchecked_commit::OffsetChange;
 /// Time kept back from a call's deadline, so that the answer still gets out.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
-/// Consumer groups, for their members and for those who look after them.
+/// Consumer group operations for members and administrators.
 #[derive(Clone)]
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
@@ -53,21 +52,21 @@ pub(crate) struct Groups {
     pub(crate) stop: CancellationToken,
 }
 
-/// What a member says from time to time.
+/// A member's heartbeat request.
 #[derive(Clone, Debug)]
 pub(crate) struct Heartbeat<'a> {
     pub(crate) group: &'a str,
     pub(crate) member: &'a str,
-    /// The epoch that it was answered last; 0 to join, -1 to leave, -2 to leave for a while.
+    /// The last epoch it received; 0 to join, -1 to leave, -2 to leave temporarily.
     pub(crate) epoch: i64,
-    /// The name under which it comes back with another id; may be empty, as the others below.
+    /// The instance id of a static member. May be empty, like the fields below.
     pub(crate) instance: &'a str,
     pub(crate) client_id: &'a str,
     pub(crate) dialect: Dialect,
     pub(crate) rack: &'a str,
-    /// 0: as the broker is set.
+    /// 0: the broker's default.
     pub(crate) session_timeout_ms: u32,
-    /// 0: as the broker is set.
+    /// 0: the broker's default.
     pub(crate) rebalance_timeout_ms: u32,
     /// `None`: the same as before.
     pub(crate) subscription: Option<Subscription>,
@@ -75,34 +74,34 @@ pub(crate) struct Heartbeat<'a> {
     pub(crate) tasks: TaskReport,
     pub(crate) owned: Vec<TopicIdPartition>,
     pub(crate) paused: Vec<TopicIdPartition>,
-    /// How long it waits for news.
+    /// How long the request may wait for a change.
     pub(crate) max_wait_ms: u32,
     /// Memory that the request takes.
     pub(crate) bytes: usize,
 }
 
-/// What a member is answered.
+/// The response to a heartbeat.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
-    /// Its epoch from now on; as it said where it left.
+    /// The member's new epoch, or the request's epoch if it left.
     pub(crate) epoch: i64,
     /// When to send the next heartbeat; 0 where it left.
     pub(crate) heartbeat_interval_ms: u32,
-    /// What it is to own; `None`: exactly what it owns.
+    /// The partitions it should own; `None`: unchanged.
     pub(crate) assignment: Option<Vec<TopicIdPartition>>,
     /// How long the coordinator waits for the next heartbeat; 0 where it left.
     pub(crate) session_timeout_ms: u32,
-    /// Whether it has exactly the partitions that it is to have in the end.
+    /// Whether its assignment equals its target assignment.
     pub(crate) is_settled: bool,
     /// The tasks for which it is a standby.
     pub(crate) standbys: Vec<coordinator::TaskId>,
 }
 
-/// Who asks about the offsets of a group.
+/// The sender of a request about a group's offsets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asker<'a> {
     pub(crate) group: &'a str,
-    /// Empty: nobody's member.
+    /// Empty if the sender is not a member.
     pub(crate) member: &'a str,
     pub(crate) epoch: i64,
     /// Memory that the request takes.
@@ -118,7 +117,7 @@ pub(crate) struct OffsetToCommit<'a> {
     pub(crate) metadata: &'a str,
 }
 
-/// What was committed of a partition.
+/// A partition and its committed offset.
 pub(crate) type Committed = (TopicIdPartition, Option<CommittedOffset>);
 
 /// The groups that this broker coordinates, and who coordinates the others.
@@ -170,10 +169,10 @@ impl Groups {
         found.ok_or_else(|| not_available(&format!("broker {id} lacks this client's listener")))
     }
 
-    /// Takes a member's heartbeat, and answers when there is news for it or its wait is over.
+    /// Handles a heartbeat. Returns when the member's state changes or its wait expires.
     ///
     /// # Errors
-    /// What is wrong with the request; what the coordinator refuses.
+    /// The request is invalid, or the coordinator rejects it.
     pub(crate) async fn heartbeat(
         &self,
         caller: &Caller,
@@ -223,7 +222,7 @@ impl Groups {
             self.owners.heard(caller, &group, beat.member);
             let is_news =
                 assignment.is_some() || !matches!(heartbeat.presence, HeartbeatKind::Stay(_));
-            // What it said to want is known by now.
+            // The coordinator already has the subscription.
             heartbeat.subscription = None;
             let is_over = is_news
                 || wait == 0
@@ -324,8 +323,7 @@ impl Groups {
         ))
     }
 
-    /// What a group has committed: of these partitions, in their order, or of all that it has an
-    /// offset of.
+    /// Returns a group's committed offsets for `partitions`, in order, or all of them for `None`.
     ///
     /// # Errors
     /// For the request as a whole: what the coordinator refuses.
@@ -347,7 +345,7 @@ impl Groups {
         let wanted: Option<Vec<_>> = identified
             .as_ref()
             .map(|identified| identified.iter().flatten().copied().collect());
-        // What others were told before this call is in what is read now.
+        // The read must include every commit acknowledged before this call.
         coordinators.confirm_leadership(&place).await?;
         stability
             .wait(&place.coordinator, &group, wanted.as_deref())
@@ -377,7 +375,7 @@ impl Groups {
         Ok(identified.into_iter().map(answer).collect())
     }
 
-    /// Forgets committed offsets. Answers for each partition, in order, whether it did.
+    /// Deletes committed offsets. Returns one result per partition, in order.
     ///
     /// # Errors
     /// For the request as a whole: what the coordinator refuses.
@@ -436,7 +434,7 @@ impl Groups {
     /// The groups that this broker coordinates, as far as the caller may describe them.
     ///
     /// # Errors
-    /// What the controller says where the coordinators are to be made first.
+    /// The controller's error, if the coordinators had to be created first.
     pub(crate) async fn list(&self, caller: &Caller) -> Result<GroupList, ApiError> {
         let mut list = GroupList::default();
         for (index, place) in self.coordinators.places().await? {
@@ -512,7 +510,7 @@ impl Groups {
     }
 }
 
-/// The id of a group that the caller may do this with.
+/// Validates a group id and checks that the caller has `permission` on the group.
 pub(super) fn allowed(
     caller: &Caller,
     group: &str,

@@ -1,4 +1,4 @@
-//! Appending batches: by single requests, and by streams that have many on their way.
+//! Appends batches for single requests and for pipelined streams.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::Waker;
@@ -42,7 +42,7 @@ pub(crate) struct Appender {
     partitions: Partitions,
     peers: Peers,
     pub(super) producer_ids: ProducerIds,
-    /// What dates records that come without a time.
+    /// Supplies timestamps for records that have none.
     clock: Clock,
 }
 
@@ -72,12 +72,12 @@ impl Writable {
         self.partition.id()
     }
 
-    /// What tells partitions apart.
+    /// The Raft group, which identifies the partition.
     pub(crate) fn group(&self) -> GroupId {
         self.partition.group
     }
 
-    /// The same for a stream, which must not hold a partition that is deleted meanwhile.
+    /// A weak handle for streams, which must not keep a deleted partition alive.
     pub(crate) fn downgrade(&self) -> Written {
         Written(Arc::downgrade(&self.partition))
     }
@@ -96,7 +96,7 @@ impl Written {
 /// When a batch counts as acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acks {
-    /// When it is on its way. Nobody hears of what is lost.
+    /// As soon as it is submitted. Losses are not reported.
     None,
     /// When the leader has it on its disk.
     Leader,
@@ -110,16 +110,16 @@ pub(crate) enum Acks {
 pub(crate) struct Appended {
     /// The offset of its first record.
     pub(crate) base_offset: Offset,
-    /// When it was appended, where the topic dates records so.
+    /// The append time, if the topic uses log append time.
     pub(crate) log_append_time_ms: Option<i64>,
     /// The first offset that the partition holds.
     pub(crate) log_start: Offset,
 }
 
-/// What became of a batch.
+/// The result of an append.
 pub(crate) type Outcome = Result<Appended, ApiError>;
 
-/// The same as the partition's shard says it, for [`Appender::conclude`].
+/// The shard's raw result of an append, for [`Appender::conclude`].
 #[derive(Debug)]
 pub(crate) struct ShardOutcome(raft::Outcome<GroupMachine>);
 
@@ -131,12 +131,12 @@ pub(crate) struct OutcomeQueue {
 }
 
 impl OutcomeQueue {
-    /// Takes what is there.
+    /// Drains the queue.
     pub(crate) fn take(&self) -> Vec<(u64, ShardOutcome)> {
         std::mem::take(&mut *self.outcomes.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Has the next outcome wake this one. Only the last one that was registered is woken.
+    /// Registers a waker for the next outcome, replacing the previous waker.
     pub(crate) fn register(&self, waker: &Waker) {
         self.waker.register(waker);
     }
@@ -189,7 +189,7 @@ impl Appender {
     /// epoch is 0.
     ///
     /// # Errors
-    /// What the controller says where it has to grant more.
+    /// The controller's error, if more ids had to be allocated.
     pub(crate) async fn init_producer(&self, caller: &Caller) -> Result<Producer, ApiError> {
         caller.may_get_producer_id()?;
         Ok(Producer::new(self.producer_ids.next().await?.0, 0))
@@ -212,7 +212,7 @@ impl Appender {
     /// Checks a batch as its producer made it. It is passed on byte for byte.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Why the batch is invalid.
     pub(crate) fn check(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
         let most = batch_intake::max_decompressed_bytes(&self.config);
         batch_intake::check(batch, &self.batch_limits, most)
@@ -222,7 +222,7 @@ impl Appender {
     /// Only such a batch is copied.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Why the batch is invalid.
     pub(crate) fn check_and_normalize(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
         let most = batch_intake::max_decompressed_bytes(&self.config);
         batch_intake::check_and_normalize(batch, &self.batch_limits, most)
@@ -291,9 +291,9 @@ impl Appender {
         self.send(lanes, to, batch, acks, charge, Reply::tagged(queue, tag));
     }
 
-    /// The outcome in the words of the API, with what the rest of the cluster makes of it: the
-    /// leader, where this broker is not the one to ask, and no final word on timestamps from a
-    /// clock that the other brokers call wrong. `None`: the partition is gone.
+    /// Converts the shard's outcome to an API result. Adds a leader hint if another broker leads. A
+    /// timestamp rejection is not final if the other brokers disagree with the local clock. `None`
+    /// means that the partition no longer exists.
     pub(crate) fn conclude(
         &self,
         to: Option<&Written>,
@@ -326,7 +326,7 @@ impl Appender {
         })
     }
 
-    /// Counts what became of a batch that came by `method`, and how long that took.
+    /// Records the outcome and latency of a batch received through `method`.
     pub(crate) fn count(&self, method: &str, outcome: &Outcome, after: Duration) {
         self.metrics.records.acknowledged(after);
         if let Err(error) = outcome {
@@ -337,7 +337,7 @@ impl Appender {
 }
 
 impl Pending {
-    /// What became of the batch.
+    /// Waits for the result of the append.
     pub(crate) async fn outcome(self, appender: &Appender, by: Instant) -> Outcome {
         match tokio::time::timeout_at(by, self.answer).await {
             Ok(Ok(outcome)) => appender.conclude(Some(&self.to.downgrade()), ShardOutcome(outcome)),
@@ -346,7 +346,7 @@ impl Pending {
     }
 }
 
-/// The answer for a batch whose outcome is not known when its time is up.
+/// The error for a batch whose outcome is unknown at its deadline.
 pub(crate) fn not_in_time() -> ApiError {
     ApiError::new(
         Reason::RequestTimedOut,

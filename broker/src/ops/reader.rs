@@ -1,5 +1,5 @@
-//! Reading partitions, for requests, subscriptions and each protocol alike. Shards are not asked:
-//! they show what is committed, and the log is read beside them.
+//! The read path shared by fetches and subscriptions of all protocols. Reads bypass the shards: a
+//! shard publishes the committed offsets, and readers access the log directly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,17 +42,17 @@ pub(crate) struct Reader {
 pub(crate) struct ReadFrom<'a> {
     pub(crate) partition: PartitionName<'a>,
     pub(crate) offset: u64,
-    /// Bytes of one answer at most, but one batch at least; 0: `fetch.default_partition_bytes`.
+    /// Byte limit per response, but at least one batch; 0: `fetch.default_partition_bytes`.
     pub(crate) max_bytes: u32,
     /// The leader epoch that the client knows.
     pub(crate) known_epoch: Option<u64>,
-    /// Whether the client takes what a follower has.
+    /// Whether the client accepts follower reads.
     pub(crate) allow_follower: bool,
     pub(crate) isolation: Isolation,
     pub(crate) filtered_by: FilteredBy,
 }
 
-/// A place in a partition that its caller may read.
+/// A read position in a partition that the caller is authorized to read.
 #[derive(Debug)]
 pub(crate) struct PartitionReader {
     pub(super) caller: Caller,
@@ -65,7 +65,7 @@ pub(crate) struct PartitionReader {
     nearer: Option<BrokerId>,
 }
 
-/// In which form records are wanted.
+/// The format in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     /// Batches as they are stored.
@@ -76,7 +76,7 @@ pub(crate) enum Form {
     Records,
 }
 
-/// What a partition showed when it was looked at.
+/// A snapshot of a partition's leader epoch and offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marks {
     /// 0 where the log failed.
@@ -86,14 +86,14 @@ pub(crate) struct Marks {
     pub(crate) high_watermark: Offset,
 }
 
-/// One look at a partition.
+/// The result of one read.
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) marks: Marks,
     pub(crate) found: Found,
     /// The aborted transactions among the batches, for a client that filters them itself.
     pub(crate) aborted: Vec<AbortedTransaction>,
-    /// Where to go on: behind what was found, or where it was.
+    /// The offset after the returned data, or the same offset if nothing was read.
     pub(crate) next_offset: Offset,
     /// Memory that the data takes.
     pub(crate) bytes: u64,
@@ -102,13 +102,13 @@ pub(crate) struct Read {
 /// What there is at an offset.
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// No record yet, or none that fits into what is left.
+    /// No record yet, or none that fits in the response.
     Nothing,
     /// Whole batches; the first may begin below the offset.
     Batches(Vec<Bytes>),
     /// The records from the offset on.
     Records(Vec<batch::Record>),
-    /// What has to happen before it can be said.
+    /// The read must wait for this event.
     Awaits(Awaited),
     /// The client should read the replica on this broker: see [`Reader::prefer_rack`].
     Nearer(BrokerId),
@@ -123,12 +123,12 @@ pub(crate) enum Awaited {
     Commit,
 }
 
-/// What an answer has room for.
+/// The remaining capacity of a response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
     /// Bytes that are left.
     pub(crate) bytes: u64,
-    /// Whether nothing is in it yet: then it takes one batch, however large that is.
+    /// Whether the response is still empty. If so, it accepts one batch of any size.
     pub(crate) is_empty: bool,
 }
 
@@ -227,17 +227,17 @@ impl Reader {
         .with("most", most))
     }
 
-    /// How long a reader waits for a leader or a commit before it is told to look elsewhere.
+    /// How long a reader waits for a leader or a commit before it gets an error.
     pub(crate) fn patience(&self) -> Duration {
         self.config.fetch.leader_wait()
     }
 
-    /// Looks at what a partition has at the reader's place. The reader stays where it is.
+    /// Reads at the reader's position without advancing it.
     ///
     /// # Errors
-    /// Those of [`position::position`], with the leader where another broker is; `DATA_LOSS` for
-    /// damage of the only replica and where the first batch is not what its header says,
-    /// `NOT_LEADER_OR_FOLLOWER` for damage of one of several.
+    /// Those of [`position::position`], with a leader hint if another broker leads; `DATA_LOSS` if
+    /// the only replica is corrupt or the first batch does not match its header;
+    /// `NOT_LEADER_OR_FOLLOWER` if one of several replicas is corrupt.
     pub(crate) async fn read(
         &self,
         from: &PartitionReader,
@@ -322,7 +322,7 @@ impl Reader {
         max_bytes: u64,
     ) -> Result<(StoredBatches, Vec<AbortedTransaction>), ApiError> {
         let (offset, known) = (from.offset(), from.partition.shared.transactions());
-        // A trim has just dropped what is known about these records. The next look reports it.
+        // A trim just dropped these records' transaction state. The next read reports the trim.
         if offset < known.log_start {
             return Ok((StoredBatches::of(Batches::default(), offset), Vec::new()));
         }
@@ -390,30 +390,30 @@ impl PartitionReader {
         self.isolation.end(marks)
     }
 
-    /// Goes on at another offset.
+    /// Moves the read position.
     pub(crate) fn seek(&mut self, offset: Offset) {
         self.place.offset = offset;
     }
 
-    /// How the partition stands now.
+    /// The partition's current leader epoch and offsets.
     pub(crate) fn marks(&self) -> Marks {
         Marks::of(&View::of(&self.partition.shared))
     }
 
-    /// Has `changed` notified when there may be more to read, and a leader elected if nobody has
-    /// needed one since the start.
+    /// Notifies `changed` when there may be more to read. Triggers an election if the partition has
+    /// not needed a leader since startup.
     pub(crate) fn watch(&self, changed: &Arc<Notify>) -> Watch {
         let watch = self.partition.shared.watch(Arc::clone(changed));
         self.partition.elect_if_needed();
         watch
     }
 
-    /// Waits until somebody leads the partition, or until then.
+    /// Waits until the partition has a leader, at most until `by`.
     pub(super) async fn await_leader(&self, by: tokio::time::Instant) {
         self.partition.await_leader(by).await;
     }
 
-    /// The answer to who has waited in vain.
+    /// The error for a wait that timed out.
     pub(crate) fn give_up(&self, awaited: Awaited) -> ApiError {
         match awaited {
             Awaited::Leader => position::still_opening(),
@@ -441,7 +441,7 @@ impl Marks {
     }
 }
 
-/// Batches as they stand in the log.
+/// Batches as stored in the log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoredBatches {
     /// Whole batches; the first may begin below the offset asked for.
@@ -453,8 +453,7 @@ pub(super) struct StoredBatches {
 }
 
 impl StoredBatches {
-    /// Takes the batches out of the frames. Where a repair gave records up, there is nothing to
-    /// return: readers go on behind them.
+    /// Extracts the batches from the frames. Readers skip offsets that a repair marked as lost.
     fn of(found: Batches, offset: Offset) -> Self {
         let mut read = Self {
             next_offset: offset,

@@ -1,28 +1,25 @@
 //! Connections to other brokers, and their liveness.
 //!
-//! Each broker connects to each other one and sends on its own connection; it hears the other one
-//! on the connection that the other made. So a connection has one owner, who makes it anew when it
-//! breaks, and nobody has to agree on who connects. On a connection there are two lanes (streams),
-//! which do not wait for each other: *control* for what is small and must not wait (signs of life,
-//! announcements, votes, heartbeats, answers), *data* for appends. Calls and bulk reads of other
-//! parts of the broker go over further connections ([`Peers::channel`]).
+//! Each broker connects to every other broker. It sends on its outgoing connection and receives on
+//! the incoming one. Each connection thus has one owner, which reconnects it, and brokers need not
+//! agree on which side dials. A connection has two independent lanes (streams): *control* for
+//! small, urgent messages (liveness, announcements, votes, heartbeats, responses) and *data* for
+//! appends. Other modules use separate connections for calls and bulk reads ([`Peers::channel`]).
 //!
 //! - [`Routes`] says which broker holds a replica and where each broker is.
-//! - `transport` sorts what comes out of a shard's turn into the `outbox` of each broker, which
-//!   loses what is too much.
+//! - `transport` routes a shard's outgoing messages to each broker's `outbox`, which drops messages
+//!   when it is full.
 //! - `connection` keeps the connection to one broker and empties its outbox into it; `supervisor`
 //!   keeps the links.
 //! - `incoming` checks what arrives and hands it to the shards. `wire` is the form of messages on
 //!   the network.
-//! - `speaker` holds what somebody says of itself against the certificate on the other end, where
-//!   there is TLS.
-//! - `log_copy` carries the frames of whole logs, for replicas that begin anew, over calls of their
-//!   own.
+//! - `speaker` checks a peer's claimed identity against its certificate, if TLS is on.
+//! - `log_copy` transfers whole logs over separate calls, for replicas that start from scratch.
 //! - `strangers` remembers brokers of other clusters that were met.
-//! - `liveness` judges who is up; [`LeaderTable`] remembers who leads.
+//! - `liveness` detects which brokers are up; [`LeaderTable`] tracks the leaders.
 //!
-//! Nothing here is stored, and everything may be lost: what matters is repeated by Raft, by the
-//! next heartbeat, or when the next connection is made.
+//! Nothing here is persisted, and any message may be lost. Important ones are sent again by Raft,
+//! with the next heartbeat, or after reconnecting.
 
 mod connection;
 mod counting;
@@ -86,23 +83,23 @@ use strangers::Strangers;
 use supervisor::Supervisor;
 use transport::Transport;
 
-/// Replicas that wait for somebody to pull for them. Those beyond are offered a snapshot again.
+/// Maximum number of queued log copies. Further replicas are offered a snapshot again.
 const MAX_WANTED: usize = 4096;
-/// Bytes of a message on a lane beside the largest entry: what else may stand in it.
+/// Bytes allowed in a lane message in addition to the largest entry.
 const MESSAGE_ROOM_BYTES: usize = 4 << 20;
 
-/// The way to the other brokers. Clones share it.
+/// A handle for communicating with the other brokers. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     shared: Arc<Shared>,
     channels: Arc<Channels>,
     counting: Counting,
-    /// What replicas here want pulled, until somebody does it.
+    /// Log copies requested by local replicas, until a task takes the receiver.
     wanted: Arc<Mutex<Option<mpsc::Receiver<Pull>>>>,
     limits: LogCopyLimits,
-    /// Whether others can connect. Without that there are none, and nothing is kept for them.
+    /// Whether peers can connect. If not, there are no peers and no state is kept for them.
     is_reachable: bool,
-    /// Whether they may know where from before this start: the port is always the same.
+    /// Whether the port is fixed, so that peers may know it from an earlier run.
     is_known: bool,
 }
 
@@ -121,9 +118,9 @@ type Channels = Mutex<HashMap<BrokerId, (Address, CountedChannel)>>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Missing {
     pub(crate) broker: BrokerId,
-    /// Milliseconds since it was heard, or since this broker began where it never was.
+    /// Milliseconds since the last contact, or since startup if there was none.
     pub(crate) unheard_ms: u64,
-    /// Why it counts as down, for people.
+    /// A human-readable reason why it counts as down.
     pub(crate) cause: String,
 }
 
@@ -131,24 +128,24 @@ pub(crate) struct Missing {
 pub(crate) struct PeersSpec<'a> {
     /// The seeds and the limits.
     pub(crate) config: &'a Config,
-    /// Who this broker is.
+    /// This broker's identity.
     pub(crate) me: LocalBroker,
     /// The cluster that it belongs to, if it does already.
     pub(crate) cluster_id: Option<Uuid>,
     /// Whether others can connect.
     pub(crate) is_reachable: bool,
-    /// What connections to others are made with; `None`: without TLS.
+    /// TLS for outgoing connections; `None` for plaintext.
     pub(crate) tls: Option<Tls>,
-    /// The clock that is told to others, and held against theirs.
+    /// The clock that is reported to peers and compared with theirs.
     pub(crate) clock: Arc<TrustedClock>,
     /// Counts the changes of leaders.
     pub(crate) leaderships: Arc<Leaderships>,
-    /// What is measured.
+    /// The peer metrics.
     pub(crate) metrics: metrics::Peers,
 }
 
 impl Peers {
-    /// A broker that has met no other yet. It knows the addresses of the seeds.
+    /// Creates the handle. Initially it knows only the addresses of the seeds.
     pub(crate) fn new(spec: PeersSpec<'_>) -> Self {
         let routes = Routes::new(spec.me.broker);
         for seed in spec.config.cluster.seeds() {
@@ -212,7 +209,7 @@ impl Peers {
         }
     }
 
-    /// Who this broker is.
+    /// This broker's identity.
     pub(crate) fn me(&self) -> &LocalBroker {
         &self.shared.identity.me
     }
@@ -222,20 +219,20 @@ impl Peers {
         self.shared.identity.cluster_id()
     }
 
-    /// From here on this broker belongs to the cluster, and connects to the others. False when it
-    /// belongs to another one. The first image says it, too.
+    /// Sets this broker's cluster, after which it connects to its peers. Returns false if it
+    /// belongs to another cluster. The first image also sets the cluster.
     pub(crate) fn enter_cluster(&self, cluster_id: Uuid) -> bool {
         self.shared.identity.enter(cluster_id)
     }
 
-    /// What this broker asks to be registered with from here on. Others are told when they ask, to
-    /// confirm what was passed on to them.
+    /// Sets the registration that this broker requests. Peers query it to verify a forwarded
+    /// registration.
     pub(crate) fn set_registration(&self, registration: v1::Broker) {
         self.shared.identity.set_registration(registration);
     }
 
-    /// How long brokers that know this one from before have been able to call it; `None`: there can
-    /// be none.
+    /// How long peers from an earlier run have been able to connect; `None` if there can be no such
+    /// peers.
     pub(crate) fn has_listened_for(&self) -> Option<Duration> {
         self.is_known.then(|| self.shared.began.elapsed())
     }
@@ -246,15 +243,15 @@ impl Peers {
         self.shared.strangers.callers()
     }
 
-    /// Whoever answers at the address of `broker` belongs to this cluster, if to any.
+    /// Records the cluster, if any, of the process that answered at the address of `broker`.
     pub(crate) fn note_answer(&self, broker: BrokerId, cluster_id: Option<Uuid>) {
         let own = self.cluster_id();
-        // Who belongs to none yet may be about to join that one.
+        // A broker without a cluster may be about to join that one.
         let other = cluster_id.filter(|id| own.is_some_and(|own| own != *id));
         self.shared.strangers.answered(broker, other);
     }
 
-    /// The brokers at whose addresses others answer, and the clusters that those belong to.
+    /// The brokers whose addresses are answered by another cluster, with that cluster's id.
     pub(crate) fn answering_for_others(&self) -> Vec<(BrokerId, Uuid)> {
         self.shared.strangers.answering()
     }
@@ -264,8 +261,7 @@ impl Peers {
         &self.shared.routes
     }
 
-    /// Who leads each group. Of groups with replicas on other brokers only; this broker's own are
-    /// in it, too.
+    /// The leader of each group that has replicas on other brokers, including groups led here.
     pub(crate) fn leaders(&self) -> &Arc<LeaderTable> {
         &self.shared.leaders
     }
@@ -275,7 +271,7 @@ impl Peers {
         self.shared.is_leaving.store(true, Ordering::Relaxed);
     }
 
-    /// This broker's clock, which is held against those of the others.
+    /// This broker's clock, which is compared with those of its peers.
     pub(crate) fn clock(&self) -> &TrustedClock {
         &self.shared.clock
     }
@@ -293,7 +289,7 @@ impl Peers {
             .store(is_wrong, Ordering::Relaxed);
     }
 
-    /// Whether most brokers say another time than this one.
+    /// Whether most brokers disagree with this broker's clock.
     pub(crate) fn is_clock_wrong(&self) -> bool {
         self.shared.is_clock_wrong.load(Ordering::Relaxed)
     }
@@ -303,14 +299,12 @@ impl Peers {
         self.shared.liveness().is_leaving(broker)
     }
 
-    /// Tells the other brokers whether the disk of this one has no room for records, so that they
-    /// hand it no leadership.
+    /// Announces whether this broker's disk is full, so that peers transfer no leadership to it.
     pub(crate) fn set_full(&self, is_full: bool) {
         self.shared.is_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Whether the disk of a broker has no room for records: this one's, or another's as it said
-    /// last.
+    /// Whether a broker's disk is full. For a peer, this is its last report.
     pub(crate) fn is_full(&self, broker: BrokerId) -> bool {
         if broker == self.me().broker {
             self.shared.is_full.load(Ordering::Relaxed)
@@ -331,14 +325,13 @@ impl Peers {
             .collect()
     }
 
-    /// For how long nobody has heard another broker, as far as this one was told: neither it nor
-    /// any broker that it hears. Of who is not looked for yet, nothing is known and no time has
-    /// passed.
+    /// How long neither this broker nor, by their reports, any reachable peer has heard from
+    /// `broker`. Zero for a broker that is not monitored yet.
     pub(crate) fn silence(&self, broker: BrokerId) -> Duration {
         Duration::from_millis(self.shared.liveness().silence_ms(broker))
     }
 
-    /// Which other brokers are up, from now on.
+    /// Watches the set of peers that are up.
     pub(crate) fn liveness(&self) -> watch::Receiver<Arc<BTreeSet<BrokerId>>> {
         self.shared.up.subscribe()
     }
@@ -370,11 +363,11 @@ impl Peers {
         }
     }
 
-    /// A connection for a few calls to `broker` at an address that nobody has confirmed yet. With
-    /// TLS that broker is at its other end, or calls fail.
+    /// A short-lived connection to `broker` at an unverified address. With TLS, calls fail unless
+    /// the remote end is that broker.
     ///
     /// # Errors
-    /// [`Reason::InvalidRequest`] where the address is none.
+    /// [`Reason::InvalidRequest`] if the address is invalid.
     pub(crate) fn channel_at(
         &self,
         broker: BrokerId,
@@ -392,7 +385,7 @@ impl Peers {
         ))
     }
 
-    /// The way of one shard's messages.
+    /// Creates the transport for one shard's messages.
     pub(crate) fn transport(&self) -> Box<dyn PeerTransport> {
         if self.is_reachable {
             Box::new(Transport::new(Arc::clone(&self.shared)))
@@ -416,7 +409,7 @@ impl Peers {
         self.counting.clone()
     }
 
-    /// The largest message that is taken.
+    /// The maximum size of an incoming message.
     fn message_bytes(&self) -> usize {
         let limits = &self.shared.message_limits;
         limits.entry_bytes.max(limits.snapshot_bytes) + MESSAGE_ROOM_BYTES
@@ -440,7 +433,7 @@ impl Peers {
         tokio::join!(supervisor.run(&cluster, interval_ms, stop), pulling);
     }
 
-    /// Pulls what replicas here want, until `stop`.
+    /// Runs the log copies that local replicas request, until `stop`.
     async fn pull(&self, groups: Arc<dyn Groups>, stop: CancellationToken) {
         let wanted = self.wanted.lock();
         let wanted = wanted.unwrap_or_else(PoisonError::into_inner).take();

@@ -1,5 +1,4 @@
-//! The partitions that this broker holds, for those who serve requests: found by name or by id,
-//! without a lock.
+//! Lock-free lookup of this broker's partitions by name or id, for request handlers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,13 +23,13 @@ pub(crate) struct HostedPartition {
     pub(crate) index: PartitionIndex,
     /// Its Raft group.
     pub(crate) group: GroupId,
-    /// Whether nobody else holds the partition: its reads go on when its log takes no more records.
+    /// Whether this is the only replica. If so, it stays readable when its log rejects writes.
     pub(crate) is_sole_replica: bool,
     /// What readers see of it.
     pub(crate) shared: Arc<PartitionShared>,
     /// Reads its log.
     pub(crate) reader: LogReader,
-    /// The way to the shard that owns it.
+    /// The handle used to reach its shard.
     pub(crate) shards: Shards<GroupMachine>,
 }
 
@@ -80,15 +79,15 @@ impl HostedPartition {
         replica::execute(&self.shards, self.group, command, bytes, by).await
     }
 
-    /// Waits until it leads here, or somebody else does; `None` where nobody does by then. Has it
-    /// elect its leader if it has not needed one since the start.
+    /// Waits until any replica leads; `None` if none does before `by`. Triggers an election if the
+    /// partition has not needed a leader since startup.
     pub(crate) async fn await_leader(&self, by: Instant) -> Option<PartitionRole> {
         self.elect_if_needed();
         let leads = |role: PartitionRole| !role.is_opening();
         self.shared.wait_until(by, leads).await
     }
 
-    /// Has it elect its leader if it has not needed one since the start.
+    /// Triggers an election if the partition has not needed a leader since startup.
     pub(crate) fn elect_if_needed(&self) {
         if matches!(
             self.shared.role(),
@@ -111,7 +110,7 @@ impl HostedPartition {
 pub(crate) struct HostedCoordinator {
     /// Its replica, as that of a partition.
     pub(crate) partition: Arc<HostedPartition>,
-    /// What is seen of its groups.
+    /// The view of its consumer groups.
     pub(crate) view: Arc<CoordinatorView>,
 }
 
@@ -139,13 +138,13 @@ pub(crate) struct Hosted {
     leaderships: Arc<Leaderships>,
 }
 
-/// The partitions at one time.
+/// A snapshot of the local partitions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HostedPartitions {
     by_name: HashMap<String, TopicId>,
     topics: HashMap<TopicId, HostedEntry>,
     coordinators: HashMap<PartitionIndex, HostedCoordinator>,
-    /// Why partitions and coordinators that have their replica here have lost it.
+    /// The reason for each lost local replica of a partition or coordinator.
     lost: HashMap<TopicIdPartition, String>,
 }
 
@@ -158,7 +157,7 @@ struct HostedEntry {
 }
 
 impl Hosted {
-    /// No partition yet. Changes of who leads them are counted on from `leaderships`.
+    /// Creates an empty map. `leaderships` counts the leader changes.
     pub(crate) fn new(leaderships: Arc<Leaderships>) -> Self {
         Self {
             current: ArcSwap::default(),
@@ -166,7 +165,7 @@ impl Hosted {
         }
     }
 
-    /// Changes of who leads the partitions here, or of which are here.
+    /// Counts changes to the set of local partitions and to their leaders.
     pub(crate) fn leaderships(&self) -> &Arc<Leaderships> {
         &self.leaderships
     }
@@ -176,7 +175,7 @@ impl Hosted {
         self.current.load_full()
     }
 
-    /// Puts other partitions in place.
+    /// Replaces the snapshot.
     pub(crate) fn store(&self, partitions: HostedPartitions) {
         self.current.store(Arc::new(partitions));
         self.leaderships.changed();
@@ -357,7 +356,7 @@ pub(crate) fn no_topic() -> ApiError {
     )
 }
 
-/// The answer for an id that no topic has.
+/// The error for an unknown topic id.
 pub(crate) fn unknown_topic_id(id: TopicId) -> ApiError {
     ApiError::new(
         Reason::UnknownTopicId,
@@ -365,7 +364,7 @@ pub(crate) fn unknown_topic_id(id: TopicId) -> ApiError {
     )
 }
 
-/// The answer for a name that no topic has. A name that could be none is not repeated.
+/// The error for an unknown topic name. An invalid name is not echoed.
 pub(crate) fn unknown_topic(name: &str) -> ApiError {
     let message = if is_topic_name(name) {
         format!("topic {name} does not exist: check the name, or create it")

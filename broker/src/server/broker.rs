@@ -1,4 +1,4 @@
-//! A broker that runs: its node, its listeners, and how it stops.
+//! A running broker: its node, its listeners and its shutdown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,9 +54,9 @@ pub struct Addresses {
 
 /// A running broker.
 ///
-/// [`Broker::shutdown`] stops it and waits until everything has ended. Dropping it stops it, too,
-/// but waits for nothing: requests in flight are cut off, and threads, memory and data directory
-/// are given back soon after. What was acknowledged is safe in both cases.
+/// [`Broker::shutdown`] stops it and waits until it has stopped. Dropping it stops it without
+/// waiting: requests in flight are aborted, and threads, memory and the data directory are released
+/// soon after. Acknowledged writes are safe in both cases.
 pub struct Broker {
     address: String,
     addresses: Addresses,
@@ -68,7 +68,7 @@ pub struct Broker {
     health: HealthReporter,
     /// Ends streams and closes the listeners.
     stop: DropGuard,
-    /// Ends what has not ended by itself.
+    /// Aborts the remaining tasks.
     abort: DropGuard,
     servers: Vec<JoinHandle<()>>,
     grace: Duration,
@@ -77,7 +77,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// A broker for the inside of another program, with everything to choose.
+    /// Returns a builder for a broker embedded in another program.
     pub fn builder() -> BrokerBuilder {
         BrokerBuilder::new()
     }
@@ -86,12 +86,12 @@ impl Broker {
     /// Needs a Tokio runtime with time and I/O.
     ///
     /// # Errors
-    /// What does not work, with what to do about it.
+    /// Why the start failed and how to fix it.
     pub async fn start(config: Config) -> Result<Self, Error> {
         Self::start_by(config, Clock::default()).await
     }
 
-    /// The same with a broker that reads the time from this clock.
+    /// Like `start`, but the broker reads the time from `clock`.
     pub(crate) async fn start_by(config: Config, clock: Clock) -> Result<Self, Error> {
         BrokerBuilder::of(config).clock(clock).start().await
     }
@@ -105,7 +105,7 @@ impl Broker {
     ) -> Result<Self, Error> {
         let config = Arc::new(config);
         let (stop, abort) = (CancellationToken::new(), CancellationToken::new());
-        // A start that fails, or that nobody waits for any more, ends what it started.
+        // A failed or cancelled start stops the tasks that it spawned.
         let (stop_guard, abort_guard) = (stop.clone().drop_guard(), abort.clone().drop_guard());
         let (connector, incoming) = Connector::new();
         let listeners = Listeners::open(&config, ports, incoming, &abort).await?;
@@ -201,7 +201,7 @@ impl Broker {
         self.addresses
     }
 
-    /// Where it listens for the clients of the further listener called so (`server.client.named`).
+    /// The address of the additional client listener `name` (`server.client.named`).
     #[must_use]
     pub fn named_address(&self, name: &str) -> Option<SocketAddr> {
         let mut named = self.named.iter();
@@ -234,9 +234,9 @@ impl Broker {
         self.node.removed().await;
     }
 
-    /// Stops: hands leaderships over, so that clients are told where to go on while they are still
-    /// served here, accepts nothing more, answers what is in flight, ends streams, then stops the
-    /// shards, makes a last checkpoint and gives the data directory free.
+    /// Shuts down gracefully. Transfers leaderships first, so that clients are redirected while
+    /// they are still served. Then stops accepting, answers requests in flight, ends streams, stops
+    /// the shards, writes a final checkpoint and releases the data directory.
     pub async fn shutdown(mut self) {
         info!("broker is stopping");
         self.readiness.set(false);
@@ -262,7 +262,7 @@ impl Broker {
     }
 }
 
-/// The methods of gRPC, and the metrics, in which Kafka's APIs are numbered behind them.
+/// Builds the gRPC schema, metrics and HTTP pages. Kafka APIs are numbered after the gRPC methods.
 fn metrics_and_pages(
     config: &Config,
     readiness: &Readiness,
@@ -305,8 +305,8 @@ fn entry(
     }
 }
 
-/// Answers probes, and takes over new certificates, from the first moment on: a start waits for
-/// other brokers, and may need another certificate to reach them.
+/// Serves probes and reloads certificates during startup already: the broker waits for other
+/// brokers, and may need a new certificate to reach them.
 fn begin_serving(
     http: Option<Listener>,
     tls: Option<Tls>,
@@ -334,7 +334,7 @@ fn announce(config: &Config, address: &str, addresses: Addresses, kafka: Option<
     );
 }
 
-/// A node that is to be opened for clients.
+/// The inputs needed to start serving clients.
 struct Opening<'a> {
     config: &'a Arc<Config>,
     node: &'a Node,
@@ -349,7 +349,7 @@ struct Opening<'a> {
     abort: &'a CancellationToken,
 }
 
-/// What serves clients.
+/// The running client servers.
 struct Open {
     health: HealthReporter,
     /// The last one watches over connections, and ends after the others.
@@ -433,7 +433,7 @@ impl Opening<'_> {
         }
     }
 
-    /// Starts what runs beside the requests, until the last of them has ended.
+    /// Spawns the background tasks, which run until the last request has ended.
     fn watch(
         &self,
         operations: &kafka::Operations,
