@@ -5,6 +5,7 @@
 
 mod deleting;
 mod detaching;
+mod publishing;
 mod unclean_recovery;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -28,9 +29,7 @@ use crate::partition::{self, PartitionReplica, PartitionShared};
 use crate::raft::{
     self, BuildMachine, FoundLog, GroupId, LogSource, Members, ReplicaId, ShardOperation, Shards,
 };
-use crate::replica::{
-    GroupMachine, Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic,
-};
+use crate::replica::{GroupMachine, Hosted};
 use crate::topic::TopicConfig;
 
 /// Maximum number of concurrent shard operations.
@@ -464,61 +463,6 @@ impl Reconciler {
                 answer,
             })
             .await
-    }
-
-    /// Publishes the image's locally running partitions to the request handlers.
-    fn publish(&self, image: &ClusterImage) {
-        let before = self.parts.hosted.load();
-        let mut hosted = HostedPartitions::default();
-        for topic in image.topics() {
-            let name = Arc::new(HostedTopic {
-                id: topic.id,
-                name: topic.name.clone(),
-            });
-            let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-            if !topic.is_internal() {
-                hosted.set_topic(&name, count);
-            }
-            for (index, partition) in topic.numbered() {
-                let Some(replica) = partition.replica_on(self.me) else {
-                    continue;
-                };
-                let location = Location {
-                    topic_id: topic.id,
-                    partition: index,
-                    replica: replica.id,
-                };
-                if let Some(reason) = self.lost.get(&location) {
-                    hosted.set_lost(topic.id, index, reason.clone());
-                }
-                let Some(running) = self.running.get(&location) else {
-                    continue;
-                };
-                let is_sole_replica = partition.everybody().count() == 1;
-                let known = before.replica(topic.id, index).filter(|known| {
-                    Arc::ptr_eq(&known.shared, &running.shared)
-                        && known.is_sole_replica == is_sole_replica
-                });
-                let partition = known.cloned().unwrap_or_else(|| {
-                    Arc::new(HostedPartition {
-                        topic: Arc::clone(&name),
-                        index,
-                        group: running.group,
-                        is_sole_replica,
-                        shared: Arc::clone(&running.shared),
-                        reader: running.reader.clone(),
-                        shards: self.parts.shards.clone(),
-                    })
-                });
-                match running.coordinator.clone() {
-                    Some(view) => {
-                        hosted.insert_coordinator(HostedCoordinator { partition, view });
-                    }
-                    None => hosted.insert(partition),
-                }
-            }
-        }
-        self.parts.hosted.store(hosted);
     }
 }
 

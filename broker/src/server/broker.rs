@@ -1,5 +1,7 @@
 //! A running broker: its node, its listeners and its shutdown.
 
+mod grpc_server;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
+#[cfg(test)]
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -29,17 +32,14 @@ use crate::controller;
 use crate::health::Readiness;
 use crate::http::{Pages, Sources};
 use crate::kafka;
-use crate::login::Authenticator;
 use crate::metrics::{Catalog, Metrics};
 use crate::net::schema::{Schema, client_descriptors};
-use crate::net::{Authentication, Connections, GateLayer, Listener, ListenerName, Stalls};
+use crate::net::{Connections, GateLayer, Listener, ListenerName, Stalls};
 use crate::node::{Error, Node};
 use crate::ops::GroupLags;
 use crate::tls::Tls;
 
-/// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
-/// wake-up for each.
-const FRAME_BYTES: u32 = 256 << 10;
+use grpc_server::serve_clients;
 
 /// Where a broker listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -462,68 +462,6 @@ fn partitions(config: &Config, node: &Node) -> Partitions {
         Arc::clone(&node.hosted),
         &node.peers,
     )
-}
-
-async fn serve_clients(
-    config: &Config,
-    listeners: Vec<Listener>,
-    authenticator: Arc<Authenticator>,
-    gate: GateLayer,
-    routes: Routes,
-    stop: &CancellationToken,
-    abort: &CancellationToken,
-) -> (HealthReporter, JoinHandle<()>) {
-    let (reporter, health) = tonic_health::server::health_reporter();
-    reporter
-        .set_service_status("", ServingStatus::Serving)
-        .await;
-    let descriptors = client_descriptors();
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(&descriptors)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let v1 = reflection()
-        .build_v1()
-        .expect("the compiled protos are a descriptor set");
-    let v1alpha = reflection()
-        .build_v1alpha()
-        .expect("the compiled protos are a descriptor set");
-    let routes = routes
-        .add_service(health)
-        .add_service(v1)
-        .add_service(v1alpha)
-        .prepare();
-    let http2 = &config.server.http2;
-    let millis = |value: u32| Some(Duration::from_millis(u64::from(value)));
-    // HTTP/2 itself refuses larger headers without saying why; the gate says why at the configured
-    // limit.
-    let hard_metadata_bytes = http2.max_metadata_bytes.saturating_mul(4);
-    let serving = tonic::transport::Server::builder()
-        .initial_stream_window_size(http2.stream_window_bytes)
-        .initial_connection_window_size(http2.connection_window_bytes)
-        .max_frame_size(FRAME_BYTES)
-        .http2_adaptive_window(Some(false))
-        .max_concurrent_streams(http2.max_concurrent_streams)
-        .http2_keepalive_interval(millis(http2.keepalive_interval_ms))
-        .http2_keepalive_timeout(millis(http2.keepalive_timeout_ms))
-        .http2_max_header_list_size(hard_metadata_bytes)
-        .layer(tower::layer::layer_fn(move |gate| Authentication {
-            gate,
-            authenticator: Arc::clone(&authenticator),
-        }))
-        .layer(gate)
-        .serve_with_incoming_shutdown(
-            routes,
-            futures::stream::select_all(listeners),
-            stop.clone().cancelled_owned(),
-        );
-    let task = tokio::spawn(unless_aborted(abort.clone(), async move {
-        if let Err(error) = serving.await {
-            warn!(%error, "the client listener failed");
-        }
-    }));
-    (reporter, task)
 }
 
 async fn unless_aborted(abort: CancellationToken, work: impl Future<Output = ()>) {

@@ -1,0 +1,83 @@
+//! The gRPC server for clients, with health checks and reflection.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+use tracing::warn;
+
+use super::unless_aborted;
+use crate::config::Config;
+use crate::login::Authenticator;
+use crate::net::schema::client_descriptors;
+use crate::net::{Authentication, GateLayer, Listener};
+
+/// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
+/// wake-up for each.
+const FRAME_BYTES: u32 = 256 << 10;
+
+pub(super) async fn serve_clients(
+    config: &Config,
+    listeners: Vec<Listener>,
+    authenticator: Arc<Authenticator>,
+    gate: GateLayer,
+    routes: Routes,
+    stop: &CancellationToken,
+    abort: &CancellationToken,
+) -> (HealthReporter, JoinHandle<()>) {
+    let (reporter, health) = tonic_health::server::health_reporter();
+    reporter
+        .set_service_status("", ServingStatus::Serving)
+        .await;
+    let descriptors = client_descriptors();
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(&descriptors)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let v1 = reflection()
+        .build_v1()
+        .expect("the compiled protos are a descriptor set");
+    let v1alpha = reflection()
+        .build_v1alpha()
+        .expect("the compiled protos are a descriptor set");
+    let routes = routes
+        .add_service(health)
+        .add_service(v1)
+        .add_service(v1alpha)
+        .prepare();
+    let http2 = &config.server.http2;
+    let millis = |value: u32| Some(Duration::from_millis(u64::from(value)));
+    // HTTP/2 itself refuses larger headers without saying why; the gate says why at the configured
+    // limit.
+    let hard_metadata_bytes = http2.max_metadata_bytes.saturating_mul(4);
+    let serving = tonic::transport::Server::builder()
+        .initial_stream_window_size(http2.stream_window_bytes)
+        .initial_connection_window_size(http2.connection_window_bytes)
+        .max_frame_size(FRAME_BYTES)
+        .http2_adaptive_window(Some(false))
+        .max_concurrent_streams(http2.max_concurrent_streams)
+        .http2_keepalive_interval(millis(http2.keepalive_interval_ms))
+        .http2_keepalive_timeout(millis(http2.keepalive_timeout_ms))
+        .http2_max_header_list_size(hard_metadata_bytes)
+        .layer(tower::layer::layer_fn(move |gate| Authentication {
+            gate,
+            authenticator: Arc::clone(&authenticator),
+        }))
+        .layer(gate)
+        .serve_with_incoming_shutdown(
+            routes,
+            futures::stream::select_all(listeners),
+            stop.clone().cancelled_owned(),
+        );
+    let task = tokio::spawn(unless_aborted(abort.clone(), async move {
+        if let Err(error) = serving.await {
+            warn!(%error, "the client listener failed");
+        }
+    }));
+    (reporter, task)
+}
