@@ -20,7 +20,7 @@ pub(crate) const REMOVED_BROKER: &str = "removed_broker_id";
 pub(crate) const COLLIDING_TOPIC: &str = "colliding_topic";
 /// Advice for what clears by itself within a moment: an election, a full queue.
 const RETRY_SOON: Duration = Duration::from_millis(50);
-/// Advice for what needs somebody's doing: a full disk.
+/// The suggested retry delay for errors that need an operator, such as a full disk.
 const RETRY_LATER: Duration = Duration::from_secs(1);
 
 /// The API's form of a refusal of the Raft layer.

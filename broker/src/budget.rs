@@ -10,7 +10,7 @@ use std::time::Duration;
 use highwater_proto::{ApiError, Reason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Advice for who finds the budget used up.
+/// The retry delay suggested when the budget is exhausted.
 const RETRY_SOON: Duration = Duration::from_millis(200);
 
 /// The bytes that all requests and answers may hold at once. Clones share them.
@@ -53,7 +53,7 @@ impl Budget {
         Some(Charge { permit })
     }
 
-    /// Waits, in order of asking, until `bytes` are free. `None` for more than there can ever be.
+    /// Waits in FIFO order until `bytes` are free. `None` if they exceed the whole budget.
     pub(crate) async fn charge(self, bytes: u64) -> Option<Charge> {
         if bytes > self.total_bytes {
             return None;
@@ -63,7 +63,7 @@ impl Budget {
         Some(Charge { permit })
     }
 
-    /// The answer to what does not fit now.
+    /// The error for a request that does not fit now.
     pub(crate) fn exhausted(&self) -> ApiError {
         ApiError::new(
             Reason::Throttled,

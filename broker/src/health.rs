@@ -18,7 +18,7 @@ use crate::tls::Tls;
 pub(crate) use log_finding::{Help, LogFinding, Trouble};
 pub(crate) use repair::repair_command;
 
-/// Whether clients are served; shared by all that tell others. Begins with no.
+/// Whether the broker serves clients. Clones share the state, which starts as not ready.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Readiness(Arc<Ready>);
 
@@ -50,38 +50,36 @@ impl Readiness {
     }
 }
 
-/// How this broker fares: what its storage says now, and what was found at start and by
-/// reconciling.
+/// The broker's health: the current storage state, plus findings from startup and reconciliation.
 #[derive(Debug)]
 pub(crate) struct Health {
     store: Arc<Store>,
     data_dir: String,
-    /// Found at start; holds until the next.
+    /// Findings from startup, kept until the next restart.
     found: Vec<HealthFinding>,
     /// Logs found damaged at start, and how. Those deleted since are no longer here.
     found_damaged: Mutex<BTreeMap<LogId, String>>,
-    /// What is done about replicas that failed, as of the last look at them.
+    /// The repair status of failed replicas, as of the last check.
     failed_replicas: Mutex<BTreeMap<LogId, HealthFinding>>,
-    /// Partitions that began again with less, and how the controller's replica fares, as of the
-    /// last look at them.
+    /// Findings about unclean recoveries and the controller replica, as of the last check.
     told: Mutex<Vec<HealthFinding>>,
-    /// That the cluster has removed this broker, once it has.
+    /// Set once the cluster has removed this broker.
     removed: Mutex<Option<HealthFinding>>,
-    /// Brokers of other clusters that were met, as of the last look at them.
+    /// Brokers of other clusters that were seen, as of the last check.
     strangers: Mutex<Vec<HealthFinding>>,
-    /// What is wrong with the clock, as of the last look at it.
+    /// The clock finding, as of the last check.
     clock: Mutex<Option<HealthFinding>>,
-    /// That the keys of tokens cannot be read.
+    /// Set if the token keys cannot be read.
     token_keys: Mutex<Option<HealthFinding>>,
-    /// That another broker authenticates clients differently.
+    /// Set if another broker authenticates clients differently.
     auth_differs: Mutex<Option<HealthFinding>>,
     /// Replicas that the cluster does not know, as of the last reconciliation.
     unknown_replicas: Mutex<BTreeMap<LogId, String>>,
     /// Replicas that could not be started, and why, as of the last reconciliation.
     failed_starts: Mutex<Vec<String>>,
-    /// When what is wrong with the disk or with logs was first found.
+    /// When each disk or log problem was first detected.
     first_found: Mutex<FirstFound>,
-    /// What this broker shows to others, where it has a certificate.
+    /// This broker's certificate, if it has one.
     tls: OnceLock<Tls>,
 }
 
@@ -113,13 +111,13 @@ impl Health {
         }
     }
 
-    /// From here on the certificate in use is watched over. Only the first call counts.
+    /// Starts monitoring the certificate in use. Only the first call has an effect.
     pub(crate) fn watch_certificate(&self, tls: Tls) {
         // There is one for the life of the broker.
         drop(self.tls.set(tls));
     }
 
-    /// The command that gives up what the data directory has lost.
+    /// The repair command that accepts the data directory's losses.
     pub(crate) fn repair_command(&self) -> String {
         repair_command(&self.data_dir)
     }
@@ -129,14 +127,13 @@ impl Health {
         *lock(&self.unknown_replicas) = replicas;
     }
 
-    /// Replaces what is done about replicas that failed. For their logs this is said instead of
-    /// what the storage says.
+    /// Replaces the findings about failed replicas. They override the storage findings for the same
+    /// logs.
     pub(crate) fn set_failed_replicas(&self, findings: BTreeMap<LogId, HealthFinding>) {
         *lock(&self.failed_replicas) = findings;
     }
 
-    /// Replaces what was given up in partitions that began again, and what is wrong with the
-    /// replica of the controller.
+    /// Replaces the findings about unclean recoveries and the controller replica.
     pub(crate) fn set_told(&self, findings: Vec<HealthFinding>) {
         *lock(&self.told) = findings;
     }
@@ -146,7 +143,7 @@ impl Health {
         *lock(&self.removed) = Some(finding);
     }
 
-    /// Replaces what is told of brokers of other clusters.
+    /// Replaces the findings about brokers of other clusters.
     pub(crate) fn set_strangers(&self, findings: Vec<HealthFinding>) {
         *lock(&self.strangers) = findings;
     }
@@ -189,7 +186,7 @@ impl Health {
         *lock(&self.failed_starts) = replicas;
     }
 
-    /// What is wrong with logs, each said once.
+    /// One finding per affected log.
     fn findings_by_log(&self) -> BTreeMap<LogId, HealthFinding> {
         let mut told = lock(&self.failed_replicas).clone();
         let mut tell = |log: LogId, trouble: Trouble<'_>, help: Help<'_>| {
@@ -207,7 +204,7 @@ impl Health {
         for (log, reason) in self.store.health().poisoned_logs {
             tell(log, Trouble::Failed(&reason), Help::CheckDisk);
         }
-        // What belongs to nothing any more may be damaged.
+        // Damage in orphaned logs does not matter.
         let unknown = lock(&self.unknown_replicas);
         let damaged = self.damaged_logs().into_iter();
         for (log, reason) in damaged.filter(|(log, _)| !unknown.contains_key(log)) {
@@ -228,10 +225,10 @@ impl Health {
         self.store.space().free_bytes
     }
 
-    /// What is wrong with the data directory and with logs, with since when. To be called from time
-    /// to time, so that this is true.
+    /// Returns the findings about the data directory and logs, with the time each was first seen.
+    /// Call it periodically to keep those times accurate.
     pub(crate) fn look_at_store(&self) -> Vec<HealthFinding> {
-        // Whoever looks later finds what is later.
+        // Lock first, so that concurrent checks are recorded in order.
         let mut first_found = lock(&self.first_found);
         let of_logs = self.findings_by_log().into_iter();
         let mut found: Vec<_> = of_logs.map(|(log, finding)| (Some(log), finding)).collect();
@@ -258,7 +255,7 @@ impl Health {
         found.into_iter().map(|(_, finding)| finding).collect()
     }
 
-    /// All that somebody should know, worst first.
+    /// All findings, most severe first.
     pub(crate) fn findings(&self) -> Vec<HealthFinding> {
         let mut findings = self.found.clone();
         findings.extend(lock(&self.removed).clone());
@@ -303,28 +300,28 @@ fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
     value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How bad something is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HealthState {
-    /// It serves, and somebody should look after it.
+    /// The broker serves, but needs attention.
     Warning,
     /// Some or all of it does not serve.
     Critical,
 }
 
-/// Something that somebody should know of this broker.
+/// A problem of this broker that an operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HealthFinding {
     pub(crate) state: HealthState,
     /// Stable name, such as `DISK_FULL`.
     pub(crate) reason: String,
-    /// What, where, and what to do, for people.
+    /// A human-readable description of the problem, its location and its fix.
     pub(crate) message: String,
     /// When it was first found, in milliseconds since the Unix epoch, where that is known.
     pub(crate) since_ms: Option<i64>,
 }
 
-/// Something somebody should know.
+/// Creates a finding.
 pub(crate) fn finding(state: HealthState, reason: &str, message: String) -> HealthFinding {
     HealthFinding {
         state,

@@ -35,8 +35,8 @@ impl TrustedClock {
         doubt.is_none().then_some(Timestamp(now.day_ms))
     }
 
-    /// Somebody who knows says that it is right. The time of day; `None` while other brokers say
-    /// another, and then it is not trusted.
+    /// Trusts the clock on an operator's request and returns its time. While other brokers
+    /// disagree, returns `None` and does not trust it.
     pub(crate) fn trust(&self) -> Option<Timestamp> {
         let mut judgement = self.judgement();
         let now = self.clock.read();

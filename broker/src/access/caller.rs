@@ -10,7 +10,7 @@ use super::{Authorizer, Permission, Resource};
 use crate::audit::Event;
 use crate::clients::{Client, Readable, lock};
 
-/// Who makes a call. The gate of a listener makes one for each call, and nobody else.
+/// The identity behind a call. Only a listener's gate creates one, once per call.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     authorizer: Arc<Authorizer>,

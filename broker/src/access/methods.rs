@@ -1,9 +1,8 @@
 //! What each method of the API for clients needs. The gate lets no call pass to a method that has
 //! no row here.
 //!
-//! Operations check it, because only they know the names: before they look anything up, and item by
-//! item where a request has several. What other brokers ask comes in by another door, where their
-//! certificates count.
+//! Operations check it, because only they know the names: before any lookup, and per item if a
+//! request has several. Peer requests use a separate listener and are authorized by certificate.
 
 use super::Permission::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,

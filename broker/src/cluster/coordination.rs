@@ -43,7 +43,7 @@ impl Coordination {
             return known;
         }
         let catalog = Arc::new(catalog_of(&image));
-        // Whoever was faster may have put a newer one there: the next look finds out.
+        // This may overwrite a newer catalog from a concurrent call; the next call notices.
         self.catalog.store(Arc::clone(&catalog));
         catalog
     }

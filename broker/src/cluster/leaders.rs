@@ -25,7 +25,7 @@ pub(crate) struct Leaders {
     pub(crate) up: watch::Receiver<Arc<BTreeSet<BrokerId>>>,
 }
 
-/// A leader that somebody told of; `None`: of that term none is known.
+/// A reported leader and its term; `None` if the leader of that term is unknown.
 type KnownLeader = (Option<BrokerId>, Term);
 
 impl Leaders {
@@ -34,9 +34,8 @@ impl Leaders {
         broker == self.me || self.up.borrow().contains(&broker)
     }
 
-    /// The leader of a partition and its term. One that is not up is none. A partition with one
-    /// replica names that one also before it is elected: it will be, at the first request that
-    /// needs it.
+    /// The leader of a partition and its term. A leader that is down does not count. A sole replica
+    /// is reported even before its election, which the first request that needs it triggers.
     pub(crate) fn of(
         &self,
         partition: &Partition,
@@ -103,9 +102,9 @@ impl Leaders {
         leader.filter(|leader| self.is_up(*leader))
     }
 
-    /// What was announced, without a leadership of this broker that its own replica knows to be
-    /// over. Nobody announces an end, and where a majority is gone there is no next leader to outdo
-    /// it.
+    /// The announced leader, unless it is this broker and the local replica knows that it stepped
+    /// down. Stepping down is not announced, and without a majority no successor replaces the
+    /// announcement.
     fn not_over(&self, announced: KnownLeader, seen_here: KnownLeader) -> KnownLeader {
         let (leader, term) = announced;
         let is_over =
@@ -114,7 +113,7 @@ impl Leaders {
     }
 }
 
-/// What is known of the higher term; of one term, whoever knows its leader.
+/// Picks the higher term; within one term, the entry that has a leader.
 fn newer(one: KnownLeader, other: KnownLeader) -> KnownLeader {
     match one.1.cmp(&other.1) {
         std::cmp::Ordering::Less => other,

@@ -190,15 +190,15 @@ fn measure_lag(
     })
 }
 
-/// The high watermark of a partition that is led here. One below `expected` is answered only if
-/// nobody else can have led it further meanwhile; `None` where that cannot be said.
+/// The high watermark of a locally led partition. A value below `expected` is returned only if no
+/// other leader can have advanced it; `None` if that is uncertain.
 pub(crate) async fn high_watermark(
     partition: &HostedPartition,
     expected: Offset,
 ) -> Option<Offset> {
     let seen = partition.shared.high_watermark();
     if seen >= expected {
-        // What is committed stays so, whoever leads.
+        // Committed records stay committed under any leader.
         return Some(seen);
     }
     partition.await_leader(Instant::now() + LEADER_LIMIT).await;

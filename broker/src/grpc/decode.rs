@@ -26,7 +26,7 @@ pub(super) fn invalid(problem: impl Into<String>) -> ApiError {
 /// The partition that a request names.
 ///
 /// # Errors
-/// `INVALID_REQUEST` where none is named, or by an id that is none.
+/// `INVALID_REQUEST` if the partition is missing or its id is malformed.
 pub(super) fn partition(named: Option<&v1::TopicPartition>) -> Named<'_> {
     let named = named.ok_or_else(|| invalid("`partition` is missing: name topic and partition"))?;
     Ok(PartitionName {

@@ -14,7 +14,7 @@ use crate::budget::Charge;
 use crate::ops::Outcome;
 use crate::raft::GroupId;
 
-/// A batch on its way.
+/// A batch in flight.
 #[derive(Debug)]
 pub(super) struct Entry {
     /// The client's number for it.
@@ -34,7 +34,7 @@ struct Slot {
     entry: Entry,
     /// Until it is answered.
     outcome: Option<Outcome>,
-    /// The answer has left.
+    /// Whether the response was sent.
     answered: bool,
 }
 
@@ -142,7 +142,7 @@ impl InFlight {
             .collect()
     }
 
-    /// The answers that may leave now.
+    /// Takes the responses that are ready to send.
     pub(super) fn take_ready(&mut self) -> Vec<v1::ProduceStreamOutcome> {
         std::mem::take(&mut self.ready)
     }

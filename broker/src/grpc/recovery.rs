@@ -1,4 +1,4 @@
-//! Partitions that nobody leads: what is left of them, and how they begin again.
+//! Inspection and unclean recovery of leaderless partitions.
 
 use std::collections::BTreeMap;
 

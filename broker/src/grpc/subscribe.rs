@@ -1,8 +1,7 @@
 //! A subscription: the server pushes batches as long as the client's byte credit lasts.
 //!
-//! The stream is driven by the transport alone. That asks for one message more than it has room
-//! for, so a slow client costs little more memory than its window; all of it is paid for until it
-//! is sent.
+//! Only the transport drives the stream. It polls one message beyond its capacity, so a slow client
+//! uses little more memory than its window. All of it is charged to the budget until sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,11 +27,11 @@ pub(super) type SubscriptionStream = BoxStream<'static, Result<v1::SubscribeResp
 /// The partitions being read.
 struct Assignment {
     id: u64,
-    /// In the order in which they are looked at next; those that ended with an error are gone.
+    /// In polling order. Partitions that failed are removed.
     reads: Vec<Reading>,
     /// Those that could not be opened, until the client has been told.
     refused: Vec<v1::FetchedPartition>,
-    /// Where the next look begins, so that each partition gets its turn.
+    /// Where the next round starts, so that partitions are served fairly.
     next: usize,
     /// Keep `changed` of the subscription informed.
     _watches: Vec<Watch>,
@@ -302,8 +301,7 @@ impl Subscription {
         }))
     }
 
-    /// Takes the memory of the message that is handed out right after; waits for it as long as
-    /// other streams may.
+    /// Charges the next message to the memory budget, waiting as long as other streams may.
     async fn pay(&self, bytes: u64) -> Result<(), ApiError> {
         let budget = &self.reader.budget;
         let wait = Duration::from_millis(u64::from(self.reader.config.requests.memory_wait_ms));
@@ -314,8 +312,8 @@ impl Subscription {
     }
 }
 
-/// Reads what one partition has for its subscriber, and moves on behind it. `None`: nothing, or no
-/// bytes left for it.
+/// Reads from one partition and advances its position. `None` if there is no data or no capacity
+/// left.
 async fn push(
     reader: &Reader,
     reading: &mut Reading,
@@ -349,7 +347,7 @@ async fn push(
     Ok(Some((with_marks(fetched, read.marks), read.bytes)))
 }
 
-/// The answer of a partition that cannot be read on.
+/// The response for a partition that can no longer be read.
 fn failed(reader: &PartitionReader, error: ApiError) -> v1::FetchedPartition {
     let answer = v1::FetchedPartition {
         partition: Some(name(reader)),

@@ -1,4 +1,4 @@
-//! What somebody should know of this broker's certificate.
+//! Health findings about this broker's certificate.
 
 use std::time::Duration;
 

@@ -20,8 +20,8 @@ impl FirstFound {
         finding.since_ms = Some(*self.0.entry(subject).or_insert(now_ms));
     }
 
-    /// Dates all that is found. What is found no longer is forgotten: it is dated anew if it comes
-    /// back.
+    /// Stamps each finding with the time it was first seen. A finding that clears and returns gets
+    /// a new time.
     pub(super) fn date_all<'a>(
         &mut self,
         found: impl IntoIterator<Item = &'a mut (Option<LogId>, HealthFinding)>,

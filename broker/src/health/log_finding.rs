@@ -45,7 +45,7 @@ pub(crate) enum Help<'a> {
         /// Replicas that it should have; `None` where it gets them by itself.
         replication_factor: Option<u32>,
     },
-    /// Nobody else holds the data: a person has to accept what is lost, with this command.
+    /// No other replica has the data: an operator must accept the loss with this command.
     AcceptLoss { repair_command: &'a str },
     /// Whether others hold the data is not known yet.
     FindOut,

@@ -71,7 +71,7 @@ impl Pages {
         page(status, TEXT, text.to_owned())
     }
 
-    /// Whether clients are served, and what somebody should know.
+    /// Reports readiness and health findings.
     pub(super) fn ready(&self) -> Response<Full<Bytes>> {
         let Some(sources) = self.sources.get() else {
             return not_ready(&format!("it starts: {}", self.readiness.why_not()));

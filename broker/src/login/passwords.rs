@@ -109,7 +109,7 @@ impl PlainPasswords {
             return account.outcome(Some(verifier));
         }
         let like = account.verifiers[0].clone();
-        // The permit goes along, because the work goes on when the client leaves.
+        // The task holds the permit, because hashing continues if the client disconnects.
         let hashing = tokio::task::spawn_blocking(move || {
             (
                 Verifier::from_password(like.mechanism, &password, &like.salt, like.iterations),

@@ -96,7 +96,7 @@ impl Session {
         !self.ended.is_cancelled()
     }
 
-    /// Ends the session if that is due. Returns whether it goes on.
+    /// Ends the session if that is due. Returns whether it is still valid.
     pub(super) fn check(&self, policy: &Policy, now_ms: i64) -> bool {
         if self.login.method == Method::Local {
             return true;

@@ -1,9 +1,9 @@
 //! Connections that are accepted and have not begun to speak: a TLS handshake is missing, or the
 //! first words of the protocol.
 //!
-//! They have places of their own. When these are all taken, the connection that has waited longest
-//! goes, of the address that has most of them: clients that speak need a place for a moment only,
-//! so those that are silent push each other out and nobody else.
+//! They have their own slots. When all are taken, the oldest connection of the address with the
+//! most connections is closed. Active clients need a slot only briefly, so silent clients evict
+//! only each other.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! Sockets, and doors inside this process, that accept a limited number of connections.
+//! Socket and in-process listeners with a connection limit.
 
 use std::fmt;
 use std::future::Future as _;
@@ -32,13 +32,13 @@ use crate::metrics;
 use crate::open_files::{Claim, leaves_enough};
 use crate::tls::{Acceptor, Tls};
 
-/// Wait after a failed accept. The connection waits, too, so that the next try would fail in the
-/// same way at once.
+/// Backoff after a failed accept. The connection stays queued, so an immediate retry would fail the
+/// same way.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// That accepting fails is said again after this time.
+/// Interval between log messages about failing accepts.
 const REMINDER: Duration = Duration::from_secs(60);
 
-/// The connections of a listener: so many as there are places. Clones share them.
+/// The connection slots of a listener. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
     places: Arc<Semaphore>,
@@ -73,18 +73,18 @@ impl Connections {
         self.limit
     }
 
-    /// Connections that found no place.
+    /// Connections refused because no slot was free.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 }
 
-/// What connections by a socket may take before they are handed out.
+/// Limits on socket connections that are not yet handed to the server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HalfOpenLimits {
     /// Connections at once.
     pub(crate) connections: usize,
-    /// Time for the handshake, and for the first words after it.
+    /// Timeout for the handshake and the first bytes after it.
     pub(crate) patience: Duration,
 }
 
@@ -97,28 +97,27 @@ impl HalfOpenLimits {
     }
 }
 
-/// Where connections come in: a socket, memory, both, or neither. Connections beyond its limit are
-/// closed at once, so that their clients learn of it. Those that come in by the socket are handed
-/// out when their client has begun to speak, with TLS after the handshake; until then they take no
-/// place of the listener (see [`HalfOpen`]).
+/// Accepts connections from a socket, from memory, both, or neither. Connections over the limit are
+/// closed immediately, so that their clients notice. A socket connection is yielded once its client
+/// has sent data, after the TLS handshake if any; until then it takes no slot (see [`HalfOpen`]).
 #[derive(Debug)]
 pub(crate) struct Listener {
     name: ListenerName,
-    /// What connections by the socket are accepted with; `None`: without TLS.
+    /// The TLS acceptor for socket connections; `None` for plaintext.
     tls: Option<Acceptor>,
     half_open: HalfOpen<(Transport, Bytes)>,
     patience: Duration,
     /// Runs after a failed accept.
     pause: Option<Pin<Box<Sleep>>>,
-    /// When it was last said that accepting fails.
+    /// When an accept failure was last logged.
     told: Option<Instant>,
     socket: Option<TcpListener>,
     local: Option<UnixListener>,
-    /// Present if clients must log in before they get a place.
+    /// Present if clients must log in before they get a slot.
     pending: Option<Pending>,
     memory: Option<mpsc::Receiver<DuplexStream>>,
     connections: Connections,
-    /// Who connects.
+    /// Whether clients or brokers connect.
     claim: Claim,
     /// Where its connections are listed, if they are those of clients.
     clients: Option<(Clients, Protocol)>,
@@ -127,7 +126,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// A listener that nothing comes in by yet. `abort` cuts all connections off.
+    /// Creates a listener with no connection source yet. `abort` closes all connections.
     pub(crate) fn new(
         name: &str,
         max_connections: usize,
@@ -152,7 +151,7 @@ impl Listener {
         }
     }
 
-    /// Takes connections of other brokers, which may have file handles that clients have to leave.
+    /// Accepts peer connections, which may use file descriptors that clients may not.
     pub(crate) fn for_brokers(mut self) -> Self {
         self.claim = Claim::Broker;
         self
@@ -164,12 +163,12 @@ impl Listener {
         self
     }
 
-    /// Gives connections by the socket their place only after a login.
+    /// Gives socket connections a slot only after login.
     pub(crate) fn require_login(&mut self, config: &AuthConfig, metrics: &metrics::Logins) {
         self.pending = Some(Pending::new(config, metrics.clone()));
     }
 
-    /// What it is called.
+    /// The listener's name.
     pub(crate) fn name(&self) -> &ListenerName {
         &self.name
     }
@@ -239,7 +238,7 @@ impl Listener {
             .transpose()
     }
 
-    /// How many connections there are, from now on.
+    /// A live view of the connection counts.
     pub(crate) fn connections(&self) -> Connections {
         self.connections.clone()
     }
@@ -279,8 +278,8 @@ impl Listener {
         }
     }
 
-    /// Accepts nothing for a while: what it lacks, such as a file descriptor, does not come back by
-    /// asking again.
+    /// Pauses accepting: an immediate retry does not free the missing resource, such as a file
+    /// descriptor.
     fn wait_after(&mut self, error: &io::Error) {
         let now = Instant::now();
         let is_told = |told: Instant| now.duration_since(told) < REMINDER;
@@ -292,7 +291,7 @@ impl Listener {
         self.pause = Some(Box::pin(tokio::time::sleep(ACCEPT_PAUSE)));
     }
 
-    /// The connection, if it needs to say nothing first; otherwise its beginning is waited for.
+    /// Returns the connection if it need not send data first; otherwise starts waiting for that.
     fn begin(&mut self, transport: Transport) -> Option<Connection> {
         let Transport::Socket(stream, peer) = transport else {
             return self.admit(transport, Bytes::new());
@@ -328,7 +327,7 @@ impl Listener {
         warn!(%peer, limit, "connection refused: max_connections are open");
     }
 
-    /// Gives the connection a place, or lets it wait for its login; `None` where no place is free.
+    /// Gives the connection a slot, or lets it wait for its login; `None` if no slot is free.
     fn admit(&mut self, transport: Transport, first_words: Bytes) -> Option<Connection> {
         let cut = ConnectionCut::of(&self.abort);
         let place = if let (Some(pending), Some(peer)) = (&mut self.pending, transport.peer()) {
@@ -362,8 +361,8 @@ fn is_of_connection(error: &io::Error) -> bool {
     )
 }
 
-/// A connection by the socket, with what its client said first; `None` where it says nothing, or
-/// the handshake fails.
+/// Returns a socket connection with its first bytes; `None` if the client sends nothing or the
+/// handshake fails.
 async fn begun(
     stream: TcpStream,
     peer: SocketAddr,

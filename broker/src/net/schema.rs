@@ -64,7 +64,7 @@ impl Schema {
     /// Reads an encoded `FileDescriptorSet`.
     ///
     /// # Errors
-    /// When it is none.
+    /// If the bytes are not a valid descriptor set.
     pub(crate) fn parse(descriptors: &[u8]) -> Result<Self, prost::DecodeError> {
         let files = FileDescriptorSet::decode(descriptors)?.file;
         let mut types = Vec::new();

@@ -1,11 +1,10 @@
 //! Clients that do not read their answers.
 //!
-//! What of an answer the transport has and does not send waits for the client: its flow-control
-//! window is closed. Such answers hold memory that others need, so after a while the client loses
-//! its connection.
+//! Response data stays in the transport while the client's flow-control window is closed. It holds
+//! memory that other clients need, so the connection is closed after a timeout.
 //!
-//! That the transport asks for more of an answer, or drops it, says nothing: hyper does so as soon
-//! as it has handed to HTTP/2 what it got before.
+//! Polling or dropping a body is no sign of progress: hyper does so as soon as it has passed the
+//! previous data to HTTP/2.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -25,7 +24,7 @@ use tracing::warn;
 pub(crate) struct ConnectionCut(CancellationToken);
 
 impl ConnectionCut {
-    /// A cut that `all` makes, too.
+    /// Creates a handle that `all` also triggers.
     pub(super) fn of(all: &CancellationToken) -> Self {
         Self(all.child_token())
     }
@@ -36,15 +35,14 @@ impl ConnectionCut {
     }
 }
 
-/// All answers on their way.
+/// All responses in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Stalls {
     answers: Arc<Mutex<Vec<Weak<Progress>>>>,
     began: Instant,
 }
 
-/// An answer is handed out in pieces of this size at most, so that a client which takes one slowly
-/// is told from one which does not.
+/// Maximum chunk size of a response. Chunking distinguishes a slow reader from a stalled one.
 const PIECE_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
@@ -88,7 +86,7 @@ impl Stalls {
         })
     }
 
-    /// Cuts off who has not read for `timeout`, until `stop`.
+    /// Disconnects clients that have not read for `timeout`. Runs until `stop`.
     pub(crate) async fn run(self, timeout: Duration, stop: CancellationToken) {
         let mut looks = tokio::time::interval(timeout / 4);
         loop {

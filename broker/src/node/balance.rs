@@ -1,13 +1,13 @@
 //! Gives leadership to the broker that should have it.
 //!
-//! Each partition has a preferred leader, its first replica, so that what clients do is spread over
-//! the brokers. After a broker was away its partitions are led elsewhere. Whoever leads one hands
-//! it over once the preferred leader's broker has been up for a while and the replica keeps up: a
-//! few at a time, because requests of a partition wait meanwhile.
+//! A partition's first replica is its preferred leader, which spreads client load over the brokers.
+//! After an outage, a broker's partitions are led elsewhere. Their leaders transfer them back once
+//! the broker has been up for a while and its replica is in sync. Only a few move at a time,
+//! because a partition's requests wait during the transfer.
 //!
-//! A broker whose disk has no room for records, or whose clock is wrong, should lead nothing. It
-//! hands over what it leads to replicas that keep up on brokers where all is well, at once, and is
-//! given nothing by the others. Where there is none, leadership stays.
+//! A broker with a full disk or a wrong clock should lead nothing. It immediately transfers its
+//! leaderships to in-sync replicas on healthy brokers, and receives none. Without such a replica,
+//! it remains the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,15 +25,15 @@ use crate::peer::Peers;
 use crate::raft::{GroupId, ReplicaId, ShardOperation, Shards};
 use crate::replica::{GroupMachine, Hosted};
 
-/// Time between two looks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a broker must have been up. Whoever just started has work enough.
+/// Minimum uptime of the target broker. A broker that just started is already busy.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 /// How long a partition is led here at least, and the wait before one that was not taken over is
 /// tried again. Longer than a stop takes: a broker that hands over before it stops must not get its
 /// partitions back.
 const KEPT_FOR: Duration = Duration::from_secs(30);
-/// Leaderships that one look hands over at most.
+/// Maximum leadership transfers per check.
 const AT_ONCE: usize = 16;
 /// The same where this broker should lead nothing: requests may be refused until then.
 const MOVED_AWAY_AT_ONCE: usize = 256;
@@ -66,7 +66,7 @@ impl Balance {
                 continue;
             }
             if let Some(reason) = self.unfit() {
-                // Who is fit takes over, whoever is preferred.
+                // Any eligible replica takes over, preferred or not.
                 let led = self.misplaced(Heirs::AnyReplica, &able);
                 let count = self.hand_over(moved.due(&led, now));
                 if count > 0 {
@@ -142,7 +142,7 @@ impl Balance {
     }
 }
 
-/// Who should lead what is led here.
+/// The candidates for a leadership transfer.
 #[derive(Clone, Copy, Debug)]
 enum Heirs {
     /// The preferred leader.
@@ -152,7 +152,7 @@ enum Heirs {
 }
 
 impl Heirs {
-    /// How many replicas come into question, from the first on.
+    /// How many replicas are candidates, counted from the first.
     fn choices(self) -> usize {
         match self {
             Self::Preferred => 1,
@@ -217,7 +217,7 @@ impl Moved {
     }
 }
 
-/// Since when the other brokers have been up, with room on their disks.
+/// Since when each peer has been up with free disk space.
 #[derive(Debug, Default)]
 struct Presence {
     since: BTreeMap<BrokerId, Instant>,

@@ -63,7 +63,7 @@ impl Cleaner {
         let cleaner = Arc::new(self);
         let mut looks = every(cleaner.period());
         looks.reset();
-        // A pass runs beside the looks, which go on however long it takes.
+        // Passes run concurrently, so a long one does not delay the periodic checks.
         let (mut replicas, mut running) = (Vec::new(), JoinSet::new());
         loop {
             tokio::select! {

@@ -1,4 +1,4 @@
-//! Keeps the controller group's members as they should be, where the group is led.
+//! Maintains the controller group's membership. Runs on the group's leader.
 //!
 //! Every registered broker's replica is a member, so that each broker holds the cluster's image: as
 //! a learner at first. One, three or five of them are voters: as many as configured, or the largest
@@ -6,10 +6,9 @@
 //! time, so that the number of voters is never even: two voters would be lost with any one of them.
 //! A voter that was not heard of for long changes places with a learner that was.
 //!
-//! A replica whose broker is gone, or has nothing left to do before it goes, gives its vote away;
-//! then it is removed. Where no other can take the vote, the number of voters shrinks to the next
-//! odd one. This task also asks for the changes of partitions that such brokers call for, and
-//! removes them at the end.
+//! A replica whose broker is gone or fully drained hands over its vote and is then removed. If no
+//! replica can take the vote, the voter count shrinks to the next odd number. This task also
+//! requests the partition reassignments that such brokers need, and finally removes the brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,17 +24,16 @@ use crate::raft::machine::Role;
 use crate::raft::{FollowerStatus, MemberChange, Members, ReplicaId, ShardOperation, Shards};
 use crate::replica::GroupMachine;
 
-/// Time between two looks at the group while it is led here.
+/// Interval between checks while this broker leads the group.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How long a change of the members is waited for before the group is looked at again.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How far behind what is committed a learner may be that becomes a voter: a moment's work to catch
-/// up.
+/// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
 const CLOSE_ENTRIES: u64 = 100;
 /// Silence of a voter after which another broker takes its place. Longer than a restart takes.
 const LOST_AFTER: Duration = Duration::from_secs(60);
 
-/// How the group stands.
+/// The current state of the group.
 struct ControllerView<'a> {
     members: &'a Members,
     followers: &'a [FollowerStatus],
@@ -46,7 +44,7 @@ struct ControllerView<'a> {
     leaving: &'a BTreeSet<ReplicaId>,
     /// Voters that were not heard of for long.
     lost: &'a BTreeSet<ReplicaId>,
-    /// Who leads, and looks.
+    /// The local replica, which is the leader.
     me: ReplicaId,
     wanted_voters: usize,
 }
@@ -95,8 +93,8 @@ fn decide(view: &ControllerView<'_>) -> Option<Vec<MemberChange>> {
 impl ControllerView<'_> {
     /// Learners that can become voters.
     fn fit(&self) -> Vec<ReplicaId> {
-        // A new leader takes everybody to be in sync, also those who are not there: who holds
-        // nothing has not answered yet.
+        // A new leader assumes that all followers are in sync, even absent ones. A follower with no
+        // entries has not responded yet.
         let is_fit = |follower: &&FollowerStatus| {
             follower.is_in_sync
                 && follower.matched > RaftIndex(0)
@@ -118,8 +116,8 @@ impl ControllerView<'_> {
         self.is_gone(id) || self.leaving.contains(id)
     }
 
-    /// How a voter that leaves gives its vote away: to one that is fit, or, where too few stay, to
-    /// nobody. Then another one gives up its vote where the number of voters would be even.
+    /// Replaces a leaving voter with an eligible learner, or drops its vote if too few brokers
+    /// remain. In that case another voter is demoted if the count would be even.
     fn without(
         &self,
         leaving: ReplicaId,
@@ -142,7 +140,7 @@ impl ControllerView<'_> {
         if left < target || left == 0 {
             return None;
         }
-        // Others that leave go first, and who leads last.
+        // Prefer other leaving voters, and pick the leader last.
         let mut others = self.members.voters.clone();
         others.retain(|id| *id != leaving);
         others.sort_by_key(|id| (!self.leaves(id), *id == self.me, *id));
@@ -176,7 +174,7 @@ fn largest_odd(most: usize) -> usize {
     }
 }
 
-/// Looks after the group.
+/// The task that maintains the membership.
 pub(super) struct ControllerMembership {
     pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,

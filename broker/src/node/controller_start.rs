@@ -1,17 +1,15 @@
-//! Bringing up this broker's replica of the controller group: as it was left, as the first of a
-//! cluster that is founded, or as a new one in a cluster that is joined or in place of one that is
-//! of no use any more.
+//! Starts this broker's controller replica: an existing one, the first of a new cluster, or a new
+//! one that joins a cluster or replaces an unusable replica.
 //!
-//! A data directory that says which cluster it belongs to has that replica's log, durably: the log
-//! is made first, and nothing of the group is taken or sent before the directory says so. So an
-//! interrupted founding begins again where it was (the seeds are asked again, and the log shows
-//! that it was decided), and an interrupted joining is repeated with the same replica id, which has
-//! promised nothing to anybody yet.
+//! A data directory that records a cluster id durably holds that replica's log: the log is created
+//! first, and no group message is accepted or sent before the id is recorded. An interrupted
+//! founding therefore resumes (the seeds are queried again, and the log shows the decision). An
+//! interrupted join is repeated with the same replica id, which has made no promises yet.
 //!
-//! A replica whose log is damaged, or in a data directory that was set back, never starts under its
-//! id: it could vote for what others acknowledged with it and it does not hold any more. The broker
-//! is given another replica, which is filled by the others and takes the place of the old one in
-//! the group. The data of partitions stays where it is meanwhile.
+//! A replica with a damaged log or a stale data directory never starts under its old id: it could
+//! vote although it has lost entries that it acknowledged. The broker gets a new replica, which
+//! catches up from the others and replaces the old one in the group. Partition data stays in place
+//! meanwhile.
 
 mod controller_recovery;
 mod replacing;
@@ -45,10 +43,10 @@ use crate::replica::GroupMachine;
 const SEGMENT_BYTES: u64 = 4 << 20;
 /// How long the only voter may take to elect itself, which takes one sync.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a start waits for the controllers to be as many as there should be. What keeps them
-/// from it is said elsewhere.
+/// How long startup waits for the expected number of voters. The cause of a shortfall is reported
+/// elsewhere.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two looks at them.
+/// Polling interval for that wait.
 const VOTERS_PAUSE: Duration = Duration::from_millis(20);
 /// Wait before a cluster that cannot take this broker now is asked again.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
@@ -63,20 +61,20 @@ pub(super) struct ControllerStart<'a> {
     pub(super) store: &'a Arc<Store>,
     pub(super) identity: Identity,
     pub(super) me: Registration,
-    /// Where it is said what the start waits for.
+    /// Reports what startup is waiting for.
     pub(super) readiness: &'a Readiness,
     /// The cluster that the data directory goes over to with this start.
     pub(super) new_cluster_id: Option<NewClusterId>,
 }
 
 impl ControllerStart<'_> {
-    /// Starts the replica, after founding or joining a cluster where this broker is in none, and
-    /// waits until this broker is registered. `logs` is what the data directory holds of it,
-    /// `begun` the replica that began again, where the controller did, `holds_others` whether there
-    /// are other logs. Answers what somebody should know of it.
+    /// Starts the replica, founding or joining a cluster first if needed, and waits until this
+    /// broker is registered. `logs` are the controller logs in the data directory, `begun` is the
+    /// replica from a controller recovery, if any, and `holds_others` is whether other logs exist.
+    /// Returns any health findings.
     ///
     /// # Errors
-    /// What does not work, with what to do about it.
+    /// Why the start failed and how to fix it.
     pub(super) async fn run(
         mut self,
         mut logs: ControllerLogs,
@@ -143,8 +141,8 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// Waits until the seeds have the controllers that they can have, and none of those that were
-    /// `replaced` is one: a cluster that says it is ready outlives any one of its brokers.
+    /// Waits until there are as many voters as the seeds allow, none of them in `replaced`: a
+    /// cluster that reports ready must survive the loss of any one broker.
     async fn await_voters(&self, replaced: &[Replaced]) -> Result<(), Error> {
         let seeds = self.config.cluster.seeds().len();
         let wanted = controller_membership::voters(self.config.cluster.controller_voters, seeds);
@@ -171,7 +169,7 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// Goes on with the replica that the data directory holds.
+    /// Resumes the replica stored in the data directory.
     async fn resume(&self, cluster_id: Uuid, own: &Replaced) -> Result<ReplicaId, Error> {
         let replica = own.replica;
         self.start(replica, own.found.clone()).await?;
@@ -184,7 +182,7 @@ impl ControllerStart<'_> {
         Ok(replica)
     }
 
-    /// Finds out where this broker belongs, and goes there.
+    /// Founds or joins a cluster.
     async fn settle(&self, log: Option<RecoveredLog>) -> Result<ReplicaId, Error> {
         let known = log.as_ref().map(|log| ReplicaId(log.log.id().0));
         let log = log.map(FoundLog::new);
@@ -353,7 +351,7 @@ impl ControllerStart<'_> {
         Ok(())
     }
 
-    /// From here on the data directory belongs to the cluster, and this broker answers to it.
+    /// Binds the data directory and this broker to the cluster.
     async fn adopt(&self, cluster_id: Uuid) -> Result<(), Error> {
         let (store, id) = (Arc::clone(self.store), u64::from(self.me.id.0));
         super::blocking("writing the identity", move || store.adopt(cluster_id, id)).await?;

@@ -39,7 +39,7 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
         opened.logs = logs;
         let new_cluster_id = opened.store.new_cluster_id()?;
         if let Some(new_cluster_id) = new_cluster_id {
-            // Whoever belongs to the cluster that ended is a stranger from here on.
+            // From now on, brokers of the old cluster count as foreign.
             opened.identity.cluster = Some(new_cluster_id.cluster);
         }
         let controller = ControllerLogs::of(controller);
@@ -86,7 +86,7 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
     })
 }
 
-/// What somebody should know of the data directory as it was found.
+/// Health findings from opening the data directory.
 fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
     let mut findings = Vec::new();
     for directory in &opened.unknown_directories {

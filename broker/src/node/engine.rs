@@ -8,8 +8,7 @@ use tracing::warn;
 use crate::raft::ShardThreads;
 use crate::replica::GroupMachine;
 
-/// Shards and store. Dropped, it is stopped in order by a thread of its own, which nobody waits
-/// for.
+/// The shards and the store. Dropping it shuts them down in order on a detached thread.
 pub(super) struct Engine {
     /// There until it is stopped.
     parts: Option<Parts>,

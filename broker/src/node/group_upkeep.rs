@@ -18,7 +18,7 @@ use crate::raft::GroupId;
 use crate::replica::{self, Hosted, HostedCoordinator};
 use crate::trusted_clock::TrustedClock;
 
-/// Time between two looks. A session ends that much later at most.
+/// Interval between checks. A session expires at most this much too late.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Memory of a command, for the mailbox.
 const COMMAND_BYTES: usize = 64;
@@ -84,7 +84,7 @@ async fn look(
     let catalog = coordination.catalog();
     if told.catalog_version != Some(catalog.version()) {
         let version = catalog.version();
-        // The rest, or another try, comes with the next look.
+        // The next check handles the rest, or retries.
         if let Some(Response::Done) = tell(coordinator, Command::Refresh { catalog }).await {
             told.catalog_version = Some(version);
         }

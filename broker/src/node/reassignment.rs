@@ -1,4 +1,4 @@
-//! Carries out changes of a partition's replicas, where the partition is led.
+//! Executes partition reassignments on the partition's leader.
 //!
 //! A change goes in two steps: the new replicas join the group as learners and catch up; one joint
 //! change then makes them voters and removes the old ones. So the number of voters never falls
@@ -6,7 +6,7 @@
 //! group's members, never from what was done before: leaders may change, crash and come back at any
 //! point.
 //!
-//! Three rules keep a leader that is behind the times from harm:
+//! Three rules keep a stale leader from doing harm:
 //!
 //! - It acts on an image that it asked the controller for after it came to lead, and in that term
 //!   only. So it knows of every decision that an earlier leader acted on, and one that came before
@@ -36,18 +36,17 @@ use crate::raft::{
 };
 use crate::replica::{GroupMachine, Hosted};
 
-/// Time between two looks while replicas are changed.
+/// Polling interval during reassignments.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How long one change of members, or one report, is waited for before the group is looked at
 /// again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How far behind what is committed a learner may be that becomes a voter: a moment's work to catch
-/// up.
+/// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
 const CLOSE_ENTRIES: u64 = 1_000;
 /// Groups whose next step is made at once.
 const STEPS_AT_ONCE: usize = 32;
 
-/// How a partition stands whose replicas are changed, as its leader sees it.
+/// The leader's view of a partition that is being reassigned.
 struct ReassignmentView<'a> {
     partition: &'a Partition,
     members: &'a Members,
@@ -64,7 +63,7 @@ struct ReassignmentView<'a> {
 /// What to do next about a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// Something is on its way, or somebody must catch up.
+    /// A change is in flight, or a replica must catch up.
     Wait,
     /// Change the members.
     Change(Vec<MemberChange>),
@@ -226,7 +225,7 @@ impl Reassigner {
         while steps.next().await.is_some() {}
     }
 
-    /// What is led here and serves. Who would lead if it were asked is.
+    /// The reassigning partitions that this broker leads and serves. Triggers needed elections.
     fn led(&self) -> Vec<Led> {
         let image = self.cluster.image();
         let hosted = self.hosted.load();
@@ -246,7 +245,7 @@ impl Reassigner {
         led.collect()
     }
 
-    /// How its replica here stands, if it still leads in the same term.
+    /// The local replica's status, if it still leads in the same term.
     async fn status(&self, led: Led) -> Option<ReplicaStatus> {
         let status = self.shards.status(led.group).await.ok()??;
         let serves = Role::Leader {
@@ -335,7 +334,7 @@ impl Reassigner {
     }
 }
 
-/// Whether somebody joins.
+/// Whether the changes add a replica.
 fn joins(changes: &[MemberChange]) -> bool {
     let joins = |change: &MemberChange| matches!(change, MemberChange::AddLearner(_));
     changes.iter().any(joins)

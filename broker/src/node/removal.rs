@@ -1,10 +1,9 @@
 //! Whether this broker was removed from the cluster.
 //!
-//! A broker that was decommissioned and removed, or whose place another data directory took, is a
-//! member of no group any more: nobody sends it anything, and it would wait for ever. Its own image
-//! shows the removal where it was up to date until then. One that was down or cut off asks the
-//! others, one after the other. A removal is a committed decision that is never taken back, so that
-//! any broker of the cluster that knows of it is enough.
+//! A broker that was removed, or replaced by another data directory, belongs to no group. It
+//! receives no messages and would wait forever. Its own image shows the removal if it was up to
+//! date at the time. A broker that was down or partitioned asks its peers in turn. A removal is
+//! committed and irreversible, so confirmation from any one broker of the cluster is enough.
 
 use std::time::Duration;
 

@@ -27,7 +27,7 @@ use crate::raft::machine::Role;
 use crate::raft::{Failure, FailureKind, ReplicaId, ShardOperation, Shards};
 use crate::replica::{GroupMachine, Hosted, HostedPartition};
 
-/// Time between two looks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Replicas of this broker that are rebuilt at once. A whole directory may be damaged, and the
 /// others have other work.
@@ -109,7 +109,7 @@ impl ReplicaRepair {
         })
     }
 
-    /// Replicas here that are given up as lost, and whose place nobody takes yet.
+    /// Local replicas that are marked as lost and have no replacement yet.
     fn lost(&self, image: &ClusterImage) -> BTreeMap<LogId, HealthFinding> {
         let mut findings = BTreeMap::new();
         for topic in image.topics() {
@@ -137,8 +137,8 @@ impl ReplicaRepair {
         findings
     }
 
-    /// Ends the part of replicas in whose logs a reader met damage, where others go on: a leader
-    /// would keep clients from what those hold.
+    /// Stops replicas in whose logs a reader found damage, if other replicas can continue: a
+    /// damaged leader would keep clients from their data.
     fn stop_damaged(&self, image: &ClusterImage) {
         let damaged: BTreeMap<_, _> = self.health.damaged_logs().into_iter().collect();
         if damaged.is_empty() {
@@ -185,7 +185,7 @@ impl ReplicaRepair {
         findings
     }
 
-    /// What was given up when partitions began again with the replicas here.
+    /// Findings about data lost in unclean recoveries from local replicas.
     fn recoveries(&self, image: &ClusterImage) -> Vec<HealthFinding> {
         let recovered = image.recovered().filter_map(|(topic, index, recovery)| {
             let partition = topic.partition(index)?;

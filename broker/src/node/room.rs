@@ -1,9 +1,8 @@
-//! Whether the disk of this broker has room for records.
+//! Monitors whether this broker's disk has space for records.
 //!
-//! Shards ask by themselves before they take records. What happens here is for all others: the log
-//! and the health of the broker say since when there is no room, the disk gets back what is kept
-//! for reuse, and the other brokers are told. [`balance`](super::balance) then hands the
-//! leaderships to where there is room.
+//! Shards check for space themselves before accepting records. This task reports a full disk in the
+//! log and the health findings, frees the space kept for reuse, and notifies the peers.
+//! [`balance`](super::balance) then transfers leaderships to brokers with free space.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +18,11 @@ use crate::peer::Peers;
 use crate::raft::Shards;
 use crate::replica::GroupMachine;
 
-/// How long a disk must have had room before the broker is given leaderships again. Where it is
-/// filled and freed by turns, leaderships would go to and fro with it, and each handover is a
-/// pause.
+/// How long a disk must have had free space before the broker gets leaderships again. Prevents
+/// flapping on a disk that fills repeatedly, since each transfer is a pause.
 const ROOM_LASTS: Duration = Duration::from_secs(30);
 
-/// Looks after the room on the disk.
+/// The disk space monitor.
 pub(super) struct Room {
     pub(super) period: Duration,
     pub(super) health: Arc<Health>,
@@ -52,7 +50,7 @@ impl Room {
         }
     }
 
-    /// Has everything given back that is not needed.
+    /// Frees all space that is not needed.
     async fn make_room(&self) {
         let health = Arc::clone(&self.health);
         let tending = tokio::task::spawn_blocking(move || health.store().tend_space());
@@ -83,16 +81,16 @@ fn tell_of_change(space: Space, was_refusing: bool) {
     }
 }
 
-/// Whether the broker counts as one without room.
+/// Whether the disk counts as full.
 #[derive(Debug, Default)]
 struct Fullness {
     is_full: bool,
-    /// Since when there has been room again.
+    /// Since when there has been free space again.
     room_since: Option<Instant>,
 }
 
 impl Fullness {
-    /// Takes what a look found.
+    /// Records the result of a check.
     fn observe(&mut self, is_refusing: bool, now: Instant) -> bool {
         if is_refusing {
             self.is_full = true;

@@ -1,16 +1,15 @@
 //! Whether this broker's data directory is an old copy of itself.
 //!
-//! Each start takes a number that the directory counts, and is told to the cluster. Who comes with
-//! a number that is known already comes with a copy from before: what its replicas acknowledged
-//! since is not in it, and they must neither vote nor count with it. The number belongs to the data
-//! directory, not to the broker: one that takes the place of a lost one begins to count anew.
+//! The directory counts its starts, and each start reports its number to the cluster. A number that
+//! the cluster already knows means that the directory is an old copy. Its replicas lack later
+//! acknowledged entries, so they must not vote or count towards a quorum. The counter belongs to
+//! the directory, not to the broker: a replacement directory counts from the beginning.
 //!
-//! The controller notices that for sure, but only once the broker's replica of the controller takes
-//! part in its group. So the others are asked before: any of the brokers tells what its own log of
-//! the controller says, though it does not lead and may itself just start. A majority of the
-//! controller's voters without this one has heard of the last start. Where they do not answer in
-//! time the start goes on: with fewer of them nothing can be known, and a cluster must be able to
-//! start without those that are gone.
+//! The controller detects this reliably, but only once the local controller replica takes part in
+//! its group. So peers are queried first. Each answers from its own controller log, even if it is
+//! not the leader or is still starting. A majority of the voters, excluding this broker, knows of
+//! the last start. If they do not answer in time, startup continues: fewer answers prove nothing,
+//! and a cluster must be able to start without its lost brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -90,7 +89,7 @@ impl Inquiry {
         }
     }
 
-    /// What the answers come to, where others may know of the start `newest` and of none after it.
+    /// Evaluates the answers. `newest` is the latest start that peers may legitimately know.
     fn verdict(&self, answers: &BTreeMap<BrokerId, u64>, newest: u64) -> Verdict {
         match answers.values().copied().max() {
             Some(known) if known > newest => Verdict::Copy { known },
@@ -101,8 +100,7 @@ impl Inquiry {
 }
 
 impl Testimony {
-    /// That of a log with these registrations and members. From here on the brokers in it can be
-    /// reached.
+    /// Builds it from a log's registrations and members, and makes those brokers reachable.
     pub(super) fn new(
         peers: &Peers,
         registrations: &Registrations,
@@ -122,8 +120,8 @@ impl Testimony {
         }
     }
 
-    /// Asks the others. `newest` is the last start that they may know of where the data directory
-    /// is whole.
+    /// Queries the peers. `newest` is the latest start that they can know if the data directory is
+    /// current.
     pub(super) async fn check(&self, peers: &Peers, newest: u64) -> Verdict {
         let deadline = Instant::now() + PATIENCE;
         let mut answers = BTreeMap::new();

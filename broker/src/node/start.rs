@@ -50,8 +50,8 @@ use crate::trusted_clock::TrustedClock;
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
 const MAX_STEP_BYTES: usize = 64 << 20;
 
-/// A node whose shards run. A start that fails, or that nobody waits for any more, drops it, which
-/// stops what was started.
+/// A node whose shards are running. A failed or cancelled start drops it, which stops everything
+/// started so far.
 pub(super) struct Running {
     config: Arc<Config>,
     hosted: Arc<Hosted>,
@@ -177,7 +177,7 @@ impl Running {
             new_cluster_id: recovered.new_cluster_id,
         };
         let begun = start.begin_again(&mut logs).await?;
-        // Nobody may become a member before it is durable that the controller begins again.
+        // No member may be added before the controller recovery is durable.
         let controller_membership = ControllerMembership {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),

@@ -13,7 +13,7 @@ use super::tasks;
 use crate::health::{Health, HealthFinding, HealthState, finding};
 use crate::peer::{Peers, Stranger};
 
-/// Time between two looks. Others are asked as often who they are.
+/// Interval between checks, and between identity queries to peers.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Name of the finding.
 const OTHER_CLUSTER: &str = "OTHER_CLUSTER";
@@ -34,8 +34,8 @@ pub(super) async fn tell(peers: Peers, health: Arc<Health>) {
     }
 }
 
-/// What somebody should know of those who answer for other clusters at addresses of this one, and
-/// of those who call this broker.
+/// Health findings about brokers of other clusters that answer at this cluster's addresses or call
+/// this broker.
 fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> Vec<HealthFinding> {
     let told = answering.iter().map(|(broker, other)| {
         let message = format!(

@@ -43,8 +43,8 @@ impl Tasks {
     }
 }
 
-/// The moments at which a task looks at something: now, and then each `period`. After a look that
-/// took longer comes the next one at once, and never several in a row.
+/// A timer that ticks now and then every `period`. After an overrun it ticks once immediately,
+/// never in a burst.
 pub(super) fn every(period: Duration) -> Interval {
     let mut moments = tokio::time::interval(period);
     moments.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -14,10 +14,10 @@ use crate::health::Health;
 use crate::peer::Peers;
 use crate::trusted_clock::{Doubt, TrustedClock, clock_finding};
 
-/// Time between two looks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Looks in a row that must find the same before anybody is told: a heartbeat that comes late tells
-/// an old time.
+/// Consecutive checks that must agree before the result is reported, because a delayed heartbeat
+/// carries an old time.
 const CONFIRMING_LOOKS: u32 = 3;
 /// Time between two notes. What is older than some of these at a start, together with the start
 /// itself, is a reason to doubt the clock.

@@ -24,15 +24,15 @@ use crate::trusted_clock::TrustedClock;
 /// by then is checkpointed first, so that a start of many idle partitions has nothing to do for
 /// them.
 const IDLE_MS: u32 = 60_000;
-/// Time between two looks at partitions that are limited in size, while anything is written:
-/// records arrive faster than they age.
+/// Interval between checks of size-limited partitions while there are writes: records arrive faster
+/// than they age.
 const SIZE_CHECK_MS: u32 = 1_000;
 /// Memory of a command, for the mailbox.
 const COMMAND_BYTES: usize = 64;
 /// How long a partition may take to answer. What it did not do by then is looked at again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
-/// Partitions whose log notes the time after one look at most: produce must find room in the
-/// mailboxes beside them.
+/// Maximum partitions per check that record the time in their log. Leaves mailbox capacity for
+/// produce requests.
 const NOTES_AT_ONCE: usize = 1_000;
 
 /// Runs until it is dropped.
@@ -101,7 +101,7 @@ fn note_time(partition: &HostedPartition, now: Timestamp) -> bool {
     let is_due =
         may_lead(partition) && wants_note(&shared.marks(), &shared.config(), now, high_watermark);
     if is_due {
-        // Nobody waits for it: a note that is lost is made after the next look.
+        // The reply is ignored: a lost command is repeated after the next check.
         let (reply, _) = Reply::once();
         let note = Command::NoteTime { trusted: now };
         partition.send(note, COMMAND_BYTES, Acks::default(), reply);

@@ -51,7 +51,7 @@ pub(crate) struct ClusterDescription {
     pub(crate) controller: Option<BrokerId>,
     pub(crate) topic_count: usize,
     pub(crate) partition_count: usize,
-    /// What somebody should know of this broker.
+    /// This broker's health findings.
     pub(crate) findings: Vec<HealthFinding>,
     /// This broker.
     pub(crate) broker: BrokerId,

@@ -29,7 +29,7 @@ pub(crate) use lag::{GroupLags, MeasuredGroups, PartitionLag};
 const HINT: &str = "coordinator_broker_id";
 /// Memory of a command beside the text it holds, for the mailbox.
 const COMMAND_BYTES: usize = 512;
-/// Time between two looks for a coordinator that this broker is about to start.
+/// Polling interval while waiting for a local coordinator to start.
 const START_PAUSE: Duration = Duration::from_millis(20);
 /// Advice for who comes before a coordinator is elected.
 const RETRY_SOON: Duration = Duration::from_millis(50);
@@ -142,7 +142,7 @@ impl Coordinators {
         }
     }
 
-    /// The answer where another broker, or nobody, coordinates.
+    /// The error for a coordinator that is led elsewhere or has no leader.
     fn elsewhere(
         &self,
         topic: &Topic,

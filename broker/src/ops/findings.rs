@@ -1,4 +1,4 @@
-//! What somebody should know of the partitions that are led or held here.
+//! Health findings about the partitions that this broker leads or hosts.
 
 use crate::cluster::{ELECTION_PATIENCE, Partitions, UnderReplicated};
 use crate::health::{HealthFinding, HealthState, finding};

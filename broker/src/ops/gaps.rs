@@ -85,7 +85,7 @@ fn runs_of(
     })
 }
 
-/// Makes the reader go on right behind the last batch that it gets.
+/// Makes the reader continue directly after the last returned batch.
 fn cut_short(mut stored: StoredBatches, from: Offset) -> StoredBatches {
     let last = stored
         .batches

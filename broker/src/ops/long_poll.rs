@@ -1,4 +1,4 @@
-//! One answer with what several partitions have, waited for until there is enough.
+//! Long polling: waits until several partitions together have enough data for one response.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::budget::Charge;
 /// How much is waited for, and how long.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PollLimits {
-    /// The answer is there when so many bytes are.
+    /// Respond as soon as this many bytes are available.
     pub(crate) min_bytes: u64,
     /// Bytes of the answer. The first partition gives one batch at least.
     pub(crate) max_bytes: u64,
@@ -22,7 +22,7 @@ pub(crate) struct PollLimits {
     pub(crate) deadline: Instant,
 }
 
-/// What one partition has, or why nothing can be said.
+/// The read result or error of one partition.
 #[derive(Debug)]
 pub(crate) struct Polled {
     /// `None`: the partition was not opened.
@@ -44,8 +44,8 @@ pub(crate) struct Answer {
 }
 
 impl Reader {
-    /// Looks at the partitions until they have enough, one of them has an error, or the time is up.
-    /// Between looks it sleeps until one of them changes.
+    /// Reads the partitions until they have enough data, one fails, or the deadline passes. Between
+    /// reads it sleeps until a partition changes.
     ///
     /// # Errors
     /// For the request as a whole: `THROTTLED` where the memory for the answer is not there.

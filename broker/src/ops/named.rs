@@ -1,5 +1,5 @@
-//! What a request names: it is looked up for those only who may use it, so that nobody else learns
-//! whether it exists.
+//! Resolves the resources that a request names. Authorization comes first, so that unauthorized
+//! callers cannot learn whether a resource exists.
 
 use std::sync::Arc;
 

@@ -53,8 +53,8 @@ impl Reader {
     /// Finds an offset in a partition that is led here.
     ///
     /// # Errors
-    /// Those of [`named::partition`] and [`position::leader_term`]; `INVALID_REQUEST` for a time
-    /// that is none.
+    /// Those of [`named::partition`] and [`position::leader_term`]; `INVALID_REQUEST` for an
+    /// invalid timestamp.
     pub(crate) async fn find_offset(
         &self,
         caller: &Caller,

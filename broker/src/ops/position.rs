@@ -1,4 +1,4 @@
-//! Where in a partition a reader may read, by what its shard shows.
+//! Validates a read position against the state that the partition's shard publishes.
 
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::{Offset, Term};
@@ -6,8 +6,8 @@ use highwater_storage::{Offset, Term};
 use crate::partition::{PartitionRole, PartitionShared};
 use crate::replica::HostedPartition;
 
-/// One look at a partition. An answer is made of one look, so that what it says and what it carries
-/// belong together.
+/// A snapshot of a partition's state. Each response uses one snapshot, so that its offsets and its
+/// data are consistent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View {
     pub(super) role: PartitionRole,
@@ -17,7 +17,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Looks. The offsets are loaded in rising order, so that none passes the next.
+    /// Takes a snapshot. Offsets are loaded in ascending order, so that none exceeds the next.
     pub(super) fn of(shared: &PartitionShared) -> Self {
         Self {
             role: shared.role(),
@@ -66,7 +66,7 @@ pub(super) fn leader_term(
             )
             .with("leader_replica_id", leader.0));
         }
-        // Its log takes no more records, but what it holds is read here or nowhere.
+        // The log rejects writes, but no other replica can serve its records.
         PartitionRole::Quarantined if partition.is_sole_replica => return Ok(Some(Term(0))),
         PartitionRole::Quarantined => {
             return Err(ApiError::new(
@@ -97,13 +97,13 @@ pub(super) fn leader_term(
     }
 }
 
-/// Where somebody reads, and whom it takes for the leader.
+/// A reader's offset and its leadership requirements.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadPosition {
     pub(super) offset: Offset,
     /// The leader epoch that the client knows.
     pub(super) known_epoch: Option<u64>,
-    /// Whether the client takes what a follower has.
+    /// Whether the client accepts follower reads.
     pub(super) allow_follower: bool,
 }
 
@@ -117,7 +117,7 @@ pub(super) fn position(
     place: &ReadPosition,
 ) -> Result<Position, ApiError> {
     let offset = place.offset;
-    // What is committed is so whoever leads: a follower need not know.
+    // Committed records are the same under any leader, so a follower need not know it.
     if place.allow_follower
         && matches!(view.role, PartitionRole::Following { .. })
         && offset >= view.log_start

@@ -1,4 +1,4 @@
-//! Partitions that nobody leads: what is left of them, and how they begin again.
+//! Inspection and unclean recovery of leaderless partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(crate) struct LeaderlessPartition {
     pub(crate) group_count: usize,
 }
 
-/// A replica that a partition could begin again with.
+/// A replica from which a partition could be recovered.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemainingReplica {
     pub(crate) id: u64,
@@ -67,7 +67,7 @@ pub(crate) struct RemainingReplica {
     pub(crate) failure: Option<String>,
 }
 
-/// A broker that nobody has heard for a while.
+/// A broker that no peer has heard from for a while.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SilentBroker {
     pub(crate) id: BrokerId,
@@ -77,8 +77,7 @@ pub(crate) struct SilentBroker {
 }
 
 impl Recovery {
-    /// The partitions that nobody leads as far as this broker knows; of the named topics, or of
-    /// all.
+    /// The partitions that this broker considers leaderless, in the named topics or in all.
     ///
     /// # Errors
     /// `LIMIT_EXCEEDED`.
@@ -105,8 +104,8 @@ impl Recovery {
         Ok(partitions)
     }
 
-    /// Lets a partition begin again with the replica that this broker holds. What only the others
-    /// held is lost.
+    /// Recovers a partition from the local replica. Records that only the other replicas held are
+    /// lost.
     ///
     /// # Errors
     /// `INVALID_REQUEST`, `POLICY_VIOLATION` where the partition is led or the others are not lost,
@@ -134,9 +133,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether nobody leads a partition, as its replica here knows. What leaders announced says
-    /// nothing of their end, so that a broker without a replica knows only whether anybody is left
-    /// who could tell.
+    /// Whether a partition is leaderless according to its local replica. Leaders do not announce
+    /// stepping down, so a broker without a replica knows only whether any replica remains to ask.
     fn is_leaderless(&self, topic: &Topic, index: PartitionIndex, partition: &Partition) -> bool {
         let leaders = &self.partitions.leaders;
         let hosted = self.partitions.hosted.load();
@@ -195,7 +193,7 @@ impl Recovery {
         }
     }
 
-    /// The replica here as one that holds nothing, where a coordinator is to begin anew with it.
+    /// The local replica, treated as empty, if a coordinator is to restart from scratch.
     fn beginner(&self, topic: &Topic, partition: &Partition) -> Option<RemainingReplica> {
         let beginner = self.partitions.cluster.image().beginner(topic, partition)?;
         (beginner.broker == self.partitions.me()).then(|| RemainingReplica {
@@ -225,8 +223,8 @@ impl Recovery {
         silent.collect()
     }
 
-    /// Whether this broker holds the replica that a partition is to begin again with, and nobody
-    /// leads it.
+    /// Checks that this broker holds the replica to recover from and that the partition is
+    /// leaderless.
     fn check(&self, recover: &RecoverPartition) -> Result<(), ApiError> {
         if recover.lost.len() > MAX_BROKERS {
             let message = format!("`lost_broker_ids` names more than {MAX_BROKERS} brokers");

@@ -1,10 +1,10 @@
 //! Compressed batches are looked into before their partitions take them: what no consumer could
 //! read would stop every one of them.
 //!
-//! Small batches are checked where they arrive, in microseconds
-//! ([`batch_intake`](super::batch_intake)). Here is the way of the others: threads that may take
-//! their time decompress them, a few at once. What the same client sends to the same partition
-//! meanwhile waits behind them, so that its order stays; everything else goes on.
+//! Small batches are checked inline, in microseconds ([`batch_intake`](super::batch_intake)). This
+//! module handles the others: blocking threads decompress a few at a time. Later batches from the
+//! same client to the same partition queue behind them to preserve order. Other traffic does not
+//! wait.
 //!
 //! The first batches of a transaction in a partition wait in the same way, until the transaction's
 //! coordinator has enlisted the partition.

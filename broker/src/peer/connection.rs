@@ -1,8 +1,8 @@
 //! The connection to one broker, on which this one sends.
 //!
-//! It is made anew whenever it breaks, after a wait that grows, or at once when the other broker is
-//! heard from. A broker whose process is not there is called several times a second: should it come
-//! back without its disk, this call tells it that there is a cluster, before it founds another one.
+//! It reconnects with increasing backoff, or immediately when the peer is heard from. A peer whose
+//! process is down is dialled several times a second: if it returns without its disk, it then
+//! learns of this cluster before it founds another one.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -31,8 +31,8 @@ use crate::raft::{Leadership, PeerMessage};
 /// The first and the longest wait before connecting again.
 const FIRST_WAIT: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// The longest wait before calling again whoever may be about to start. Before a cluster is
-/// founded, calls are listened for as long.
+/// Maximum backoff for a peer that may be about to start. A broker listens for calls this long
+/// before it founds a cluster.
 const LONGEST_WAIT_FOR_START: Duration = Duration::from_millis(400);
 /// How long the other broker may take to agree to a stream.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,8 +11,7 @@ use crate::tls::{Dial, Tls};
 /// How long connecting may take without TLS, once the name is looked up. A broker that does not
 /// answer by then is not up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Silence after which HTTP/2 asks whether the other end is still there, so that a connection that
-/// only looks alive is given up and made anew.
+/// Idle time before an HTTP/2 keepalive ping, so that a dead connection is detected and replaced.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Silence after that question that ends the connection.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -208,8 +208,8 @@ impl Incoming {
         }
     }
 
-    /// Takes announcements, also of brokers and replicas that an image that lags behind does not
-    /// know yet: nobody says them again.
+    /// Accepts announcements even for brokers and replicas that the local image does not know yet,
+    /// because they are not repeated.
     fn take_leaderships(&self, sender: &Sender, leaderships: &[Leadership]) {
         let table = self.shared.routes.read();
         let is_there = |leadership: &&Leadership| {

@@ -1,8 +1,8 @@
 //! Who leads each group, as the leaders themselves say.
 //!
-//! A leader that serves announces itself to every broker. Nothing of it is stored: a broker that
-//! restarts is told by each of the others when it connects. Of two leaderships of a group that with
-//! the higher term is the newer, and nobody announces an end: the next leader does.
+//! A serving leader announces itself to every broker. Nothing is persisted: peers repeat their
+//! announcements when they connect to a restarted broker. Within a group the higher term wins.
+//! Stepping down is not announced; the next leader's announcement implies it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};

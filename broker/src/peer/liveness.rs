@@ -1,24 +1,23 @@
-//! Which of the other brokers are up: rules only.
+//! The failure detector for peers, as pure logic.
 //!
-//! Each broker sends each other one a heartbeat, with what it last heard from there. A broker is up
-//! when it is heard, when it hears this one, and when its disk and its shards go on: one that
-//! cannot acknowledge must not be waited for. A link that works in one direction only is down on
-//! both ends.
+//! Each broker sends every peer heartbeats that acknowledge the last one received. A peer is up if
+//! heartbeats pass both ways and its disk and shards make progress: a broker that cannot
+//! acknowledge writes must not be waited for. A one-way link counts as down on both ends.
 //!
 //! A broker that restarted is first down and then up again, however fast it was: its leaders have
 //! forgotten that they led.
 //!
-//! Who is down may be back the next moment. So what gives up data asks for more: for how long
-//! *nobody* has heard a broker. For that each heartbeat says whom its sender hears.
+//! A down broker may return at any moment, so decisions that discard data use the time since *any*
+//! broker heard from it. For this, each heartbeat lists the peers that its sender hears.
 
 use std::collections::BTreeMap;
 
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::{Heartbeat, ShardPulse};
 
-/// Shards of one broker that are looked at. More than a broker can be configured to have.
+/// Maximum shards tracked per broker. Above the configurable maximum.
 const MAX_SHARDS: usize = 1024;
-/// Brokers that one heartbeat says are heard. More than a cluster has.
+/// Maximum brokers listed in a heartbeat. More than a cluster has.
 const MAX_HEARD: usize = 4096;
 
 /// When a broker counts as down.
@@ -28,11 +27,11 @@ pub(super) struct Limits {
     pub(super) interval_ms: u64,
     /// Heartbeats that may be missed before a broker is down.
     pub(super) missed: u32,
-    /// Milliseconds for which a sync or a shard may stand still.
+    /// Milliseconds for which a sync or a shard may stall.
     pub(super) stall_ms: u64,
 }
 
-/// Whether a broker goes on.
+/// A broker's progress report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pulse {
     /// Its shards, in order.
@@ -41,7 +40,7 @@ pub(crate) struct Pulse {
     pub(crate) sync_age_ms: u64,
     /// Whether it should be given no leadership: it is about to stop, or its clock is wrong.
     pub(crate) is_leaving: bool,
-    /// Whether its disk has no room for records.
+    /// Whether its disk is too full for records.
     pub(crate) is_full: bool,
     /// Its time of day, in milliseconds since the Unix epoch.
     pub(crate) time_ms: i64,
@@ -91,8 +90,7 @@ struct Other {
     answered: u64,
     heard: Option<Heard>,
     is_up: bool,
-    /// When anybody last heard it, as far as this broker was told; before that, since when it is
-    /// looked for.
+    /// When any broker last reportedly heard from it; initially, when monitoring began.
     last_sign_ms: Option<u64>,
 }
 
@@ -112,12 +110,12 @@ struct Heard {
 #[derive(Debug)]
 struct Shard {
     turns: u64,
-    /// Since when it has made no turn though it needs the time.
+    /// Since when it has not run although it needs ticks.
     still_since_ms: u64,
 }
 
 impl Liveness {
-    /// What the broker whose process drew `run_id` knows: nobody.
+    /// Creates the detector for the process `run_id`, with no peers.
     pub(super) fn new(run_id: u64, limits: Limits) -> Self {
         Self {
             run_id,
@@ -127,7 +125,7 @@ impl Liveness {
         }
     }
 
-    /// From here on these are the others.
+    /// Replaces the set of peers.
     pub(super) fn set_others(&mut self, others: &[BrokerId]) -> Vec<Change> {
         let mut changes = Vec::new();
         self.others.retain(|broker, other| {
@@ -174,7 +172,7 @@ impl Liveness {
         heard.is_some_and(|heard| heard.is_leaving)
     }
 
-    /// Whether the disk of a broker has no room for records, as it said last.
+    /// Whether a broker last reported a full disk.
     pub(super) fn is_full(&self, broker: BrokerId) -> bool {
         let heard = self
             .others
@@ -183,9 +181,8 @@ impl Liveness {
         heard.is_some_and(|heard| heard.is_full)
     }
 
-    /// For how many milliseconds nobody had heard a broker at the last tick: neither this one nor
-    /// any that this one hears. Time in which this process stood still does not count, nor what was
-    /// before it looked for the broker.
+    /// Milliseconds, as of the last tick, since this broker or any peer it hears has heard from
+    /// `broker`. Excludes pauses of this process and the time before monitoring began.
     pub(super) fn silence_ms(&self, broker: BrokerId) -> u64 {
         let last_sign_ms = self
             .others
@@ -195,7 +192,7 @@ impl Liveness {
         last_sign_ms.map_or(0, |sign_ms| last_tick_ms.saturating_sub(sign_ms))
     }
 
-    /// Takes a heartbeat of broker `from`, whose process drew `run_id`.
+    /// Handles a heartbeat from the process `run_id` of broker `from`.
     pub(super) fn heard(
         &mut self,
         from: BrokerId,
@@ -257,7 +254,7 @@ impl Liveness {
         now_ms: u64,
     ) -> (Vec<(BrokerId, Heartbeat)>, Vec<Change>) {
         let last_ms = self.last_tick_ms.replace(now_ms).unwrap_or(now_ms);
-        // While this process stood still it heard nobody: that says nothing of them.
+        // Heartbeats missed while this process was paused do not count against peers.
         let pause_ms = now_ms
             .saturating_sub(last_ms)
             .saturating_sub(self.limits.interval_ms);
@@ -325,7 +322,7 @@ impl Other {
             heard_count: heard.map_or(0, |heard| heard.count),
             shards: pulse.shards.clone(),
             sync_age_ms: u32::try_from(pulse.sync_age_ms).unwrap_or(u32::MAX),
-            // Older versions know this word only.
+            // Older versions know only this field.
             is_leaving: pulse.is_leaving || pulse.is_full,
             is_full: pulse.is_full,
             time_ms: pulse.time_ms,

@@ -1,10 +1,9 @@
-//! What waits to be sent to one broker.
+//! The send queues for one peer.
 //!
-//! A shard puts in what came out of its turn and goes on; a link takes out as much as the network
-//! takes. What is too much is lost, and Raft repeats what matters. Which messages are lost is
-//! chosen so that what is repeated is of use: of those that repeat by themselves the oldest go
-//! first, since newer ones say the same; of appends the new ones go, since what is queued comes
-//! before them.
+//! Shards enqueue messages without blocking; the connection drains them as fast as the network
+//! allows. On overflow, messages are dropped and Raft resends the important ones. For periodic
+//! messages the oldest are dropped, because newer ones supersede them. For appends the newest are
+//! dropped, because they depend on the queued ones.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -23,10 +22,10 @@ const PIECE_BYTES: usize = 1 << 20;
 const PIECE_MESSAGES: usize = 4096;
 /// Leaderships that are sent as one piece.
 const PIECE_LEADERSHIPS: usize = 10_000;
-/// A way of messages to one broker; neither waits for the other.
+/// A message stream to one peer. Lanes do not block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// What is small and must not wait.
+    /// Small, urgent messages.
     Control,
     /// Appends, in order: one that overtook another would be refused, and the leader would send
     /// both again. Snapshots.
@@ -72,7 +71,7 @@ pub(super) struct Outbox {
 struct State {
     /// Requests for votes and their answers: they do not repeat before the next election.
     votes: Queue,
-    /// Heartbeats, and answers to them and to appends: the next one says it again.
+    /// Heartbeats, and responses to heartbeats and appends. The next one supersedes each.
     repeating: Queue,
     appends: Queue,
     /// The newest leadership of each group that is to be announced.
@@ -106,7 +105,7 @@ impl Outbox {
         }
     }
 
-    /// Puts messages in. How many were lost, these or others.
+    /// Enqueues messages. Returns how many messages, new or queued, were dropped.
     pub(super) fn push(&self, messages: impl IntoIterator<Item = PeerMessage>) -> usize {
         let mut state = self.state();
         let mut lost = 0;
@@ -123,8 +122,8 @@ impl Outbox {
         lost
     }
 
-    /// Puts leaderships of this broker in. Without a connection they are dropped: whoever connects
-    /// tells all of them.
+    /// Enqueues announcements of this broker's leaderships. They are dropped while disconnected,
+    /// because a new connection announces all of them.
     pub(super) fn announce(&self, leaderships: &[Leadership]) {
         let mut state = self.state();
         if state.is_connected {
@@ -141,7 +140,7 @@ impl Outbox {
         }
     }
 
-    /// Puts a sign of life in, in the place of one that was not sent yet.
+    /// Enqueues a heartbeat, replacing any unsent one.
     pub(super) fn beat(&self, beat: Heartbeat) {
         let mut state = self.state();
         if state.is_connected {
@@ -150,9 +149,8 @@ impl Outbox {
         }
     }
 
-    /// From here on there is a connection. `own` gives all leaderships of this broker: it is asked
-    /// where nothing can be announced meanwhile, so that what it gives is never older than what was
-    /// announced before.
+    /// Marks the outbox as connected. `own` returns all leaderships of this broker. Announcements
+    /// are blocked while it runs, so its result is never older than an earlier announcement.
     pub(super) fn connected(&self, own: impl FnOnce() -> Vec<Leadership>) {
         let mut state = self.state();
         state.is_connected = true;
@@ -162,8 +160,8 @@ impl Outbox {
         self.wake(state, [true, false]);
     }
 
-    /// The connection is gone. What waits is forgotten: it was for the state of the other end as it
-    /// was.
+    /// Marks the outbox as disconnected and drops the queued messages, which assumed the peer's
+    /// previous state.
     pub(super) fn disconnected(&self) {
         *self.state() = State::default();
     }
@@ -215,7 +213,7 @@ impl Outbox {
         Poll::Ready(messages)
     }
 
-    /// Wakes who waits on the lanes that got something, after the lock is given back.
+    /// Releases the lock, then wakes the lanes that received messages.
     fn wake(&self, mut state: MutexGuard<'_, State>, [control, data]: [bool; 2]) {
         let control = state.control_waker.take_if(|_| control);
         let data = state.data_waker.take_if(|_| data);

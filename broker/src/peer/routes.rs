@@ -107,7 +107,7 @@ impl fmt::Display for Address {
 }
 
 impl Routes {
-    /// The routes of broker `me`, which knows nobody.
+    /// Creates an empty routing table for broker `me`.
     pub(super) fn new(me: BrokerId) -> Self {
         Self {
             me,

@@ -36,13 +36,13 @@ pub(crate) trait Groups: Send + Sync + 'static {
     /// Takes a message for one of them, or loses it.
     fn deliver(&self, message: PeerMessage);
 
-    /// The broker of these replicas is gone: whoever follows one of them has no leader any more.
+    /// The broker of these replicas is down, so their followers have no leader.
     fn lose_leaders(&self, replicas: HashSet<ReplicaId>);
 
     /// The broker of these replicas is back.
     fn greet_members(&self, replicas: HashSet<ReplicaId>);
 
-    /// Whether they go on.
+    /// Reports their progress.
     fn pulse(&self) -> Pulse;
 
     /// Asks a replica for what another pulls, the last of it at `upto`.
@@ -212,7 +212,7 @@ pub(super) struct Shared {
     pub(super) began: Instant,
     /// What replicas here want pulled.
     pub(super) wanted: mpsc::Sender<Pull>,
-    /// Room for other brokers to pull from here, and how fast they may.
+    /// Concurrency and rate limits for log copies that peers pull from this broker.
     pub(super) givers: Arc<Semaphore>,
     pub(super) giving: Throttle,
     pub(super) liveness: Mutex<Liveness>,

@@ -1,7 +1,7 @@
-//! For which broker somebody speaks who comes in by the listener for brokers.
+//! Verifies the identity of callers on the peer listener.
 //!
-//! With TLS the certificate on the other end names the brokers that it is for; whatever a request
-//! says of its sender is held against that. Without TLS nothing can be said against anybody.
+//! With TLS, the sender named in a request is checked against the brokers named in the caller's
+//! certificate. Without TLS, the claim cannot be checked.
 
 use highwater_proto::{ApiError, BrokerId, Reason};
 
@@ -9,7 +9,7 @@ use crate::controller::ClusterImage;
 use crate::net::ConnectionInfo;
 use crate::tls::broker_name;
 
-/// Refuses somebody who speaks as `broker` with the certificate of another one.
+/// Refuses a caller that claims to be `broker` but has another broker's certificate.
 ///
 /// # Errors
 /// `CLUSTER_AUTHORIZATION_FAILED`, with the name that the certificate should have.
@@ -29,9 +29,8 @@ pub(crate) fn check_speaker(
     ))
 }
 
-/// Refuses somebody who asks as a broker of the cluster and is none. `asking` is the number that
-/// the request gives; 0: it gives none, as those of older versions, and the certificate alone says
-/// it.
+/// Refuses a caller that is not a broker of this cluster. `asking` is the broker id in the request.
+/// It is 0 if absent, as with older versions; then only the certificate counts.
 ///
 /// # Errors
 /// As [`check_speaker`], and `BROKER_NOT_AVAILABLE` for a broker that the image does not know,

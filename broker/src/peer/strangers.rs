@@ -1,9 +1,9 @@
 //! Brokers of other clusters that this one has met.
 //!
-//! A broker that lost its disk comes back empty, and knows nothing of the cluster that it was in.
-//! The brokers that are left know it, and keep calling it. So whoever calls a broker by its number
-//! and belongs to a cluster proves that there is one. While this broker belongs to none, that keeps
-//! it from founding another one; later it is said to whoever looks after the cluster.
+//! A broker that lost its disk restarts with no knowledge of its cluster, but the remaining brokers
+//! keep calling it. A call to its broker id from a cluster member thus proves that a cluster
+//! exists. While this broker has no cluster, that prevents it from founding one; later such calls
+//! are reported to the operator.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use uuid::Uuid;
 /// Silence after which a broker does not call any more: one that is refused tries again each
 /// second.
 const CALLS_WITHIN: Duration = Duration::from_secs(5);
-/// Brokers that are remembered. More come only from somebody who is no broker.
+/// Maximum brokers remembered. Real brokers never exceed it.
 const MAX_STRANGERS: usize = 1024;
 
 /// A broker of another cluster.

@@ -24,7 +24,7 @@ impl Transport {
         }
     }
 
-    /// How many messages are for replicas that nobody knows.
+    /// Returns the number of messages addressed to unknown replicas.
     fn sort(&mut self, messages: Vec<PeerMessage>) -> usize {
         let mut unknown = 0;
         let table = self.shared.routes.read();

@@ -1,4 +1,4 @@
-//! A broker for the inside of another program: which disk, which ports, what else.
+//! The builder for an embedded broker: storage, ports and other settings.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -11,23 +11,22 @@ use super::Broker;
 use crate::config::Config;
 use crate::node::Error;
 
-/// Memory for the data of a broker in memory, unless something else is said.
+/// The default data capacity of an in-memory broker.
 const DEFAULT_MEMORY_BYTES: u64 = 256 << 20;
 /// The least memory that a broker can start in.
 const MIN_MEMORY_BYTES: u64 = 16 << 20;
-/// The sizes of a data directory in memory are these parts of it.
+/// Divisors that derive the storage sizes from the memory limit.
 const JOURNAL_FILE_PART: u64 = 64;
 const CHECKPOINT_PART: u64 = 16;
 const FLOOR_PART: u64 = 16;
 const POOL_PART: u64 = 4;
-/// What sizes are multiples of.
+/// Sizes are multiples of this.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Makes a [`Broker`] for the inside of another program: a test, a tool, `highwater dev`.
+/// Builds a [`Broker`] embedded in another program, such as a test, a tool or `highwater dev`.
 ///
-/// Unless something else is said, the data is in the directory `highwater-data`, clients connect to
-/// any free port of 127.0.0.1, and there is no HTTP listener. Neither files nor environment are
-/// read.
+/// By default the data is in the directory `highwater-data`, clients connect to a free port of
+/// 127.0.0.1, and there is no HTTP listener. No configuration file or environment variable is read.
 #[derive(Debug)]
 #[must_use = "nothing runs before `start`"]
 pub struct BrokerBuilder {
@@ -92,24 +91,24 @@ impl BrokerBuilder {
         }
     }
 
-    /// Keeps the data in this directory, which is made when it is missing. What was acknowledged is
-    /// there at the next start.
+    /// Stores the data in this directory, which is created if missing. Acknowledged writes survive
+    /// a restart.
     pub fn data_dir(mut self, directory: impl Into<PathBuf>) -> Self {
         self.config.data_dir = directory.into();
         self.disk = Disk::Directory;
         self
     }
 
-    /// Keeps the data in memory: it ends with the broker. See [`memory_limit`](Self::memory_limit).
-    /// One thread owns all partitions; [`configure`](Self::configure) can say otherwise.
+    /// Keeps the data in memory until the broker stops. See [`memory_limit`](Self::memory_limit).
+    /// One thread owns all partitions unless [`configure`](Self::configure) changes that.
     pub fn in_memory(mut self) -> Self {
         self.config.shards.threads = 1;
         self.memory_limit(DEFAULT_MEMORY_BYTES)
     }
 
-    /// Keeps the data in memory of at most so many bytes, 256 MiB unless set and at least 16 MiB.
-    /// Segments, journal and checkpoints count with the size of their files; the memory itself is
-    /// taken when bytes are written. When it is used up, records are refused as on a full disk.
+    /// Keeps the data in at most `bytes` of memory (default 256 MiB, minimum 16 MiB). Segments,
+    /// journal and checkpoints count by file size; memory is allocated as bytes are written. At the
+    /// limit, records are refused as on a full disk.
     pub fn memory_limit(mut self, bytes: u64) -> Self {
         let bytes = bytes.max(MIN_MEMORY_BYTES);
         let part = |part: u64| bytes / part / BLOCK_BYTES * BLOCK_BYTES;
@@ -124,14 +123,13 @@ impl BrokerBuilder {
         self
     }
 
-    /// Keeps the data on this file system, for tests of what disks do.
+    /// Stores the data on this file system, for testing disk behaviour.
     pub fn file_system(mut self, fs: Arc<dyn Fs>) -> Self {
         self.disk = Disk::Given(fs);
         self
     }
 
-    /// Reads the time from this clock, for tests of what a wrong one does, and of what happens
-    /// after a month.
+    /// Reads the time from this clock, for testing clock errors and long time spans.
     pub fn clock(mut self, clock: Clock) -> Self {
         self.clock = clock;
         self
@@ -164,7 +162,7 @@ impl BrokerBuilder {
         self
     }
 
-    /// Number of this broker, from 1; each of a cluster has its own.
+    /// Sets the broker id: at least 1, and unique within the cluster.
     pub fn broker_id(mut self, id: u32) -> Self {
         self.config.broker_id = id;
         self
@@ -178,9 +176,9 @@ impl BrokerBuilder {
         self
     }
 
-    /// Listens for the other brokers of its cluster with `listener`, which is bound already. Who
-    /// binds those of all brokers first can name their addresses as [`seeds`](Self::seeds), and no
-    /// other program gets one of them in between.
+    /// Listens for peers on an already bound `listener`. Binding the listeners of all brokers first
+    /// lets you pass their addresses to [`seeds`](Self::seeds) without another program taking a
+    /// port in between.
     ///
     /// ```
     /// use std::net::TcpListener;
@@ -229,7 +227,7 @@ impl BrokerBuilder {
     /// I/O.
     ///
     /// # Errors
-    /// What does not work, with what to do about it.
+    /// Why the start failed and how to fix it.
     pub async fn start(mut self) -> Result<Broker, Error> {
         if let Some(listener) = &self.ports.bound_peer {
             let address = listener.local_addr().map_err(Error::Listen)?;

@@ -4,8 +4,8 @@
 //! connections made from then on use the new ones, those that are open stay as they are. Brokers
 //! show each other certificates that say which broker each is ([`broker_name`]).
 //!
-//! A certificate is judged before it is used, by the rules by which others judge it: one that
-//! ended, or that is for servers only, would be noticed by nobody until connections end.
+//! A certificate is validated before use, by the rules that peers apply. Otherwise an expired or
+//! server-only certificate would go unnoticed until connections end.
 
 mod dial;
 mod error;

@@ -1,10 +1,9 @@
-//! What somebody should know of a clock. Pure.
+//! Health findings about the clock. Pure.
 
 use super::judgement::{Cause, Doubt, Vote};
 use crate::health::{HealthFinding, HealthState, finding};
 
-/// A broker may have been off, and a machine asleep, for so long without anybody being told that
-/// its clock went on meanwhile.
+/// The longest downtime or machine suspension for which the clock's advance is not reported.
 const USUAL_PAUSE_MS: i64 = 24 * 3_600_000;
 /// What a clock in doubt is good for.
 const KEPT: &str = "removes no records, committed offsets or producers by their age";

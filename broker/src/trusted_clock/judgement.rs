@@ -1,10 +1,10 @@
 //! Whether this broker's clock can be trusted: rules only.
 //!
-//! What is deleted for its age does not come back, and a clock may be wrong for a while: a dead
-//! battery, a virtual machine that was resumed, a start before the time service has answered. So
-//! the time of day is held against three witnesses: the steady time, by which it must go on; the
-//! time that the data directory knew last; and the other brokers. Where one of them contradicts,
-//! the clock is in doubt, and whoever deletes or forgets by age waits. Waiting costs some disk.
+//! Deletion by age is irreversible, and a clock can be temporarily wrong: a dead battery, a resumed
+//! virtual machine, a start before time synchronization. So the wall clock is compared with the
+//! monotonic clock, the last time stored in the data directory, and the other brokers. If any of
+//! them disagrees, the clock is in doubt, and deletion and expiry by age pause. That costs some
+//! disk space.
 //!
 //! Doubt ends when the clock went on without a jump for ten minutes in which a majority of the
 //! brokers agreed with it, or for an hour in which no majority was heard. Agreement alone is not
@@ -18,9 +18,9 @@ use highwater_proto::BrokerId;
 
 /// Clocks that are further apart are not both right. Less than this is not worth to wait for.
 const APART_MS: u64 = 5 * 60_000;
-/// A difference that somebody should know of.
+/// A clock difference that is worth reporting.
 const NOTABLE_MS: u64 = 30_000;
-/// How long a clock goes on without a jump until it is trusted though no majority is heard.
+/// How long a clock must run without a jump to be trusted when no majority is reachable.
 const ALONE_MS: u64 = 60 * 60_000;
 /// The same while a majority agrees.
 const AGREED_MS: u64 = 10 * 60_000;
@@ -195,8 +195,8 @@ impl Judgement {
         })
     }
 
-    /// Somebody who knows says that the clock is right. False while a majority is heard that does
-    /// not agree.
+    /// Accepts the clock on an operator's request. Returns false while a reachable majority
+    /// disagrees.
     pub(crate) fn accept(&mut self, now: Reading) -> bool {
         let lead_ms = lead_of(now.day_ms, now);
         let vote = self.vote(lead_ms, now.steady_ms, APART_MS);
@@ -224,7 +224,7 @@ impl Judgement {
         None
     }
 
-    /// The probation as it stands; it begins anew after each jump.
+    /// The current probation, which restarts after each jump.
     fn go_on(&mut self, lead_ms: i64, now_ms: u64) -> Probation {
         let before = self.probation.filter(|one| near(one.lead_ms, lead_ms));
         let probation = match before {

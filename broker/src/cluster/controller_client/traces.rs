@@ -1,8 +1,8 @@
-//! What is left of replicas that somebody wants to give up.
+//! Checks what remains of replicas before they are abandoned.
 //!
-//! Whoever asks for that looked before, maybe from a place where a broker could not be reached for
-//! a moment. So the broker that is asked looks again, and then the active controller: a broker that
-//! anybody heard lately is asked for its replica itself.
+//! The requester's own check may have missed a briefly unreachable broker. So the receiving broker
+//! checks again, and then the active controller. A broker that any peer heard from recently is
+//! asked directly about its replica.
 
 use std::time::Duration;
 

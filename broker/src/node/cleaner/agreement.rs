@@ -112,7 +112,7 @@ impl Cleaner {
         Some(answer.ok()?.ok()?.into_inner().clean_offsets)
     }
 
-    /// Nobody waits for the outcome: a note that is lost is made again after the next look.
+    /// Does not wait for the outcome: a lost proposal is repeated after the next check.
     fn propose(&self, partition: &HostedPartition, clean_offset: Offset) {
         let shared = &partition.shared;
         let retention_ms = shared.config().compaction.delete_retention_ms;

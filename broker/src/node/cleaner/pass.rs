@@ -10,7 +10,7 @@ use crate::partition::compaction::{Activity, Error, Pass, PassLimits, Step, Surv
 use crate::raft::{self, Answer, ReplicaId, RewriteStep, ShardOperation};
 use crate::replica::HostedPartition;
 
-/// Bytes between two looks at the throttle and the stop signal.
+/// Bytes between checks of the throttle and the stop signal.
 const STEP_BYTES: u64 = 1 << 20;
 
 impl Cleaner {

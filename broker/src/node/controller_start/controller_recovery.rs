@@ -1,12 +1,11 @@
-//! A controller whose majority was lost for good, and that begins again with one broker as another
-//! cluster.
+//! Recovers the controller from one broker, under a new cluster id, after its majority is
+//! permanently lost.
 //!
-//! A person decided that, with the brokers stopped (see `offline`). What makes it safe is that
-//! nobody of the old cluster is listened to: each connection between brokers begins with the
-//! cluster, and from the start on that is the new one. The replica begins again as
-//! [`raft`](crate::raft) says of partitions. That is repeated at each start until a checkpoint
-//! holds the new members and the directory says that it belongs to the new cluster; before, nobody
-//! else becomes a member.
+//! An operator requests this while the brokers are stopped (see `offline`). It is safe because
+//! brokers of the old cluster are ignored: each peer connection begins with the cluster id, and the
+//! new id applies from startup. The replica is recovered as [`raft`](crate::raft) describes for
+//! partitions. Each start repeats this until a checkpoint holds the new members and the directory
+//! records the new cluster. No other member is added before then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +22,7 @@ use crate::raft::{FoundLog, LogSource, ReplicaId};
 const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(60);
 
 impl ControllerStart<'_> {
-    /// Has the controller begin again with the replica of this broker, where that was decided. Its
-    /// id.
+    /// Recovers the controller from the local replica, if requested. Returns the replica id.
     pub(in crate::node) async fn begin_again(
         &mut self,
         logs: &mut ControllerLogs,

@@ -54,8 +54,8 @@ impl ControllerStart<'_> {
         Ok(())
     }
 
-    /// Goes on in the cluster that this broker belongs to: with the replica that the data directory
-    /// holds, or with another one where it is of no use.
+    /// Resumes in this broker's cluster with the stored replica, or with a replacement if that one
+    /// is unusable.
     pub(super) async fn go_on(
         &mut self,
         cluster_id: Uuid,
@@ -161,8 +161,8 @@ impl ControllerStart<'_> {
         seeds.all(|seed| seed.broker == self.me.id) && brokers.all(|broker| broker.id == self.me.id)
     }
 
-    /// The data directory is an old copy of itself: the cluster knows of its start `known`. That is
-    /// noted before anybody is told, so that no later start takes it for intact.
+    /// Marks the data directory as stale: the cluster knows of its start `known`. This is recorded
+    /// before it is reported, so that no later start treats the directory as intact.
     async fn note_stale_directory(&mut self, known: u64) -> Result<(), Error> {
         warn!(
             start_number = self.me.start.number,
@@ -182,7 +182,7 @@ impl ControllerStart<'_> {
         blocking("counting the start", move || store.note_starts(starts)).await
     }
 
-    /// What somebody should know of a replica that had to be replaced.
+    /// The health finding for a replica that had to be replaced.
     pub(super) fn told(&self, reason: &str) -> HealthFinding {
         if self.me.is_set_back {
             let message = format!(
@@ -230,8 +230,8 @@ impl ControllerStart<'_> {
         self.me.lost_controller_replica = Some(lost);
     }
 
-    /// Asks each of the others once to have this broker given another replica, and starts that;
-    /// `None` where nobody can now.
+    /// Asks each peer once for a replacement replica and starts it; `None` if no peer can provide
+    /// one now.
     async fn ask_for_another(&mut self, reason: &str) -> Result<Option<ReplicaId>, Error> {
         for seed in self.seeds() {
             match joining::join(self.peers, seed, &self.me).await {

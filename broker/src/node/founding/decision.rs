@@ -1,14 +1,12 @@
 //! Whether a broker without a cluster founds one, joins one, or waits.
 //!
-//! A cluster is founded once: only the first of the seeds may, and only when each of them has
-//! answered, itself at its own address among them, all with the same list and none with a cluster
-//! or anything of one. So a broker that was started twice, under an id that is not its own or with
-//! another list founds nothing, and neither does one that cannot see whether the others have a
-//! cluster. As soon as any seed has one, the broker joins that.
+//! A cluster is founded only once, by the first seed. All seeds, including the founder at its own
+//! address, must have answered with the same seed list and without a cluster or cluster data. So a
+//! broker founds nothing if it was started twice, with the wrong id or with a different list, or if
+//! it cannot check the other seeds. As soon as any seed has a cluster, the broker joins it.
 //!
-//! Seeds that lost their disks are empty as well, while brokers that are no seeds still hold the
-//! cluster. Those keep calling the seeds. Nothing is founded beside a cluster of which a broker has
-//! called any of them.
+//! Seeds that lost their disks are also empty, while non-seed brokers may still hold the cluster.
+//! Those brokers keep calling the seeds, and such a call to any seed prevents founding.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,15 +29,15 @@ pub(in crate::node) struct Myself {
     pub(in crate::node) has_begun: bool,
 }
 
-/// What a seed said.
+/// The result of querying a seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::node) enum Seen {
-    /// Nothing.
+    /// The seed did not answer.
     Unreachable {
         /// Why.
         cause: String,
     },
-    /// Who it is.
+    /// The seed described itself.
     Answered(Answer),
 }
 
@@ -140,8 +138,7 @@ pub(in crate::node) fn decide(
     Decision::Found
 }
 
-/// A cluster that is there though no seed belongs to it, as a broker of it has shown by calling a
-/// seed.
+/// Finds an existing cluster that has no seed, but one of whose brokers has called a seed.
 fn called(me: &Myself, seen: &BTreeMap<BrokerId, Seen>, callers: &[Stranger]) -> Option<Obstacle> {
     let is_first = me
         .seeds
@@ -149,9 +146,9 @@ fn called(me: &Myself, seen: &BTreeMap<BrokerId, Seen>, callers: &[Stranger]) ->
         .is_none_or(|first| first.broker == me.broker);
     let of_seeds = answers(me, seen).filter_map(|(_, answer)| answer.caller);
     let mut callers = callers.iter().copied().chain(of_seeds);
-    // A seed says itself what it belongs to. One that belonged to a cluster a while ago has lost
-    // its disk since; one that calls just now may have founded this cluster a moment ago, which is
-    // news to nobody but who would found another one.
+    // Seeds report their own cluster. One that called from a cluster earlier has since lost its
+    // disk. One that is calling now may just have founded this cluster, which matters only to a
+    // broker about to found another.
     let counts = |caller: &Stranger| !me.has_seed(caller.broker) || is_first && caller.is_calling;
     callers.find(counts).map(|caller| Obstacle::Called {
         by: caller.broker,
@@ -180,7 +177,7 @@ fn clusters<'a>(
     answers(me, seen).filter_map(|(seed, answer)| Some((seed, answer.cluster_id?)))
 }
 
-/// What cannot be: no founding and no joining before somebody has looked at it.
+/// Inconsistencies that block both founding and joining until an operator resolves them.
 fn contradictions(me: &Myself, seen: &BTreeMap<BrokerId, Seen>) -> Vec<Obstacle> {
     let mut found = Vec::new();
     let mut directories = BTreeMap::from([(me.incarnation_id, me.broker)]);
@@ -248,7 +245,7 @@ fn obstacles(me: &Myself, seen: &BTreeMap<BrokerId, Seen>) -> Vec<Obstacle> {
             let first = first.broker;
             found.push(Obstacle::BegunWithOtherSeeds { first });
         }
-        // What else is wrong is the first one's to say, too; here it helps whoever looks at this
+        // The first seed reports the other obstacles too; repeating them helps readers of this
         // broker's log.
         found.push(if me.is_seed() {
             let first = first.clone();
@@ -283,7 +280,7 @@ impl Myself {
 }
 
 impl Obstacle {
-    /// Whether it goes away when the other brokers do their part, and nobody has to look at it.
+    /// Whether it resolves without an operator as the other brokers proceed.
     pub(in crate::node) fn is_expected(&self) -> bool {
         matches!(self, Self::NotFirst { .. } | Self::NoCluster)
     }

@@ -1,5 +1,5 @@
-//! Replicas that make room for others of their group on this broker, and that take their places
-//! again where the others do not come to be.
+//! Detaches replicas in favour of their replacements on this broker, and reattaches them if the
+//! replacement does not happen.
 
 use highwater_storage::LogId;
 use tracing::info;

@@ -1,5 +1,5 @@
-//! Replicas that begin again as the only ones of new groups: see [`crate::raft`] for what makes
-//! that safe.
+//! Unclean recovery: restarts a replica as the sole member of a new group. See [`crate::raft`] for
+//! why that is safe.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::raft::{self, GroupId, LogSource, ShardOperation};
 const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(30);
 
 impl Reconciler {
-    /// Starts a replica as the only one of a new group, from the group that it runs in or from what
-    /// was found. One that did so already goes on.
+    /// Restarts a running or stored replica as the sole member of a new group. An already recovered
+    /// replica continues.
     pub(super) async fn recover_as_sole_voter(
         &mut self,
         start: StartReplica,
@@ -61,7 +61,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Whether nothing was left of a replica when its partition was let begin again with it.
+    /// Whether the replica had no data left when it was chosen for recovery.
     fn begins_without_log(&self, location: Location) -> bool {
         let image = self.parts.cluster.image();
         let partition = image.partition(location.topic_id, location.partition);
@@ -88,8 +88,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Reports partitions that began again, once a checkpoint holds that they did. Whether all of
-    /// it succeeded.
+    /// Reports recovered partitions once a checkpoint records the recovery. Returns whether
+    /// everything succeeded.
     pub(super) async fn report_unclean_recovery(&self, begun: &[(Location, GroupId)]) -> bool {
         if begun.is_empty() {
             return true;

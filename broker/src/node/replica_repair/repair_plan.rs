@@ -1,10 +1,10 @@
 //! Which failure of a replica asks for what: rules only.
 //!
-//! A replica whose data is damaged, or whose log the disk gave up, must never vote with what is
-//! left: it would stand for records that it does not hold. Where the rest of its group goes on, a
-//! new replica takes its place on the same broker, under a new id and with the data of the others.
-//! That is asked for only while a majority without it is led, so that at most a minority is ever
-//! given up; and the change itself is decided by that majority, whatever was believed here.
+//! A replica with damaged data or a failed log must never vote: it would vouch for records that it
+//! does not hold. If the rest of its group is available, a replica with a new id replaces it on the
+//! same broker and copies the others' data. This is requested only while a majority without it has
+//! a leader, so at most a minority is ever abandoned. That majority also decides the change,
+//! regardless of this broker's view.
 
 use crate::raft::FailureKind;
 
@@ -30,7 +30,7 @@ pub(super) enum RepairPlan {
     AwaitChange,
     /// The others have no majority that could rebuild it.
     AwaitMajority,
-    /// Nobody else holds the data: a person has to accept what is lost.
+    /// No other replica has the data: an operator must accept the loss.
     AcceptLoss,
     /// The disk takes nothing, so nothing can be rebuilt on it.
     ReplaceDisk,

@@ -18,8 +18,7 @@ impl Items {
         self.0[at] = item;
     }
 
-    /// Refuses a request that names a partition twice: which of the offsets counts nobody could
-    /// say.
+    /// Refuses a request that names a partition twice, because the offset would be ambiguous.
     pub(crate) fn refuse_repeated(&self) -> Result<(), ApiError> {
         let mut seen = BTreeSet::new();
         let mut valid = self.0.iter().flatten();

@@ -1,9 +1,9 @@
 //! How far the groups are behind whose coordinators are led here, for metrics.
 //!
-//! Measured when somebody asks: nothing is remembered that another leader would not know, so that
-//! numbers are as right after a change of leaders as before. The leaders of the partitions say
-//! where they end and how old the first record is that is not committed; of a partition whose
-//! leader does not answer nothing is told, rather than something that was true once.
+//! Lag is measured on demand, with no leader-local state, so it stays correct across leader
+//! changes. Partition leaders report their end offset and the age of the first record that the
+//! group has not committed. If a leader does not answer, nothing is reported for its partition,
+//! rather than a stale value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

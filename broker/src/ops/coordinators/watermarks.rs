@@ -1,7 +1,7 @@
 //! No offset is committed beyond what a partition holds.
 //!
-//! What this broker has seen committed is enough for an offset up to there. Above, the partition's
-//! leader is asked, because a follower lags; only what the leader denies is refused for good.
+//! Offsets up to the locally known high watermark are accepted. For higher ones the partition's
+//! leader is asked, because followers lag. Only a rejection by the leader is final.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +24,8 @@ const LEADER_LIMIT: Duration = Duration::from_secs(10);
 type Elsewhere = BTreeMap<BrokerId, Vec<(usize, CommitItem)>>;
 
 impl Coordinators {
-    /// Refuses the items whose offset is above the partition's high watermark, or of which nobody
-    /// can say now.
+    /// Refuses items whose offset is above the partition's high watermark or cannot be verified
+    /// now.
     pub(crate) async fn check_watermarks(&self, items: &mut Items) {
         let hosted = self.partitions.hosted.load();
         let mut elsewhere = Elsewhere::new();

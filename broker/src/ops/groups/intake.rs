@@ -54,7 +54,7 @@ pub(crate) fn member_id(text: &str) -> Result<Arc<str>, ApiError> {
     )))
 }
 
-/// The member that asks, and the epoch that it knows; `None`: nobody's member.
+/// The requesting member and its epoch; `None` if the sender is not a member.
 pub(super) fn member(id: &str, epoch: i64) -> Result<Option<(Arc<str>, Epoch)>, ApiError> {
     if id.is_empty() {
         return Ok(None);

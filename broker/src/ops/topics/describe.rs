@@ -140,9 +140,8 @@ impl Topics {
         }
     }
 
-    /// Describes a topic. With `as_known_here` it may be older than what was acknowledged
-    /// elsewhere. Where the brokers keep what groups committed is described as well, though nobody
-    /// lists or changes it.
+    /// Describes a topic. With `as_known_here` the result may be stale. The internal topic for
+    /// committed offsets can be described too, although it cannot be listed or changed.
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller where it is asked.

@@ -197,7 +197,7 @@ impl Giving {
         }
     }
 
-    /// Records were trimmed meanwhile: it goes on from where the log begins now.
+    /// Continues from the new log start after a concurrent trim.
     async fn begin_later(mut self) -> Result<Option<(SeedResponse, Self)>, Status> {
         let (group, asked, to) = (self.group, self.asked, self.to);
         self.source = find(&*self.groups, group, asked, to, self.upto).await?;

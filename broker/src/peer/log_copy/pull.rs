@@ -51,7 +51,7 @@ pub(in crate::peer) struct Pulls {
     message_bytes: usize,
 }
 
-/// Why a pull does not go on.
+/// Why a pull stopped.
 enum Ended {
     /// All is there.
     Done,
@@ -311,7 +311,7 @@ impl Pulls {
     }
 }
 
-/// The disk's part, which goes on while more is written.
+/// A disk sync that runs while more data is written.
 #[derive(Default)]
 struct Syncing(Option<JoinHandle<Result<(), StorageError>>>);
 

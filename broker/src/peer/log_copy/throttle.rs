@@ -11,7 +11,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// of one direction share one.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// 0: as fast as they come, whatever else goes on.
+    /// 0: unlimited, regardless of other traffic.
     bytes_per_second: u64,
     state: Mutex<State>,
 }
