@@ -161,7 +161,7 @@ mod tests {
     use crate::net::schema::Schema;
 
     fn measure(max_bytes: u32, max_elements: u32) -> Measure {
-        let schema = Schema::parse(highwater_proto::FILE_DESCRIPTOR_SET).unwrap();
+        let schema = Schema::complete();
         let method = schema.method("/highwater.v1.FetchService/Fetch").unwrap();
         Measure {
             schema: Arc::new(schema),

@@ -7,10 +7,11 @@
 //! strings that decoding would build. It copies nothing and jumps over payloads.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
-use prost_types::{DescriptorProto, FileDescriptorSet};
+use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 
 /// One method of the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,15 +45,19 @@ enum Field {
     Bytes,
 }
 
-/// The files of the API for clients, as an encoded `FileDescriptorSet`: without what only brokers
-/// say to each other.
-pub(crate) fn client_descriptors() -> Vec<u8> {
-    let mut descriptors = FileDescriptorSet::decode(highwater_proto::FILE_DESCRIPTOR_SET)
-        .expect("the compiled protos are a descriptor set");
-    descriptors
+/// The compiled protos. Decoding them is a noticeable part of a start.
+static FILES: LazyLock<Vec<FileDescriptorProto>> = LazyLock::new(|| {
+    let decoded = FileDescriptorSet::decode(highwater_proto::FILE_DESCRIPTOR_SET);
+    decoded
+        .expect("the compiled protos are a descriptor set")
         .file
-        .retain(|file| !file.package().starts_with("highwater.internal."));
-    descriptors.encode_to_vec()
+});
+
+/// The files of the API for clients, without the services between brokers.
+pub(crate) fn client_files() -> impl Iterator<Item = &'static FileDescriptorProto> {
+    FILES
+        .iter()
+        .filter(|file| !file.package().starts_with("highwater.internal."))
 }
 
 /// Why an encoded message is refused before it is decoded.
@@ -61,14 +66,19 @@ pub(crate) fn client_descriptors() -> Vec<u8> {
 pub(crate) struct Malformed(&'static str);
 
 impl Schema {
-    /// Reads an encoded `FileDescriptorSet`.
-    ///
-    /// # Errors
-    /// If the bytes are not a valid descriptor set.
-    pub(crate) fn parse(descriptors: &[u8]) -> Result<Self, prost::DecodeError> {
-        let files = FileDescriptorSet::decode(descriptors)?.file;
+    /// The services for clients and those between brokers.
+    pub(crate) fn complete() -> Self {
+        Self::new(&FILES.iter().collect::<Vec<_>>())
+    }
+
+    /// The services for clients.
+    pub(crate) fn for_clients() -> Self {
+        Self::new(&client_files().collect::<Vec<_>>())
+    }
+
+    fn new(files: &[&FileDescriptorProto]) -> Self {
         let mut types = Vec::new();
-        for file in &files {
+        for file in files {
             for message in &file.message_type {
                 collect(&format!(".{}", file.package()), message, &mut types);
             }
@@ -84,7 +94,7 @@ impl Schema {
             .collect();
         let mut methods = HashMap::new();
         let mut method_names = Vec::new();
-        for file in &files {
+        for file in files {
             for service in &file.service {
                 for method in &service.method {
                     let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
@@ -105,11 +115,11 @@ impl Schema {
                 }
             }
         }
-        Ok(Self {
+        Self {
             messages,
             methods,
             method_names,
-        })
+        }
     }
 
     /// The method at a request path such as `/highwater.v1.FetchService/Fetch`.
@@ -330,7 +340,7 @@ mod tests {
     use super::*;
 
     fn schema() -> Schema {
-        Schema::parse(highwater_proto::FILE_DESCRIPTOR_SET).unwrap()
+        Schema::complete()
     }
 
     fn count(path: &str, bytes: &[u8], piece: usize) -> Result<u64, Malformed> {

@@ -36,10 +36,8 @@ pub(crate) struct Counting {
 
 impl Counting {
     pub(super) fn new(refused: IntCounterVec) -> Self {
-        let schema = Schema::parse(highwater_proto::FILE_DESCRIPTOR_SET)
-            .expect("the compiled protos are a descriptor set");
         Self {
-            schema: Arc::new(schema),
+            schema: Arc::new(Schema::complete()),
             refused,
         }
     }

@@ -33,7 +33,7 @@ use crate::health::Readiness;
 use crate::http::{Pages, Sources};
 use crate::kafka;
 use crate::metrics::{Catalog, Metrics};
-use crate::net::schema::{Schema, client_descriptors};
+use crate::net::schema::Schema;
 use crate::net::{Connections, GateLayer, Listener, ListenerName, Stalls};
 use crate::node::{Error, Node};
 use crate::ops::GroupLags;
@@ -267,8 +267,7 @@ fn metrics_and_pages(
     config: &Config,
     readiness: &Readiness,
 ) -> Result<(Schema, Arc<Metrics>, Arc<Pages>), Error> {
-    let schema =
-        Schema::parse(&client_descriptors()).expect("the compiled protos are a descriptor set");
+    let schema = Schema::for_clients();
     let mut names = schema.method_names().to_vec();
     names.extend(kafka::method_names());
     let mut catalog = Catalog::default();

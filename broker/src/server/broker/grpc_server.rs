@@ -13,7 +13,7 @@ use tracing::warn;
 use super::unless_aborted;
 use crate::config::Config;
 use crate::login::Authenticator;
-use crate::net::schema::client_descriptors;
+use crate::net::schema::client_files;
 use crate::net::{Authentication, GateLayer, Listener};
 
 /// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
@@ -33,10 +33,10 @@ pub(super) async fn serve_clients(
     reporter
         .set_service_status("", ServingStatus::Serving)
         .await;
-    let descriptors = client_descriptors();
     let reflection = || {
+        let file = client_files().cloned().collect();
         tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(&descriptors)
+            .register_file_descriptor_set(prost_types::FileDescriptorSet { file })
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let v1 = reflection()
