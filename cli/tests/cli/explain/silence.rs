@@ -51,15 +51,18 @@ async fn a_listener_that_never_answers_silences_nobody() {
     let health = |at: usize| brokers[at]["health"].as_str();
     assert!(health(0).is_some() && health(1).is_some(), "{brokers:#}");
     assert_eq!(health(2), None);
-    for look in [
+    let looks = [
         &["cluster", "info"][..],
         &["topic", "explain", "t"],
         &["group", "explain", "nobody"],
         &["top", "--once", "-i", "10ms"],
-    ] {
+    ];
+    // Side by side, because each waits for the silent broker.
+    futures::future::join_all(looks.map(async |look| {
         let answer = run(&addresses, look).await;
         assert!(!answer.is_null(), "{look:?}");
-    }
+    }))
+    .await;
     for broker in 1..=3 {
         cluster.stop(broker).await;
     }
