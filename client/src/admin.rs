@@ -308,7 +308,7 @@ impl Admin {
     /// leaders and replicas.
     ///
     /// # Errors
-    /// The broker cannot be reached; `NOT_CONTROLLER` while nobody leads the controller.
+    /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
     pub async fn list_topics(&self) -> Result<Vec<v1::TopicMetadata>, Error> {
         Ok(self.linearizable_metadata(&[]).await?.topics)
     }
@@ -316,7 +316,7 @@ impl Admin {
     /// [`Admin::linearizable_topology`] in the protocol's message.
     ///
     /// # Errors
-    /// The broker cannot be reached; `NOT_CONTROLLER` while nobody leads the controller.
+    /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
     pub async fn linearizable_metadata(
         &self,
         topics: &[String],
@@ -400,8 +400,7 @@ impl Admin {
         Ok(client.describe_cluster(request).await?.into_inner())
     }
 
-    /// The metadata as one broker knows it by itself. For the command line, which compares what
-    /// brokers say.
+    /// One broker's local metadata. The command line uses it to compare brokers.
     #[doc(hidden)]
     pub async fn metadata_on(&self, broker: &v1::Broker) -> Result<v1::ClusterMetadata, Error> {
         let channel = self.cluster.channel(&metadata::address_of(broker))?;

@@ -63,7 +63,7 @@ impl Default for Settings {
 const USER_AGENT: &str = concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION"));
 /// The largest message taken from a broker, in bytes.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 128 << 20;
-/// What may be on its way to this side of one stream, in bytes: enough to keep a fast link busy.
+/// The receive window of one stream, in bytes: enough to keep a fast link busy.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// The same for all streams of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
@@ -100,16 +100,16 @@ pub(crate) struct Cluster {
     pub(crate) monitor: Arc<Monitor>,
     /// Addresses where another cluster answered last.
     strangers: Mutex<HashSet<String>>,
-    /// Since when others answer and nobody of this cluster does.
+    /// Since when only servers outside this cluster have answered.
     replaced_since: Mutex<Option<Instant>>,
     /// Counts how often the metadata was asked for.
     turn: AtomicUsize,
     /// The broker that answered a request last.
     answered: Mutex<Option<String>>,
-    /// When each topic's metadata was asked for last by [`Cluster::refresh_unless_since`]. Whoever
-    /// holds it asks.
+    /// When each topic's metadata was last requested by [`Cluster::refresh_unless_since`]. The
+    /// holder of the lock sends the request.
     shared: tokio::sync::Mutex<HashMap<String, Instant>>,
-    /// Who coordinates consumer groups.
+    /// The coordinators of consumer groups.
     pub(crate) coordinators: Coordinators,
 }
 
@@ -131,7 +131,7 @@ impl Cluster {
         }
     }
 
-    /// The metadata as last heard.
+    /// The cached metadata.
     pub(crate) fn metadata(&self) -> Arc<Metadata> {
         Arc::clone(&self.metadata.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -212,9 +212,8 @@ impl Cluster {
 
     /// Asks for the metadata of `topics`, of all when empty. Every known broker is tried once.
     ///
-    /// Each time another one is asked first: one that is cut off from the others does not know that
-    /// it is, and tells for ever what was true. The next one is asked as well when one takes its
-    /// time; the first answer counts.
+    /// Each call starts with a different broker, because an isolated broker serves stale metadata
+    /// without knowing it. If a broker is slow, the next is asked too; the first answer wins.
     pub(crate) fn refresh<'a>(
         &'a self,
         topics: &'a [String],
@@ -279,7 +278,7 @@ impl Cluster {
             };
             match answer {
                 Ok(metadata) => return Ok(metadata),
-                // That another cluster answers says more than that somebody does not.
+                // A wrong cluster is a more useful error than a missing answer.
                 Err(error) if last.as_ref().is_none_or(|(_, last)| !is_stranger(last)) => {
                     last = Some(error);
                 }
@@ -299,8 +298,8 @@ impl Cluster {
         })
     }
 
-    /// The same, unless one of those who share this asked for all of `topics` since then: what that
-    /// brought is good enough. Those who come together ask once.
+    /// Refreshes, unless another caller has requested all of `topics` since the given time.
+    /// Concurrent callers share one request.
     pub(crate) async fn refresh_unless_since(
         &self,
         topics: &[String],
@@ -318,8 +317,8 @@ impl Cluster {
         Ok(metadata)
     }
 
-    /// Asks one broker, and takes up what it answers. The failure comes with what the transport on
-    /// this side says of it, if that made it.
+    /// Requests metadata from one broker and merges it into the cache. A failure in the local
+    /// transport comes with its cause.
     async fn ask_for_metadata(
         &self,
         address: String,
@@ -427,7 +426,7 @@ impl Cluster {
         self.check_cluster(line.address(), &self.metadata(), answer)
     }
 
-    /// The topic of this name was deleted. Brokers that have not heard of it yet are not believed.
+    /// Forgets a deleted topic. Stale metadata that still lists it is ignored.
     pub(crate) fn forget_topic(&self, name: &str, id: Option<TopicId>) {
         let mut metadata = self
             .metadata
@@ -436,8 +435,8 @@ impl Cluster {
         Arc::make_mut(&mut metadata).forget(name, id);
     }
 
-    /// A topic was made, by the broker that answered last: takes up what that knows of it. Others
-    /// may not have heard of it yet.
+    /// Loads a new topic's metadata from the broker that answered last, which created it. Other
+    /// brokers may not know it yet.
     pub(crate) async fn take_up_new_topic(&self, name: &str, id: Option<TopicId>) {
         if let Some(known) = self.metadata().topic(name).map(|topic| topic.id)
             && Some(known) != id
@@ -521,7 +520,7 @@ impl Cluster {
 /// Why a broker cannot be talked to.
 enum Cause {
     Tls(TlsProblem),
-    /// What the operating system says, or whoever stands between.
+    /// A message from the operating system or an intermediary.
     Other(String),
 }
 
@@ -542,8 +541,8 @@ impl Cause {
     }
 }
 
-/// What the last error of a chain says, such as "Connection refused": those before it say only who
-/// met it.
+/// The message of the innermost error, such as "Connection refused". The outer errors only name the
+/// layers that it passed.
 pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     match error.source() {
         Some(source) => root_cause(source),

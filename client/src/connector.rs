@@ -34,8 +34,8 @@ impl fmt::Debug for dyn Connect {
 pub(crate) struct Tcp;
 
 impl Tcp {
-    /// What the transport takes by itself. Brought from here, its time and that of TLS are counted
-    /// together, with the look-up of the name.
+    /// The transport's default connector. Supplying it here puts name resolution, connecting and
+    /// the TLS handshake under one timeout.
     fn connector(endpoint: &Endpoint) -> HttpConnector {
         let mut connector = HttpConnector::new();
         connector.enforce_http(false);

@@ -14,7 +14,7 @@ use crate::line::Line;
 
 /// The fact of a refusal that names the broker to ask.
 const HINT: &str = "coordinator_broker_id";
-/// How many hints in a row are followed at once: brokers that name each other are waited for.
+/// How many consecutive hints are followed without backoff; brokers may point at each other.
 const HINTS_AT_ONCE: u32 = 2;
 
 /// What one broker lists, and the coordinators that it does not lead.
@@ -62,8 +62,8 @@ impl Cluster {
             .await
     }
 
-    /// The same for a request that the coordinator may keep for `wait` until it has news. `call` is
-    /// told how long it may in each attempt.
+    /// The same for a long poll, which the coordinator may hold for `wait`. `call` receives the
+    /// wait allowed in each attempt.
     pub(crate) async fn ask_waiting_coordinator<T, F>(
         &self,
         group: &str,
@@ -203,8 +203,8 @@ impl Cluster {
     }
 }
 
-/// Whether the failure passes by itself. A member that must send a heartbeat first, or a group that
-/// is not there, does not.
+/// Whether the failure is transient. It is not if the member must send a heartbeat first, or if the
+/// group does not exist.
 pub(crate) fn is_passing(error: &ApiError) -> bool {
     let passes = matches!(
         error.code(),

@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 /// certificate, use [`Tls::identity_files`](crate::Tls::identity_files) instead.
 ///
 /// The client logs in at each broker when it first needs it, again after a lost connection, and
-/// before a login expires. Producers and consumers go on meanwhile.
+/// before a login expires. Producers and consumers keep running meanwhile.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

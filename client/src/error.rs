@@ -157,7 +157,7 @@ pub enum Error {
     )]
     Closed,
 
-    /// [`Producer::try_send`](crate::Producer::try_send) found no room in the buffer.
+    /// [`Producer::try_send`](crate::Producer::try_send) found the buffer full.
     #[error("the producer's buffer is full, and the record was not sent; try again later")]
     BufferFull,
 

@@ -1,4 +1,4 @@
-//! Who a client is to the brokers.
+//! A client's identity as brokers see it.
 
 use highwater_proto::v1::WhoAmIRequest;
 use highwater_proto::v1::auth_service_client::AuthServiceClient;
@@ -23,7 +23,7 @@ pub struct Identity {
 }
 
 impl Client {
-    /// Asks a broker who it takes this client for.
+    /// Asks a broker for this client's authenticated identity.
     ///
     /// # Errors
     /// `AUTHENTICATION_FAILED` if the credentials are no longer accepted.

@@ -1,8 +1,8 @@
-//! When the silence of a broker is a reason to ask another one who leads.
+//! Decides when a broker has been silent long enough to look up the leader elsewhere.
 //!
-//! A broker that is frozen, or cut off from the others, neither ends what it was asked nor knows
-//! that another leads now; and the metadata watch may be kept open by the same one. So whoever
-//! waits for a broker asks around from time to time: each question goes to another broker first.
+//! A frozen or isolated broker neither completes requests nor learns of a new leader, and it may
+//! also be the one that serves the metadata watch. So a waiting task refreshes the metadata
+//! periodically, starting with a different broker each time.
 
 use std::time::{Duration, Instant};
 
@@ -28,8 +28,8 @@ impl LeaderProbe {
         }
     }
 
-    /// `None`: ask around now. Otherwise when to come back, if the broker that was last heard at
-    /// `heard_at` stays silent.
+    /// `None` means refresh now. Otherwise the time of the next check, if the broker stays silent
+    /// after `heard_at`.
     pub(crate) fn weigh(&mut self, now: Instant, heard_at: Instant) -> Option<Instant> {
         let since = self.asked_at.map_or(heard_at, |at| at.max(heard_at));
         let probe_at = since + self.patience;

@@ -1,9 +1,9 @@
 //! The way to one broker, where each call has one limit for all that it takes: finding the broker
 //! by its name, connecting, the handshake of TLS, and the answer up to its end.
 //!
-//! The transport by itself counts the time of a call only while a connection has it. Before, the
-//! call waits for that connection, for as long as making it takes, and all who share the way wait
-//! behind it. Every call of a client goes by a [`Line`], so none is without limit.
+//! The transport times a call only once it has a connection. Until then the call waits without a
+//! limit, and blocks others on the same channel. All calls of a client go through a [`Line`], so
+//! each has a timeout.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -31,7 +31,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Where gRPC writes the limit of a call.
 const LIMIT: &str = "grpc-timeout";
-/// A longer limit than this is none, and no clock can count to the longest there is.
+/// Longer timeouts are effectively infinite, and the longest would overflow the clock.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// See the module.
@@ -180,7 +180,7 @@ impl hyper::body::Body for Limited {
     }
 }
 
-/// What is said of a broker that has not answered in time.
+/// The error for a broker that did not answer in time.
 pub(crate) fn over(address: &str, limit: Duration) -> ApiError {
     let seconds = limit.as_secs_f64();
     let problem = format!(

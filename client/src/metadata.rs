@@ -1,5 +1,4 @@
-//! What the client knows of the cluster: topics, their partitions, who leads each, and where
-//! brokers are.
+//! The client's metadata cache: topics, partitions, leaders and broker addresses.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -7,7 +6,7 @@ use bytes::Bytes;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId, v1};
 use uuid::Uuid;
 
-/// Who leads a partition.
+/// A partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) broker: BrokerId,
@@ -25,7 +24,7 @@ impl Leader {
     }
 }
 
-/// A topic as last heard of.
+/// A topic's cached metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Topic {
     pub(crate) id: TopicId,
@@ -43,11 +42,11 @@ impl Topic {
     }
 }
 
-/// The cluster as last heard of.
+/// The cluster's cached metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
     cluster_id: Bytes,
-    /// Clusters that this one goes on from.
+    /// The ids that this cluster had before controller recoveries.
     former_clusters: Vec<Bytes>,
     addresses: HashMap<BrokerId, String>,
     /// Racks of the brokers that are up and have one.
@@ -55,11 +54,11 @@ pub(crate) struct Metadata {
     topics: HashMap<String, Topic>,
     /// The names in the last answers that this client may not describe.
     unauthorized: HashSet<String>,
-    /// The last topics that this client deleted: who still names one has not heard of it.
+    /// Topics that this client deleted recently. Metadata that still lists one is stale.
     deleted: VecDeque<TopicId>,
 }
 
-/// So many deleted topics are remembered. Brokers hear of a deletion within milliseconds.
+/// How many deleted topics are remembered. Brokers learn of a deletion within milliseconds.
 const REMEMBERED_DELETIONS: usize = 1_000;
 /// More partitions than any cluster allows: a number above it is not believed.
 const MAX_PARTITIONS: u32 = 1 << 20;
@@ -99,7 +98,7 @@ impl Metadata {
     }
 
     /// A broker in the rack that holds a replica of the partition, and its address, unless the
-    /// leader stands there.
+    /// leader is in that rack.
     pub(crate) fn near(&self, topic: &str, partition: u32, rack: &str) -> Option<(BrokerId, &str)> {
         let (leader, _) = self.leader(topic, partition)?;
         let is_near = |broker: &BrokerId| self.racks.get(broker).is_some_and(|of| of == rack);
@@ -111,8 +110,8 @@ impl Metadata {
         Some((near, self.address(near)?))
     }
 
-    /// Believes a broker that refuses to lead a partition and names who does, unless something
-    /// newer is known already. The leader, if that is news.
+    /// Applies the leader hint in a broker's error, unless newer metadata is cached. Returns the
+    /// leader if it is new.
     pub(crate) fn hint(&mut self, topic: &str, partition: u32, error: &ApiError) -> Option<Leader> {
         let hinted = Leader::hinted(error)?;
         let leaders = &mut self.topics.get_mut(topic)?.leaders;
@@ -125,7 +124,7 @@ impl Metadata {
         Some(hinted)
     }
 
-    /// Forgets a topic that was deleted, whoever still names it.
+    /// Forgets a deleted topic, even if brokers still list it.
     pub(crate) fn forget(&mut self, name: &str, id: Option<TopicId>) {
         let known = self.topics.get(name).map(|topic| topic.id);
         if id.is_none() || known == id {
@@ -139,9 +138,8 @@ impl Metadata {
         }
     }
 
-    /// Whether an answer is of the cluster that this is known of, or of one that goes on from it: a
-    /// controller that was lost for good goes on as another cluster, with the topics there were.
-    /// Nobody else has a topic of the same id.
+    /// Checks that a response comes from the cached cluster or its successor. Controller recovery
+    /// changes the cluster id but keeps the topics, and no other cluster has the same topic ids.
     pub(crate) fn check_cluster(
         &self,
         address: &str,

@@ -1,4 +1,4 @@
-//! Collects the problems and counters of a client, and tells the log and the program.
+//! Collects a client's problems and counters, and reports them to the log and the program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use crate::{Event, Health, Problem, ProblemKind, Statistics};
 
 /// How long something may wait before it is a problem. Elections take less.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(1_400);
-/// How often tasks check whether they wait. With [`PATIENCE`], programs are told within 2 s.
+/// How often tasks check for stalls. With [`PATIENCE`], programs are notified within 2 s.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a problem that lasts is reported.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
@@ -134,7 +134,7 @@ impl Monitor {
     /// Reports a problem once, without listing it.
     pub(crate) fn report(&self, problem: Problem) {
         tracing::warn!(reason = problem.reason.name(), "{problem}");
-        // It fails if nobody listens.
+        // Sending fails if there is no subscriber.
         drop(self.events.send(Event::Problem(problem)));
     }
 
@@ -226,7 +226,7 @@ impl Drop for Alarm {
     }
 }
 
-/// Ticks when a task is to check whether it waits.
+/// Ticks when a task should check for stalls.
 pub(crate) fn checks() -> Interval {
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,4 +1,4 @@
-//! Committing and fetching offsets of a consumer group. Each is refused or taken by itself.
+//! Committing and fetching offsets of a consumer group. Each succeeds or fails separately.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,10 +1,9 @@
-//! Which of its replicas a partition can begin again with, when the majority of them is gone for
-//! good, and what that loses.
+//! Chooses the replica from which to recover a partition that permanently lost its majority, and
+//! works out the data loss.
 //!
-//! A rule: what the brokers that answer know goes in, a plan comes out. The replica with the
-//! highest term, and in it the highest index, holds everything that any majority acknowledged as
-//! far as the replicas that are left can tell: nobody else of them could have led with less. A
-//! broker that does not answer may be back the next moment: the plan says how long it still has.
+//! Pure: computes a plan from the brokers' responses. As far as the remaining replicas know, the
+//! one with the highest term, then index, holds all that a majority acknowledged: none with less
+//! could have been leader. A silent broker may still return; the plan says how long to wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,7 +32,7 @@ pub struct OfflinePartition {
     pub groups: Vec<String>,
     /// The total number of these groups.
     pub group_count: u32,
-    /// What is sent to have it begin again.
+    /// The request that recovers it.
     pub(crate) request: v1::RecoverPartitionRequest,
 }
 
@@ -51,12 +50,12 @@ pub struct RemainingReplica {
     pub high_watermark: u64,
 }
 
-/// A broker that no other broker hears.
+/// A broker from which no other broker receives heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SilentBroker {
     /// Its id.
     pub broker: u32,
-    /// How long no broker has heard it.
+    /// The time since any broker last heard from it.
     pub silent_for: Duration,
     /// How long until it counts as lost. Zero if it already does.
     pub lost_in: Duration,
@@ -156,7 +155,7 @@ fn of_partition(
     })
 }
 
-/// Those of the lost brokers that somebody misses. Whoever heard a broker last is right.
+/// The lost brokers that another broker reports as silent. The most recent contact counts.
 fn silent(lost: &[u32], known: &[(u32, &v1::LeaderlessPartition)]) -> Vec<SilentBroker> {
     let of_broker = |broker: &u32| {
         let told = known.iter().flat_map(|(_, at)| &at.silent);

@@ -54,7 +54,7 @@ impl Backoff {
     }
 }
 
-/// Whether the failure may come from an outdated view of who leads what.
+/// Whether stale leader metadata may have caused the failure.
 pub(crate) fn wants_metadata(error: &ApiError) -> bool {
     let is_elsewhere = matches!(
         error.reason,
@@ -69,7 +69,7 @@ pub(crate) fn wants_metadata(error: &ApiError) -> bool {
             | Reason::NetworkException
             | Reason::StorageError
     );
-    // The broker has another address by now, and somebody else has its old one.
+    // The broker has moved, and another server has its old address.
     is_elsewhere || error.is_foreign()
 }
 

@@ -99,7 +99,7 @@ impl Tls {
         }
     }
 
-    /// Checks what can be found wrong before anybody is connected to.
+    /// Validates the settings as far as possible without connecting.
     pub(crate) fn check(&self) -> Result<(), Error> {
         use rustls::pki_types::pem::PemObject as _;
         use rustls::pki_types::{CertificateDer, PrivateKeyDer};

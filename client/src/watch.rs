@@ -1,4 +1,4 @@
-//! News of the metadata: a broker is asked once, and tells of each change.
+//! The metadata watch: one request, on which a broker streams each change.
 //!
 //! Without it everything would work as well, later: a moved leader or a deleted topic would be
 //! noticed when a request fails. So a watch that cannot be had is not an error.

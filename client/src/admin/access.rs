@@ -117,7 +117,7 @@ impl Admin {
         decode(ask!(self, AccessServiceClient.alter_user, request, repeat)?)
     }
 
-    /// The access rules that a filter selects. Everybody may list their own.
+    /// The access rules that a filter selects. Any user may list their own.
     pub async fn rules(&self, filter: &RuleFilter) -> Result<Vec<Rule>, Error> {
         let request = v1::DescribeRulesRequest {
             filter: Some(filter.encode()),
@@ -181,8 +181,8 @@ impl Admin {
         )?)
     }
 
-    /// Whether a client with the principal, groups and address of `login` may perform an
-    /// operation, and why. Everybody may ask about themselves.
+    /// Whether a client with the principal, groups and address of `login` may perform an operation,
+    /// and why. Any user may ask about themselves.
     pub async fn explain_access(
         &self,
         login: &Login,
@@ -205,7 +205,7 @@ impl Admin {
         )?)
     }
 
-    /// All quotas, or those that name `user` or the default user. Everybody may list their own.
+    /// All quotas, or those that name `user` or the default user. Any user may list their own.
     pub async fn quotas(&self, user: Option<&str>) -> Result<Vec<Quota>, Error> {
         let request = v1::DescribeQuotasRequest {
             user: user.map(str::to_owned),

@@ -32,7 +32,7 @@ pub struct BrokerDescription {
     pub address: String,
     /// Its rack, if it is configured.
     pub rack: Option<String>,
-    /// Whether the other brokers hear it.
+    /// Whether the other brokers receive its heartbeats.
     pub is_up: bool,
 }
 

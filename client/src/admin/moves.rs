@@ -90,8 +90,8 @@ impl Admin {
         Ok(moves)
     }
 
-    /// The moves that one broker knows of by itself, of one topic or all. For the command line,
-    /// while nobody leads the controller.
+    /// The moves in one broker's local metadata, for one topic or all. The command line uses it
+    /// while the controller has no leader.
     #[doc(hidden)]
     pub async fn moves_on(
         &self,

@@ -1,4 +1,4 @@
-//! Partitions that cannot go on by themselves.
+//! Recovery of partitions that lost the majority of their replicas.
 
 use futures::future::join_all;
 use highwater_proto::{ApiError, Reason, v1};

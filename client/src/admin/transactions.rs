@@ -19,9 +19,9 @@ pub enum TransactionState {
     Empty,
     /// It has records and no decision yet.
     Open,
-    /// The commit is decided, and the partitions are being told.
+    /// The commit is decided, and the partitions are being notified.
     Committing,
-    /// The abort is decided, and the partitions are being told.
+    /// The abort is decided, and the partitions are being notified.
     Aborting,
     /// It is committed in all partitions.
     Committed,

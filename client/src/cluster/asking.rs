@@ -1,4 +1,4 @@
-//! Requests that any broker can answer: who is asked, for how long, and when another one is.
+//! Requests that any broker can answer: choice of broker, timeouts and failover.
 
 use std::future::Future;
 use std::sync::PoisonError;
@@ -24,8 +24,8 @@ pub(crate) enum Repeat {
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(10);
 
 impl Repeat {
-    /// How long one attempt may take where so much time is left: what may be asked again leaves
-    /// half of it for another broker, should this one say nothing.
+    /// The timeout of one attempt, given the time left. A retriable request keeps half of it for
+    /// another broker, in case this one does not answer.
     pub(crate) fn share(self, left: Duration) -> Duration {
         match self {
             Self::Safe => (left / 2).max(SHORTEST_ATTEMPT),
@@ -98,7 +98,7 @@ impl Cluster {
                 Err(Error::Api(error)) => error,
                 Err(error) => return Err(error),
             };
-            // Where somebody else answers, the other addresses are asked, each once.
+            // If the wrong server answers, try each other address once.
             let is_over =
                 (error.is_foreign() || is_stranger(&error)) && failures as usize >= addresses.len();
             let may_repeat = error.is_definite() || repeat == Repeat::Safe;

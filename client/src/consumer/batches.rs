@@ -60,7 +60,7 @@ impl BatchConsumer {
         Ok(())
     }
 
-    /// Stops reading a partition, and drops what was fetched of it.
+    /// Stops reading a partition and drops its prefetched batches.
     pub fn remove(&mut self, topic: &str, partition: u32) {
         self.0.release(topic, partition);
     }

@@ -17,9 +17,9 @@ pub(super) struct BrokerSubscription {
     pub(super) address: String,
     /// When the broker sent something last, or was first asked to.
     pub(super) heard_at: Instant,
-    /// The assignment that the broker was told last; 0 before the first.
+    /// The last assignment sent to the broker; 0 before the first.
     assignment_id: u64,
-    /// What is read of this broker is not what it was told.
+    /// The partitions to read have changed since the last assignment was sent.
     is_stale: bool,
     /// Bytes that the broker may still send. Below 0 after a batch that was larger than the credit
     /// left.
@@ -62,8 +62,8 @@ impl BrokerSubscription {
         self.credit_bytes = self.credit_bytes.saturating_sub(bytes);
     }
 
-    /// The credit to add so that there are `level` bytes of it; `None` while that is not worth a
-    /// message. Small steps are worth one only when the broker has to stop without it.
+    /// The credit needed to reach `level` bytes; `None` if too small to justify a message. Small
+    /// amounts are sent only if the broker would otherwise stop.
     pub(super) fn credit_due(&self, level: u64, step: u64) -> Option<u64> {
         if level == 0 {
             return None;

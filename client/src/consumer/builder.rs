@@ -140,7 +140,7 @@ impl ConsumerBuilder {
 
     /// How many of these bytes one partition may use; 16 MiB unless set. One batch may exceed it.
     /// Further records of a busy or slowly handled partition wait on its broker, while other
-    /// partitions continue. Up to half of this may be on its way in addition.
+    /// partitions continue. Up to half of this may be in flight in addition.
     pub fn partition_buffer_bytes(mut self, bytes: u32) -> Self {
         self.rules.partition_buffer_bytes = bytes;
         self
@@ -234,7 +234,7 @@ impl ConsumerBuilder {
         };
         for (topic, start) in self.topics {
             let names = std::slice::from_ref(&topic);
-            // A topic that was just made is waited for; the number of partitions is to be of now.
+            // Wait for a newly created topic; the partition count must be current.
             consumer.cluster.topic(&topic).await?;
             let metadata = consumer.cluster.refresh(names).await?;
             let partitions = metadata.topic(&topic).map_or(0, Topic::partitions);

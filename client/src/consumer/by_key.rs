@@ -111,10 +111,10 @@ impl Consumer {
     ///
     /// A slow handler at first delays only the records with its key. When 64 records for each of
     /// the `concurrency` handlers wait, it holds up its whole partition. Other partitions continue
-    /// as long as a handler is free, each with up to 64 waiting records. What was fetched of a
-    /// held-up partition stays in memory, within
+    /// as long as a handler is free, each with up to 64 waiting records. Prefetched records of a
+    /// held-up partition stay in memory, within
     /// [`ConsumerBuilder::partition_buffer_bytes`](crate::ConsumerBuilder::partition_buffer_bytes),
-    /// and does not keep others from being fetched.
+    /// and do not keep others from being fetched.
     ///
     /// ```no_run
     /// # async fn bill(

@@ -1,23 +1,21 @@
-//! The rules of a consumer: what is read from whom, how much of it, and what a failure means.
+//! Consumer logic: which broker to read from, flow control and failure handling.
 //!
 //! A pure state machine between the consumer, which takes batches out, and the shell that talks to
-//! brokers, which asks
-//! [`Core::poll`] what to do and reports what came of it.
+//! brokers, which asks [`Core::poll`] what to do and reports the results.
 //!
-//! Each broker that leads an assigned partition is read through one
-//! [`BrokerSubscription`]. The broker pushes batches as long as it has credit; credit is what the
-//! buffer has room for. A change of what is read there is a new assignment of all its partitions,
-//! each from behind the last batch that came: what still comes of an older one is dropped.
+//! Each broker that leads an assigned partition is read through one [`BrokerSubscription`]. The
+//! broker pushes batches as long as it has credit; credit is free buffer space. Any change sends a
+//! new assignment of all its partitions, each starting after the last batch received. Late batches
+//! of an older assignment are dropped.
 //!
-//! Credit says nothing of partitions, so one that is much busier than the others of its broker
-//! would take it all. What one may take is its [`PartitionQuota`]: credit ends where it does, and a
-//! partition that keeps the others from going on is left out of the assignment until most of what
-//! was fetched of it is taken out.
+//! Credit is per broker, so one busy partition could use all of it. Each partition therefore has a
+//! [`PartitionQuota`], which caps the credit. A partition that blocks the others is left out of the
+//! assignment until most of its prefetched data is consumed.
 //!
-//! The consumer may want nothing of some partitions for as long as it likes, which are *held back*:
-//! what was fetched of them stays. Whenever the consumer finds nothing else here, brokers may push
-//! beside that, however much it is; and each partition may have a small share only, so that what is
-//! beside it is bounded by how many are held back.
+//! The consumer may skip some partitions indefinitely. They are *held back*: their prefetched data
+//! stays buffered. If the consumer finds nothing else, brokers may push more, however much is held
+//! back. Each partition then has only a small quota, so the extra memory is bounded by the number
+//! of held-back partitions.
 
 mod arriving;
 mod failures;
@@ -111,9 +109,9 @@ pub(crate) struct Core {
     metadata_is_stale: bool,
     /// Of the brokers that send nothing.
     leader_probe: LeaderProbe,
-    /// Others are read than when this was last told.
+    /// The set of topics has changed since it was last reported.
     topics_changed: bool,
-    /// Where the consumer stands, if it reads from followers there.
+    /// The consumer's rack, if it reads from followers in that rack.
     rack: Option<Arc<str>>,
     random: Box<dyn FnMut() -> u64 + Send>,
 }
@@ -142,7 +140,7 @@ impl Core {
         self.rack = Some(rack);
     }
 
-    /// Replaces what is read; returns the cursors, in the order given.
+    /// Replaces the assignment; returns the cursors, in the order given.
     pub(crate) fn assign(
         &mut self,
         assigned: Vec<(Arc<str>, TopicId, u32, StartOffset)>,
@@ -168,8 +166,8 @@ impl Core {
             .collect()
     }
 
-    /// Reads one more partition, or one that was released before; its place. What else is read goes
-    /// on.
+    /// Adds a new or previously released partition and returns its index. Other partitions are
+    /// unaffected.
     pub(crate) fn add(
         &mut self,
         topic: Arc<str>,
@@ -193,14 +191,13 @@ impl Core {
         place
     }
 
-    /// Reads a partition no longer. What was fetched of it is dropped; what else is read goes on.
+    /// Stops reading a partition and drops its prefetched data. Others are unaffected.
     pub(crate) fn release(&mut self, place: usize) {
         self.renew(place);
         self.partitions[place].state = State::Halted;
     }
 
-    /// Reads a partition from elsewhere; what was asked for before no longer counts. A paused one
-    /// stays paused.
+    /// Seeks in a partition and invalidates earlier requests. A paused partition stays paused.
     pub(crate) fn start(&mut self, place: usize, start: StartOffset) -> Cursor {
         let generation = self.renew(place);
         let partition = &mut self.partitions[place];
@@ -214,8 +211,8 @@ impl Core {
         Cursor { place, generation }
     }
 
-    /// Stops reading a partition until it is resumed, then from `position`: behind the last record
-    /// given out, if one was. What was fetched is dropped.
+    /// Pauses a partition and drops its prefetched data. It resumes at `position`, the offset after
+    /// the last delivered record, if any.
     pub(crate) fn pause(&mut self, place: usize, position: Option<Offset>) {
         let partition = &self.partitions[place];
         let start = match (partition.state, position, partition.started_at) {
@@ -238,7 +235,7 @@ impl Core {
         }
     }
 
-    /// Where the reading of a partition began, once that is known, or begins when it is resumed.
+    /// The offset at which reading started, once known, or at which it will resume.
     pub(crate) fn started_at(&self, place: usize) -> Option<Offset> {
         let partition = &self.partitions[place];
         match partition.state {
@@ -257,7 +254,7 @@ impl Core {
         self.prefetched.want();
     }
 
-    /// Whether the consumer wants something of which nothing is here, and not what is.
+    /// Whether the consumer waits for data while only unwanted partitions have any buffered.
     pub(crate) fn is_wanting(&self) -> bool {
         self.prefetched.is_wanting()
     }
@@ -394,7 +391,7 @@ impl Core {
         metadata.near(&partition.topic, partition.partition, rack)
     }
 
-    /// The subscription of a broker, told that there is more to read of it.
+    /// A broker's subscription, marked as needing a new assignment.
     fn subscription_of(
         &mut self,
         now: Instant,
@@ -450,7 +447,7 @@ impl Core {
         }
     }
 
-    /// The next thing to tell the broker of a subscription. An assignment comes before credit.
+    /// The next message for the broker of a subscription. An assignment comes before credit.
     pub(crate) fn ask(&mut self, id: SubscriptionId) -> Option<Ask> {
         let place = self
             .subscriptions
@@ -484,7 +481,7 @@ impl Core {
             else {
                 continue;
             };
-            // What is on its way of one that is full stays welcome: its number is not changed.
+            // A full partition keeps its assignment id, so batches in flight stay valid.
             if *of == subscription && !*is_full {
                 *assignment_id = Some(id);
                 reads.push(Read {
@@ -576,8 +573,7 @@ impl Core {
         generation
     }
 
-    /// Takes a partition out of the subscription it is read through: its broker is to push it no
-    /// longer.
+    /// Removes a partition from its subscription, so that the broker stops pushing it.
     fn leave_subscription(&mut self, place: usize) {
         let partition = &mut self.partitions[place];
         if let State::Reading { subscription, .. } = partition.state {

@@ -153,7 +153,7 @@ pub struct Consumer {
     /// At most one of a partition. There are several where some are not wanted at the moment.
     begun: Vec<Begun>,
     max_decompressed_bytes: usize,
-    /// Steps over batches that cannot be read, and tells this of them.
+    /// If set, unreadable batches are skipped and reported to this callback.
     skipped: Option<Skipped>,
     /// The ends that [`Consumer::next_until_end`] has not reached yet.
     ends: Option<end::Ends>,
@@ -165,7 +165,7 @@ pub struct Consumer {
 /// A record, or `None` where offsets without one were passed.
 type Received = Result<Option<ConsumedRecord>, Error>;
 
-/// Who is told of a batch that was stepped over.
+/// The callback for a skipped batch.
 type Skipped = Arc<dyn Fn(&Error) + Send + Sync>;
 
 impl std::fmt::Debug for Consumer {
@@ -243,8 +243,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads one more partition, or one that was released before, from there. What else is read
-    /// goes on.
+    /// Adds a new or previously released partition. Other partitions are unaffected.
     pub(crate) fn add(
         &mut self,
         topic: &Arc<str>,
@@ -271,7 +270,7 @@ impl Consumer {
         self.shared.wake.notify_one();
     }
 
-    /// Reads a partition no longer. What else is read goes on.
+    /// Stops reading a partition. Other partitions are unaffected.
     pub(crate) fn release(&mut self, topic: &str, partition: u32) {
         let Some(place) = self.place(topic, partition) else {
             return;
@@ -361,9 +360,9 @@ impl Consumer {
         self.recv_of(|_, _| true).await
     }
 
-    /// The same, or `None` when reading has passed offsets that hold no record: a repair gave them
-    /// up, or [`ConsumerBuilder::skip_unreadable`] stepped over them. Whoever reads up to an offset
-    /// looks at [`Consumer::position`] then: it may be there without a record that says so.
+    /// Like `recv`, but returns `None` after passing offsets without records, which a repair
+    /// dropped or [`ConsumerBuilder::skip_unreadable`] skipped. A caller that reads up to an offset
+    /// should then check [`Consumer::position`]: it may have reached that offset.
     ///
     /// # Errors
     /// As [`Consumer::recv`].
@@ -371,7 +370,7 @@ impl Consumer {
         std::future::poll_fn(|context| self.poll_recv(context, &|_, _| true)).await
     }
 
-    /// The same of the partitions that are wanted. What was fetched of others stays where it is.
+    /// Receives from the wanted partitions only. Data of the others stays buffered.
     pub(crate) async fn recv_of(
         &mut self,
         wants: impl Fn(&Arc<str>, u32) -> bool,
@@ -404,7 +403,7 @@ impl Consumer {
                 Some(item) => item,
                 None => {
                     self.shared.arrived.register(context.waker());
-                    // What arrived before the registration woke nobody.
+                    // Data that arrived before the registration caused no wake-up.
                     match self.take(wants) {
                         Some(item) => item,
                         None => return self.wait(),
@@ -433,8 +432,7 @@ impl Consumer {
         Poll::Pending
     }
 
-    /// Takes what was fetched first of what is wanted, and lets the task know when that has made
-    /// room.
+    /// Takes the next buffered item of a wanted partition, and wakes the task if that freed space.
     fn take(&mut self, wants: impl Fn(&Arc<str>, u32) -> bool) -> Option<Item> {
         let mut core = self.shared.core();
         let new = core.partitions_from(self.assigned.len());
@@ -455,7 +453,7 @@ impl Consumer {
         item
     }
 
-    /// What is next in the batches that were begun and are wanted.
+    /// The next item from the open batches of wanted partitions.
     fn next_begun(&mut self, wants: impl Fn(&Arc<str>, u32) -> bool) -> Option<Received> {
         let is_wanted = |batch: &Begun| wants(&batch.topic, batch.partition);
         while let Some(at) = self.begun.iter().position(is_wanted) {
@@ -472,7 +470,7 @@ impl Consumer {
         None
     }
 
-    /// Goes on behind offsets that hold no record.
+    /// Advances past offsets that hold no record.
     fn pass(&mut self, place: usize, next: Offset) -> Received {
         self.assigned[place].position = Some(next);
         Ok(None)
@@ -512,7 +510,7 @@ impl Consumer {
         None
     }
 
-    /// Begins a batch, or says what else came.
+    /// Opens a batch, or returns the gap or error that arrived instead.
     fn open(&mut self, item: Item) -> Option<Received> {
         let cursor = item.cursor;
         let batch = match item.content {
@@ -561,7 +559,7 @@ impl Consumer {
         Some(self.cannot_read(cursor, next, error))
     }
 
-    /// Steps over the rest of a batch and tells of it, or ends the reading of its partition.
+    /// Skips and reports the rest of a batch, or stops reading its partition.
     fn cannot_read(&mut self, cursor: Cursor, next: Offset, error: Error) -> Received {
         if let Some(skipped) = &self.skipped {
             skipped(&error);

@@ -1,4 +1,4 @@
-//! What is known of one partition that a consumer reads.
+//! A consumer's state for one partition.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,25 +12,25 @@ use crate::metadata::Leader;
 /// How far the reading of a partition is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Its offset is to be looked up.
+    /// Its offset must be looked up.
     ToLocate(StartOffset),
     /// Its offset is being looked up.
     Locating(StartOffset),
-    /// It is to be read, from its offset on.
+    /// It is ready to be read from its offset.
     ToRead,
-    /// It is part of what is read through a subscription.
+    /// It is read through a subscription.
     Reading {
         subscription: SubscriptionId,
-        /// The broker was told so in this assignment; `None` as long as it is not.
+        /// The assignment that announced it to the broker; `None` until one is sent.
         assignment_id: Option<u64>,
         leader: Leader,
         /// Whether the subscription is that of a follower nearby.
         is_near: bool,
-        /// It has its share of the buffer, and is left out of what the broker is to push.
+        /// It has used its buffer quota and is left out of the assignment.
         is_full: bool,
         since: Instant,
     },
-    /// Nothing is read of it until it is resumed, from there.
+    /// It is paused, and will resume at this offset.
     Paused(StartOffset),
     /// It failed; only a seek helps.
     Halted,
@@ -83,7 +83,7 @@ impl Partition {
         (self.failures, self.not_found) = (0, 0);
     }
 
-    /// The state in which it goes on from `start`.
+    /// The state in which it continues from `start`.
     pub(super) fn started(&mut self, start: StartOffset) -> State {
         match start {
             StartOffset::Offset(offset) => {
@@ -99,13 +99,12 @@ impl Partition {
         matches!(self.state, State::Reading { subscription, .. } if subscription == id)
     }
 
-    /// Whether it is left out of what its broker is to push, because it has its share of the
-    /// buffer.
+    /// Whether it is left out of the assignment because it has used its buffer quota.
     pub(super) fn is_full(&self) -> bool {
         matches!(self.state, State::Reading { is_full: true, .. })
     }
 
-    /// Whether what its broker sends in an assignment is what is wanted of it now.
+    /// Whether batches from this subscription and assignment are still valid for it.
     pub(super) fn follows(&self, id: SubscriptionId, assignment: u64) -> bool {
         matches!(
             self.state,

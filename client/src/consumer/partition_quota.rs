@@ -1,10 +1,9 @@
-//! How much of what is fetched ahead may be of one partition, so that a busy or slow one leaves
-//! room to the others.
+//! One partition's share of the prefetch buffer, so that a busy or slow partition cannot starve the
+//! others.
 //!
 //! Pure. Credit is given to a broker for all of its partitions, and any one may use all of it. A
-//! partition is pushed while it holds less than half of its quota, or nobody else waits; as a
-//! broker never has more credit than the other half, the quota is not exceeded by more than one
-//! batch.
+//! partition is pushed while it holds less than half of its quota, or no other waits; as a broker
+//! never has more credit than the other half, the quota is not exceeded by more than one batch.
 
 /// See the module.
 #[derive(Clone, Copy, Debug)]

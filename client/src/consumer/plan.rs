@@ -29,7 +29,7 @@ pub(crate) struct Read {
     pub(crate) leader_epoch: u64,
 }
 
-/// What to tell the broker of a subscription.
+/// A message for the broker of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ask {
     Assign {
@@ -99,7 +99,7 @@ pub(crate) struct PushedPartition {
     pub(crate) result: Result<Fetched, ApiError>,
 }
 
-/// What was read of one partition.
+/// The data fetched from one partition.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub(crate) batches: Vec<Bytes>,

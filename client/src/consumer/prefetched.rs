@@ -1,4 +1,4 @@
-//! What was fetched and not yet taken out.
+//! The buffer of fetched batches that are not yet consumed.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) struct Item {
 #[derive(Debug)]
 pub(crate) enum Content {
     Batch(Batch),
-    /// There is nothing any more up to this offset, from where reading goes on.
+    /// No records remain before this offset, where reading continues.
     Gap(Offset),
     /// The broker had nothing to read from this offset on.
     End {
@@ -55,30 +55,30 @@ pub(crate) struct Batch {
     /// The first offset wanted: a batch may begin below it.
     pub(crate) from: Offset,
     pub(crate) bytes: Bytes,
-    /// Who sent it.
+    /// The broker that sent it.
     pub(crate) broker: BrokerId,
 }
 
 /// Invariants: `bytes` is the sum of the batches in `queues`, and `bytes_of` splits it by broker;
-/// batches of a partition stand in offset order; `turns` names each place with something in its
-/// queue once; nothing is held back, nor wanted in vain, where nothing is here.
+/// batches of a partition are in offset order; `turns` names each place with something in its queue
+/// once; `is_held_back` and `is_wanting` are false if the buffer is empty.
 #[derive(Debug, Default)]
 pub(super) struct Prefetched {
     /// By place among the assigned partitions.
     queues: Vec<Queue>,
-    /// Whose turn it is: partitions give out one batch each, so that what is much of one does not
-    /// keep the others waiting.
+    /// Round-robin order: each partition yields one batch a turn, so that a busy one does not delay
+    /// the others.
     turns: VecDeque<usize>,
     bytes: u64,
     bytes_of: HashMap<BrokerId, u64>,
-    /// Something was wanted in vain since the last time at which nothing was here: some of what is
-    /// here may stay for long.
+    /// A `take` found only unwanted data since the buffer was last empty, so some data may stay for
+    /// a long time.
     is_held_back: bool,
-    /// What was wanted last was not here, and something else was.
+    /// The last `take` found only unwanted data.
     is_wanting: bool,
 }
 
-/// What was fetched of one partition. `bytes` is the sum of its batches.
+/// The buffered items of one partition. `bytes` is the sum of its batches.
 #[derive(Debug, Default)]
 struct Queue {
     items: VecDeque<Item>,
@@ -96,12 +96,12 @@ impl Prefetched {
         self.bytes_of.get(&broker).copied().unwrap_or_default()
     }
 
-    /// Whether something was wanted in vain since the last time at which nothing was here.
+    /// Whether a `take` found only unwanted data since the buffer was last empty.
     pub(super) fn is_held_back(&self) -> bool {
         self.is_held_back
     }
 
-    /// Whether what was wanted last was not here, and something else was.
+    /// Whether the last `take` found only unwanted data.
     pub(super) fn is_wanting(&self) -> bool {
         self.is_wanting
     }
@@ -135,7 +135,7 @@ impl Prefetched {
         queue.items.push_back(item);
     }
 
-    /// Takes out what is first of a place that is wanted. The others keep their turns.
+    /// Takes the first item of a wanted partition. The others keep their turns.
     pub(super) fn take(&mut self, wants: impl Fn(usize) -> bool) -> Option<Item> {
         let turn = self.turns.iter().position(|place| wants(*place))?;
         let place = self.turns.remove(turn)?;
@@ -154,7 +154,7 @@ impl Prefetched {
         *self = Self::default();
     }
 
-    /// Drops what was fetched of one partition.
+    /// Drops one partition's buffered items.
     pub(super) fn drop_place(&mut self, place: usize) {
         let Some(queue) = self.queues.get_mut(place) else {
             return;

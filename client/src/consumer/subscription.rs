@@ -1,5 +1,4 @@
-//! One subscription, from its opening to its end: tells the broker what the core asks for, and the
-//! core what came.
+//! Runs one subscription: sends the core's requests to the broker and passes the responses back.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -23,7 +22,7 @@ pub(super) struct Subscription {
     pub(super) shared: Arc<Shared>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) open: Open,
-    /// There may be something to tell the broker.
+    /// Signals that there may be a message for the broker.
     pub(super) news: Arc<Notify>,
 }
 
@@ -53,9 +52,8 @@ impl Subscription {
             .map_err(|error| ApiError::new(Reason::BrokerNotAvailable, error.to_string()))?;
         let mut client =
             FetchServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        // The transport keeps a call open as long as either side of it has not ended. It owns this
-        // side, and would wait for ever for something to tell a broker that nobody listens to any
-        // more.
+        // The transport keeps a call open until both directions have ended. It owns the request
+        // stream, which would wait forever after the responses are dropped.
         let over = CancellationToken::new();
         let _over = over.clone().drop_guard();
         let asks = asks(
@@ -72,7 +70,7 @@ impl Subscription {
             let has_room = {
                 let mut core = self.shared.core();
                 core.pushed(Instant::now(), self.open.subscription, pushed);
-                // What was dropped has used credit, and nobody will take it out to make room.
+                // Dropped batches used credit that consuming will never free.
                 core.has_room()
             };
             self.shared.arrived.wake();
@@ -85,7 +83,7 @@ impl Subscription {
 }
 
 impl Subscription {
-    /// Takes up who leads partitions that the broker does not lead any more.
+    /// Applies leader hints for partitions that the broker no longer leads.
     fn take_hints(&self, message: &v1::SubscribeResponse) {
         for fetched in &message.partitions {
             if let (Some(named), Some(error)) = (&fetched.partition, &fetched.error) {
@@ -96,8 +94,8 @@ impl Subscription {
     }
 }
 
-/// What the broker is told. It is made when the transport takes it, so that nothing queues up and
-/// it is never outdated.
+/// The request stream. Each message is built when the transport polls for it, so none is queued or
+/// outdated.
 fn asks(
     shared: Arc<Shared>,
     subscription: SubscriptionId,

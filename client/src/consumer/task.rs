@@ -38,7 +38,7 @@ pub(super) struct Task {
     subscriptions: HashMap<SubscriptionId, OpenSubscription>,
     /// The last lookup for each place among the assigned partitions. A new one ends the one before.
     locates: HashMap<usize, AbortOnDropHandle<()>>,
-    /// A request for metadata, while one is under way.
+    /// The metadata request in flight, if any.
     refresh: Option<BoxFuture<'static, Result<Arc<Metadata>, Error>>>,
     refreshed_at: Instant,
     watch: Option<Watch>,
@@ -156,7 +156,7 @@ impl Task {
         }));
     }
 
-    /// Asks who leads together with the client's other consumers: their brokers may be silent too.
+    /// Refreshes metadata jointly with the client's other consumers, whose brokers may be silent.
     fn start_shared_refresh(&mut self) {
         let cluster = Arc::clone(&self.cluster);
         let topics = self.shared.core().topics();
@@ -178,7 +178,7 @@ impl Task {
 }
 
 impl Drop for Task {
-    /// The task also ends with its runtime. Nobody may wait for it then.
+    /// The task also ends with its runtime. No caller may be left waiting.
     fn drop(&mut self) {
         self.shared.is_closed.store(true, Ordering::Release);
         self.shared.arrived.wake();

@@ -1,13 +1,12 @@
 //! What "from now on" means to a group: a moment, and not one for each partition. Pure.
 //!
-//! Who begins at the end skips what a topic held when the group began with it. Partitions that were
-//! made later held nothing then, so all of theirs is read, whenever a member hears of them. Since
-//! partitions are numbered in the order in which they are made, and never go, it is enough to know
-//! how many there were.
+//! A group that starts at the end skips the records that a topic held at that time. Partitions
+//! created later held none, so they are read in full whenever a member discovers them. Partitions
+//! are numbered in creation order and never removed, so the initial partition count is enough.
 //!
-//! Members tell each other by a [`note`] beside each offset that they commit. Where there is none,
-//! because all was committed by other clients or set by hand, partitions above the last one with a
-//! committed offset are taken for new.
+//! Members share the count in a [`note`] on each committed offset. If there is no note, because
+//! other clients or an operator set all offsets, partitions above the last one with a committed
+//! offset count as new.
 
 use std::collections::HashMap;
 
@@ -15,18 +14,17 @@ use highwater_proto::TopicId;
 
 use crate::{OffsetReset, StartOffset};
 
-/// What stands before the number in a note. Members that run other versions read it: it stays as it
-/// is.
+/// The prefix of the number in a note. Do not change it: members of other versions parse it.
 const NOTE: &str = "partitions at first: ";
 
 /// How many partitions topics had, by their ids.
 pub(super) type Partitions = HashMap<TopicId, u32>;
 
-/// Whether a reset skips what is there now, so that it matters what was made later.
+/// Whether a reset skips existing records, so that later partitions must be told apart.
 pub(super) fn skips_what_is_there(reset: OffsetReset) -> bool {
     match reset {
         OffsetReset::Latest | OffsetReset::Ago(_) => true,
-        // These name what they begin with, whenever they are asked.
+        // These do not depend on when they are evaluated.
         OffsetReset::Earliest | OffsetReset::Timestamp(_) | OffsetReset::Fail => false,
     }
 }
@@ -44,16 +42,15 @@ fn noted(text: &str) -> Option<u32> {
 
 /// How many partitions a topic had when the group began with it.
 ///
-/// `committed` has the partitions with a committed offset and the texts beside those. `when_joined`
-/// is how many there were when this member joined: the answer where the group begins with it.
-/// `all_are_committed` says that members commit where they begin, so that a missing offset means
-/// something.
+/// `committed` lists the partitions with a committed offset, and their notes. `when_joined` is the
+/// partition count when this member joined, used if the group is new to the topic.
+/// `all_are_committed` means that members commit their start, so a missing offset is significant.
 pub(super) fn partitions_at_first<'a>(
     committed: impl Iterator<Item = (u32, &'a str)> + Clone,
     when_joined: u32,
     all_are_committed: bool,
 ) -> u32 {
-    // Of members that began at once, the one that saw fewer skips less.
+    // If members started concurrently, the lowest count skips the fewest records.
     let noted = committed.clone().filter_map(|(_, text)| noted(text)).min();
     let last = committed.map(|(partition, _)| partition).max();
     match (noted, last) {
@@ -63,8 +60,8 @@ pub(super) fn partitions_at_first<'a>(
     }
 }
 
-/// Where to begin in a partition of which nothing is committed. `at_first` is how many partitions
-/// its topic had when the group began with it, if that is known. `None`: the reset does not say.
+/// The start of a partition without a committed offset. `at_first` is the topic's partition count
+/// when the group started with it, if known. `None` if the reset policy gives no start.
 pub(super) fn start(
     reset: OffsetReset,
     partition: u32,

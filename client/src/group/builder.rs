@@ -168,8 +168,8 @@ impl GroupConsumerBuilder {
     /// the previous record, so a program may abandon a record at any point, or handle several at a
     /// time.
     ///
-    /// A record that is never marked stops the commits of its partition. Reading continues; whoever
-    /// reads the partition next starts at that record.
+    /// A record that is never marked stops the commits of its partition. Reading continues; the
+    /// partition's next owner starts at that record.
     pub fn commit_done(mut self) -> Self {
         self.commits_done = true;
         self

@@ -40,21 +40,20 @@ pub(super) async fn commit(
     cluster.commit_offsets(request).await
 }
 
-/// Why somebody who is no member any more cannot commit.
+/// The error for a commit by a removed member.
 pub(super) fn removed() -> Error {
     let problem = "the member was removed from its group";
     Error::Api(ApiError::new(Reason::UnknownMemberId, problem))
 }
 
 impl GroupConsumer {
-    /// When to commit next: not while a commit is under way.
+    /// When to commit next: not while a commit is in flight.
     pub(super) fn next_commit(&self) -> Option<Instant> {
         let interval = self.auto_commit.filter(|_| self.committing.is_none())?;
         Some(self.committed_at + interval)
     }
 
-    /// Commits what is processed: of a partition that has unfinished records, what is below the
-    /// first of them.
+    /// Commits processed records, up to the first unfinished record of each partition.
     pub(super) async fn commit_below(
         &mut self,
         unfinished: impl Fn(&Owned) -> Option<Offset>,
@@ -67,7 +66,7 @@ impl GroupConsumer {
         self.settle().await
     }
 
-    /// The same in the background, unless a commit is under way.
+    /// The same in the background, unless a commit is in flight.
     pub(super) fn commit_async_below(&mut self, unfinished: impl Fn(&Owned) -> Option<Offset>) {
         if self.committing.is_none() {
             let offsets = self.uncommitted(unfinished);
@@ -88,7 +87,7 @@ impl GroupConsumer {
         self.committing = Some(AbortOnDropHandle::new(tokio::spawn(committing)));
     }
 
-    /// Waits for the commit under way to end, if there is one.
+    /// Waits for the commit in flight to end, if there is one.
     pub(super) async fn settle(&mut self) -> Result<(), Error> {
         if self.committing.is_none() {
             return Ok(());
@@ -97,15 +96,14 @@ impl GroupConsumer {
         self.note(ended)
     }
 
-    /// The commit under way has ended.
+    /// Handles the result of the commit in flight.
     pub(super) fn note(&mut self, ended: Result<Offsets, Error>) -> Result<(), Error> {
         self.committing = None;
         let result = ended.map(|offsets| self.note_committed(&offsets));
         self.asking.answer(&result);
         if let Err(error) = &result {
             if membership::is_removal(error.reason()) {
-                // What departs is not given away but lost: the next heartbeat says so, and is sent
-                // at once.
+                // Departing partitions are lost, not revoked. An immediate heartbeat confirms this.
                 self.shared.wants_heartbeat.notify_one();
                 return result;
             }
@@ -118,9 +116,8 @@ impl GroupConsumer {
         result
     }
 
-    /// Offsets behind what was received, or of the first record that is not processed, where they
-    /// are not committed yet. `unfinished` says what else is not than what [`GroupConsumer::recv`]
-    /// gave out.
+    /// The offsets to commit: after the last received record, or at the first unprocessed one.
+    /// `unfinished` names unprocessed records besides those that [`GroupConsumer::recv`] returned.
     pub(super) fn uncommitted(&self, unfinished: impl Fn(&Owned) -> Option<Offset>) -> Offsets {
         let mut offsets = Vec::new();
         for progress in self.owned.values() {
@@ -152,12 +149,12 @@ impl GroupConsumer {
     }
 }
 
-/// Nothing is unfinished but what is known to be.
+/// Reports no additional unfinished records.
 pub(super) fn nothing_else(_: &Owned) -> Option<Offset> {
     None
 }
 
-/// Waits for the commit under way; for ever where there is none.
+/// Waits for the commit in flight, or forever if there is none.
 pub(super) async fn ended(
     committing: &mut Option<AbortOnDropHandle<Result<Offsets, Error>>>,
 ) -> Result<Offsets, Error> {

@@ -124,21 +124,21 @@ impl Requested {
         self.asking.0.is_empty()
     }
 
-    /// Takes out what is to be committed, and who asked for it.
+    /// Takes the offsets to commit and the callers that wait for them.
     pub(super) fn take(&mut self) -> (Offsets, Asking) {
         let Self { offsets, asking } = std::mem::take(self);
         (offsets.into_values().collect(), asking)
     }
 }
 
-/// Who waits for a commit to end.
+/// The callers that wait for a commit's result.
 #[derive(Debug, Default)]
 pub(super) struct Asking(Vec<oneshot::Sender<Result<(), Error>>>);
 
 impl Asking {
     pub(super) fn answer(&mut self, result: &Result<(), Error>) {
         for asking in self.0.drain(..) {
-            // Who does not wait does not want to know.
+            // The caller may have dropped its future.
             drop(asking.send(result.clone()));
         }
     }

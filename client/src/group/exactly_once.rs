@@ -1,4 +1,4 @@
-//! Committing what a member has read together with what it made of it.
+//! Atomic commits of a member's input offsets and output records.
 
 use std::sync::Arc;
 
@@ -149,7 +149,7 @@ impl GroupConsumer {
         Ok(self.exactly_once()?.producer.insert(producer).clone())
     }
 
-    /// Reads again what was received and is not committed.
+    /// Seeks back to the records that were received but not committed.
     fn rewind(&mut self) -> Result<(), Error> {
         for progress in self.owned.values() {
             let (topic, partition) = (&progress.owned.topic, progress.owned.partition);

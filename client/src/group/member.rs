@@ -233,7 +233,7 @@ impl MemberHandle {
         })
     }
 
-    /// The member's id, unless the program has yet to hear that it lost its partitions: work done
+    /// The member's id, unless the program has yet to learn that it lost its partitions: work done
     /// under the old id must not be committed under the new one.
     fn current_id(&self) -> Result<String, Error> {
         let identity = self.shared.membership().identity();

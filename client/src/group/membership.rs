@@ -1,8 +1,8 @@
-//! What a member of a consumer group tells the coordinator, and what follows from the answers.
+//! The heartbeat state machine of a consumer group member.
 //!
-//! Pure. The shell sends [`Membership::request`], reports the answer or the failure, and does what
-//! comes back. A partition counts as owned from the answer that gives it until the consumer has let
-//! it go: what a heartbeat says to own is what nobody else may read.
+//! Pure. The shell sends [`Membership::request`], reports the response or failure, and acts on the
+//! result. A partition is owned from the response that assigns it until the consumer releases it.
+//! No other member may read a partition that a heartbeat reports as owned.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use highwater_proto::{ApiError, Reason, TopicId, TopicPartition, v1};
 
 use super::TaskId;
 
-/// The epoch of who is no member yet.
+/// The epoch of a consumer that has not joined yet.
 const JOINING: i64 = 0;
 /// The epoch that says: I leave.
 const LEAVING: i64 = -1;
@@ -64,12 +64,12 @@ impl Owned {
 /// What an answer changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct News {
-    /// It is a member from now on. What is to be its share others may have to let go first: the
-    /// next heartbeat waits for that.
+    /// The member has just joined. Others may have to release its partitions first; the next
+    /// heartbeat waits for that.
     pub(crate) has_joined: bool,
     /// Owned from now on.
     pub(crate) taken: Vec<Owned>,
-    /// To be let go.
+    /// Partitions to release.
     pub(crate) leaving: Vec<Owned>,
     /// All standby tasks, if they have changed.
     pub(crate) standbys: Option<Vec<TaskId>>,
@@ -80,7 +80,7 @@ pub(crate) struct News {
 pub(crate) enum Setback {
     /// It passes: the next heartbeat is tried after a wait.
     Passing,
-    /// The member is none any more: it joins again, and owns nothing of this.
+    /// The member was removed: it has lost these partitions and joins again.
     Fenced { lost: Vec<Owned> },
     /// It does not pass.
     Final,
@@ -93,7 +93,7 @@ pub(crate) struct Membership {
     epoch: i64,
     owned: BTreeMap<Key, Owned>,
     leaving: BTreeSet<Key>,
-    /// What of it is not read at the moment because the caller does not want it.
+    /// The owned partitions that the caller has paused.
     paused: BTreeSet<Key>,
     task_states: Vec<v1::TaskState>,
     standbys: Vec<TaskId>,
@@ -177,8 +177,8 @@ impl Membership {
         self.epoch > JOINING
     }
 
-    /// Whether something is still to be let go: the coordinator waits for that, and has nothing to
-    /// wait for itself.
+    /// Whether partitions remain to be released. The coordinator then waits for this member, so a
+    /// long poll is pointless.
     pub(crate) fn is_leaving_some(&self) -> bool {
         !self.leaving.is_empty()
     }
@@ -235,8 +235,7 @@ impl Membership {
         }
     }
 
-    /// The caller has paused a partition, or reads it again. The coordinator is told so with the
-    /// next heartbeat.
+    /// Records that the caller paused or resumed a partition. The next heartbeat reports it.
     pub(crate) fn pause(&mut self, topic: &str, partition: u32, is_paused: bool) {
         let is_it = |owned: &&Owned| *owned.topic == *topic && owned.partition == partition;
         for key in self.owned.values().filter(is_it).map(Owned::key) {
@@ -332,7 +331,7 @@ impl Membership {
     }
 }
 
-/// Whether a refusal says that the member is none any more.
+/// Whether an error means that the member was removed from the group.
 pub(super) fn is_removal(reason: Reason) -> bool {
     matches!(
         reason,

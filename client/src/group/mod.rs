@@ -46,18 +46,18 @@ pub use self::worker::{HandlerError, Worker};
 use crate::cluster::Cluster;
 use crate::{ConsumedRecord, Consumer, Error, StartOffset};
 
-/// Offsets behind what was processed.
+/// The offsets after the processed records.
 type Offsets = Vec<(Owned, Offset)>;
 type Listener = Box<dyn FnMut(&Rebalance, &mut Commits<'_>) + Send>;
 
-/// What is known of an owned partition.
+/// The state of an owned partition.
 #[derive(Clone, Debug)]
 struct Progress {
     owned: Owned,
     /// The offset committed last, by this member or before it.
     committed: Option<Offset>,
-    /// The start is not where others would begin without a commit: it is committed even where
-    /// nothing was received since.
+    /// Other members would not choose this start without a commit, so it is committed even if no
+    /// record was received.
     is_chosen: bool,
 }
 
@@ -90,7 +90,7 @@ struct Progress {
 ///
 /// # Which records are committed
 ///
-/// Delivery is at least once. The consumer commits processed records by itself: at an interval
+/// Delivery is at least once. The consumer commits processed records automatically: at an interval
 /// ([`GroupConsumerBuilder::auto_commit`]), before it gives a partition away, and in
 /// [`GroupConsumer::close`]. Records that were received but not committed are delivered again, to
 /// the partition's next owner. What counts as processed depends on how records are read:
@@ -143,15 +143,15 @@ pub struct GroupConsumer {
     /// What of the records given out may be committed.
     processed: Processed,
     exactly_once: Option<ExactlyOnce>,
-    /// The commit under way: one at a time, since two could arrive in the other order.
+    /// The commit in flight. There is only one, because two could be reordered.
     committing: Option<AbortOnDropHandle<Result<Offsets, Error>>>,
-    /// Who in the listener asked for it.
+    /// The listener's requests that wait for it.
     asking: Asking,
     /// What the listener wants committed next.
     requested: Requested,
-    /// What is to be given away, and is read no longer: others wait for it.
+    /// Revoked partitions, which are no longer read. Other members wait for them.
     leaving: Vec<Owned>,
-    /// What is given away when the commit under way has ended.
+    /// Partitions to release when the commit in flight ends.
     departing: Vec<Owned>,
     start_lookup: Option<StartLookup>,
     commit_timer: Pin<Box<Sleep>>,
@@ -316,7 +316,7 @@ impl GroupConsumer {
         self.go_on(topic, partition, start)
     }
 
-    /// The same, where what was given out before still counts.
+    /// Seeks, but keeps tracking the records already delivered.
     fn go_on(&mut self, topic: &str, partition: u32, start: StartOffset) -> Result<(), Error> {
         self.consumer.seek(topic, partition, start)?;
         let mut owned = self.owned.values_mut();
@@ -360,7 +360,7 @@ impl GroupConsumer {
     ///
     /// The record received last is not committed, and is delivered again, unless
     /// [`GroupConsumer::done`] or [`GroupConsumer::commit`] was called for it. A rebalance listener
-    /// is first told that all partitions are revoked, or that they are lost if the member was
+    /// is first notified that all partitions are revoked, or that they are lost if the member was
     /// removed from the group, and can commit too. The partitions of a static member stay reserved
     /// for it until its session times out.
     ///

@@ -26,7 +26,7 @@ pub(super) enum Processed {
 }
 
 impl Processed {
-    /// Processed is what was given out before the next was asked for, or only what is named.
+    /// A record counts as processed when the next is requested or, if `is_named`, when marked.
     pub(super) fn new(is_named: bool) -> Self {
         match is_named {
             true => Self::Named(HashMap::new()),
@@ -55,8 +55,8 @@ impl Processed {
         }
     }
 
-    /// The caller is done with a record. One that it was not given, or of what was taken from it
-    /// since, does not count.
+    /// Marks a record as processed. Ignored if it was never delivered, or if its partition was
+    /// taken away since.
     pub(super) fn name(&mut self, record: &ConsumedRecord) {
         match self {
             Self::InTurn { in_hand } => {
@@ -90,8 +90,7 @@ impl Processed {
         }
     }
 
-    /// What was given out of a partition does not count any more: it is read from elsewhere, or by
-    /// somebody else.
+    /// Forgets a partition's delivered records, after a seek or a change of owner.
     pub(super) fn forget(&mut self, topic: &str, partition: u32) {
         match self {
             Self::InTurn { in_hand } => {
@@ -109,12 +108,11 @@ fn place(record: &ConsumedRecord) -> GroupPartition {
     }
 }
 
-/// What was given out of one partition, in order, and how much of it is finished.
+/// The records delivered from one partition, in order, and which of them are finished.
 ///
-/// Invariants: all below `first` is finished; `above` has the runs of finished offsets behind it,
-/// by where they begin with where they end; none touches another or `first`; all end at `next` or
-/// before. So what is kept grows with the records that are passed over, not with those that are
-/// done.
+/// Invariants: all offsets below `first` are finished; `above` maps the start of each later
+/// finished run to its end; no run touches another or `first`; all end at or before `next`. Memory
+/// therefore grows with skipped records, not with finished ones.
 #[derive(Debug)]
 pub(super) struct Given {
     first: u64,

@@ -1,5 +1,5 @@
-//! Where a member begins in partitions that it is given: where the group committed last, and
-//! elsewhere where [`beginning`] says, which is committed before anything is read.
+//! Start offsets of newly assigned partitions: the group's last commit, or else the offset chosen
+//! by [`beginning`], which is committed before reading.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::task::{Shared, named};
 use crate::cluster::Cluster;
 use crate::{Admin, Error, Isolation, OffsetReset, StartOffset, offsets};
 
-/// How long may be spent, and twice in a row, on what reading can begin without. No heartbeat is
+/// The timeout of an optional step before reading starts. Two may run in a row, and no heartbeat is
 /// sent meanwhile.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Partitions whose ends are asked for at a time.
@@ -57,10 +57,10 @@ impl Starts {
         }
     }
 
-    /// Where to begin in each of these.
+    /// The start offset of each of these partitions.
     ///
     /// # Errors
-    /// The committed offsets cannot be read; nothing is committed and the reset is to fail.
+    /// The committed offsets cannot be read; nothing is committed and the reset policy is `Fail`.
     pub(super) async fn of(
         &mut self,
         taken: Vec<Owned>,
@@ -141,9 +141,8 @@ impl Starts {
         Ok(())
     }
 
-    /// Commits where partitions are begun, so that a member that dies or goes at once, with nothing
-    /// received, takes nothing with it. Where that fails they are begun all the same, and committed
-    /// with what is received.
+    /// Commits the start offsets, so that no records are skipped if the member crashes or leaves
+    /// before receiving any. If that fails, reading starts anyway and a later commit covers them.
     async fn settle(&self, begun: Vec<(Owned, StartOffset)>) -> Vec<(Owned, StartOffset)> {
         if begun.is_empty() {
             return begun;
@@ -168,7 +167,7 @@ impl Starts {
     }
 }
 
-/// Looks up where these begin, and commits it.
+/// Looks up the start offsets and commits them.
 async fn settle(
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
@@ -195,9 +194,8 @@ async fn settle(
     Ok(found)
 }
 
-/// The topics there are for a member, and how many partitions each has, with every change that
-/// anybody was told of: what a broker knows that is cut off from the others would make old
-/// partitions look new. `None` where that cannot be had.
+/// The member's topics and their partition counts, read linearizably: an isolated broker's stale
+/// metadata would make old partitions look new. `None` if the read fails.
 async fn look_around(shared: Arc<Shared>, cluster: Arc<Cluster>) -> Option<Partitions> {
     let topics = shared.membership().named_topics();
     let admin = Admin::new(cluster);

@@ -1,5 +1,5 @@
-//! The task behind a member: it sends heartbeats, whatever the consumer's caller does meanwhile,
-//! and tells the consumer what came of them.
+//! A member's background task. It sends heartbeats independently of the application and passes the
+//! results to the consumer.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,13 +23,13 @@ use crate::{Error, Problem, ProblemKind, StartOffset};
 /// Time for an answer beside what the coordinator may wait.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// A heartbeat that takes longer than what is left of the session has at least this long.
+/// The minimum timeout of a heartbeat, however little of the session is left.
 const SHORTEST_TIME: Duration = Duration::from_millis(100);
 
 /// How long leaving may take.
 const FAREWELL_TIME: Duration = Duration::from_secs(5);
 
-/// How often a member that cannot go on says so again.
+/// How often a failed member repeats its error.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Something for the consumer to do.
@@ -43,7 +43,7 @@ pub(super) enum Event {
     Lost(Vec<Owned>),
     /// Keep the state of these tasks up to date.
     Standbys(Vec<super::TaskId>),
-    /// It cannot go on as a member.
+    /// The membership has failed.
     Failed(Error),
 }
 
@@ -51,15 +51,14 @@ pub(super) enum Event {
 pub(super) struct Shared {
     membership: Mutex<Membership>,
     events: Mutex<VecDeque<Event>>,
-    /// How many partitions topics had when the group began with them, where that matters: it is
-    /// noted beside what is committed.
+    /// Each topic's partition count when the group started with it, if needed. It is stored with
+    /// committed offsets.
     at_first: Mutex<Partitions>,
     /// Why the latest heartbeat that has ended failed, if it did.
     last_failure: Mutex<Option<ApiError>>,
     /// There is an event.
     pub(super) news: AtomicWaker,
-    /// The next heartbeat is not to wait: the member has let something go, or is told that it is
-    /// none.
+    /// Requests an immediate heartbeat: the member released a partition or learned of its removal.
     pub(super) wants_heartbeat: Notify,
 }
 
@@ -153,7 +152,7 @@ impl Task {
         self.leave().await;
     }
 
-    /// Also for a member that has not joined as far as it knows: the answer may be on its way.
+    /// Also sent if the join is unconfirmed: its response may be in flight.
     async fn leave(&self) {
         let farewell = self.shared.membership().farewell();
         let call = |line| send(line, farewell.clone(), FAREWELL_TIME);
@@ -165,7 +164,7 @@ impl Task {
         }
     }
 
-    /// Sends heartbeats until the member cannot go on, and returns why.
+    /// Sends heartbeats until the member cannot continue, and returns why.
     async fn stay(&mut self) -> Error {
         self.starts.look_around().await;
         let mut heard_at = Instant::now();
@@ -174,7 +173,7 @@ impl Task {
             let asked_at = Instant::now();
             let outcome = tokio::select! {
                 outcome = self.beat(heard_at) => outcome,
-                // The coordinator has news to hear, or to tell, before it is done waiting.
+                // Interrupt the long poll: there is a change to send or receive.
                 () = self.shared.wants_heartbeat.notified() => continue,
             };
             match outcome.and_then(|answer| not_outdated(asked_at, answer)) {
@@ -190,7 +189,7 @@ impl Task {
                             self.shared.tell(Event::Failed(error.clone()));
                             return error;
                         }
-                        // It joins again, and asks again where to begin.
+                        // Rejoin, and look up the start offsets again.
                         tracing::debug!(%error, "committed offsets could not be read");
                     }
                     if !is_news {
@@ -210,8 +209,7 @@ impl Task {
         }
     }
 
-    /// One heartbeat. It takes no longer than until the member, heard last then, must take itself
-    /// for removed.
+    /// Sends one heartbeat. It times out when the session, last renewed at `heard_at`, expires.
     async fn beat(&self, heard_at: Instant) -> Result<v1::HeartbeatResponse, ApiError> {
         let (request, group, session) = {
             let membership = self.shared.membership();
@@ -222,7 +220,7 @@ impl Task {
                 has_joined.then(|| membership.session()),
             )
         };
-        // Who joins has no session to lose.
+        // A joining member has no session that could expire.
         let time = session.map_or(ANSWER_TIME, |session| {
             session
                 .saturating_sub(heard_at.elapsed())

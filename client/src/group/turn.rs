@@ -14,7 +14,7 @@ use super::task::Event;
 use super::{Commits, GroupConsumer, GroupPartition, Progress, Rebalance};
 use crate::{ConsumedRecord, Error, StartOffset};
 
-/// What there is to do for a member.
+/// A member's next action.
 #[derive(Debug)]
 pub(super) enum Turn {
     /// A record to process.
@@ -23,7 +23,7 @@ pub(super) enum Turn {
     CommitIsDue,
     /// A commit has ended.
     CommitEnded,
-    /// These are to be given away. They are paused, and the listener was told.
+    /// These partitions are revoked. They are paused, and the listener was notified.
     Revoked(Vec<Owned>),
     /// These are not this member's any more.
     Lost(Vec<Owned>),
@@ -73,7 +73,7 @@ impl GroupConsumer {
     /// Handles the task's events in order, until one needs the caller or none is left.
     fn poll_events(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Turn>, Error>> {
         if self.presence.is_finished() {
-            // The member has left with its runtime, and what was fetched belongs to others.
+            // The member ended with its runtime; other members own the fetched records.
             return Poll::Ready(Err(Error::Closed));
         }
         self.shared.news.register(context.waker());
@@ -137,7 +137,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Reads these beside what is read.
+    /// Starts reading these additional partitions.
     fn take(&mut self, taken: Vec<(Owned, StartOffset)>) {
         let mut assigned = Vec::new();
         for (owned, start) in taken {
@@ -166,17 +166,16 @@ impl GroupConsumer {
         self.tell(&Rebalance::Assigned(assigned));
     }
 
-    /// Gives away what is to be given away and `is_done` with, behind a last commit of what the
-    /// listener asked for, and of what is processed where the consumer commits by itself. For that
-    /// it waits in the background.
+    /// Releases the revoked partitions for which `is_done` holds, after a final background commit
+    /// of the listener's offsets and, with automatic commits, of processed records.
     pub(super) fn depart(
         &mut self,
         is_done: impl Fn(&Owned) -> bool,
         unfinished: impl Fn(&Owned) -> Option<Offset>,
     ) {
         let has_something = !(self.leaving.is_empty() && self.requested.is_empty());
-        // What departs though nothing is being committed is about to be told to be lost, and all
-        // else with it.
+        // Departing partitions without a commit in flight are about to be reported as lost, along
+        // with all others.
         let is_waiting = self.committing.is_some() || !self.departing.is_empty();
         if !has_something || is_waiting {
             return;
@@ -192,8 +191,8 @@ impl GroupConsumer {
         }
     }
 
-    /// Begins to commit what the listener asked for and, where the consumer commits by itself, what
-    /// is processed of partitions that go. Whether there is something to commit.
+    /// Starts to commit the listener's offsets and, with automatic commits, the processed records
+    /// of departing partitions. Returns whether there is anything to commit.
     fn start_last_commit(
         &mut self,
         goes: impl Fn(&Owned) -> bool,
@@ -216,7 +215,7 @@ impl GroupConsumer {
         true
     }
 
-    /// Lets go of what is departing.
+    /// Releases the departing partitions.
     pub(super) fn part(&mut self) {
         let departing = std::mem::take(&mut self.departing);
         if departing.is_empty() {
@@ -248,14 +247,14 @@ impl GroupConsumer {
         listener(rebalance, &mut commits);
     }
 
-    /// Tells the listener, and commits a last time.
+    /// Notifies the listener and makes a final commit.
     pub(super) async fn give_up_all(&mut self) -> Result<(), Error> {
         if let Err(error) = self.settle().await {
             tracing::debug!(%error, "an earlier commit failed");
         }
         let mut was_removed = false;
-        // What others may read by now is not revoked, and what the listener was never told of is
-        // not taken.
+        // Do not revoke partitions that are already lost, or take those that were never announced
+        // to the listener.
         while let Some(event) = self.shared.next_event() {
             was_removed |= matches!(event, Event::Lost(_)) && !self.owned.is_empty();
             if matches!(event, Event::Leaving(_) | Event::Lost(_)) {

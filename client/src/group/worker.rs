@@ -34,8 +34,8 @@ impl HandlerError {
 }
 
 impl<E> ProcessingError<E> {
-    /// Makes this a standard error, which `?` accepts, if the handler's error is none: an
-    /// `anyhow::Error`, a boxed error or a string.
+    /// Makes this a standard error, which `?` accepts, if the handler's error is not one, such as
+    /// an `anyhow::Error`, a boxed error or a string.
     ///
     /// ```no_run
     /// # use highwater_client::{GroupConsumer, ProcessingError};
@@ -253,7 +253,7 @@ where
     }
 }
 
-/// What is to be told of a failure.
+/// Converts a failure to the error to report.
 fn what_failed(error: ProcessingError<Left>) -> Result<(), ProcessingError<HandlerError>> {
     let failure = error.filter_map(|left| match left {
         Left::Failed(error) => Some(error),
@@ -328,7 +328,7 @@ impl<H> Shift<H> {
     }
 }
 
-/// The topic for what fails for good.
+/// The topic for records that fail permanently.
 struct DeadLetters {
     topic: String,
     producer: Producer,
@@ -336,7 +336,7 @@ struct DeadLetters {
 
 impl DeadLetters {
     async fn open(cluster: Arc<Cluster>, topic: String) -> Result<Self, Error> {
-        // That it is not there is to be known before the first record fails.
+        // Detect a missing topic before the first record fails.
         cluster.topic(&topic).await?;
         let producer = ProducerBuilder::new(cluster).build()?;
         Ok(Self { topic, producer })

@@ -1,4 +1,4 @@
-//! Records on their way into batches.
+//! Accumulates records into batches.
 //!
 //! Each partition gathers records in one open batch. A batch is complete when the next record would
 //! make it larger than `batch_bytes`, and due when it has been open for `linger`, or when the
@@ -58,7 +58,7 @@ pub(crate) struct Appended {
 /// A record that was not taken in.
 #[derive(Debug)]
 pub(crate) enum Refused {
-    /// The buffer is full now; there will be room.
+    /// The buffer is temporarily full.
     Full {
         /// A batch was completed in trying, so there is something to send.
         completed: bool,
@@ -100,7 +100,7 @@ impl Accumulator {
         }
     }
 
-    /// Makes room for the lanes of a topic; never takes lanes away.
+    /// Adds lanes for a topic's partitions; never removes any.
     pub(crate) fn set_partitions(&mut self, topic: usize, partitions: u32) {
         if self.lanes.len() <= topic {
             self.lanes.resize_with(topic + 1, Vec::new);
@@ -121,8 +121,8 @@ impl Accumulator {
             .saturating_sub(self.buffered_bytes)
     }
 
-    /// Takes a record in. `clock` tells the time, and `outcome` makes the slot, of a new batch:
-    /// most records open none.
+    /// Appends a record. `clock` and `outcome` supply the time and result slot of a new batch; most
+    /// records need neither.
     pub(crate) fn append(
         &mut self,
         clock: impl FnOnce() -> Instant,
@@ -322,7 +322,7 @@ fn append_to(
     appended.map_err(Refused::Record)
 }
 
-/// A record that is too large even for a batch, or a buffer, of its own is refused for good.
+/// Permanently refuses a record that is too large even for an empty batch or buffer.
 fn check_first(bytes: usize, gathering: &Gathering) -> Result<(), Refused> {
     let most = gathering.max_batch_bytes.min(gathering.buffer_bytes);
     if bytes <= most {

@@ -42,9 +42,9 @@ impl From<Acks> for v1::Acks {
     }
 }
 
-/// Where batches are not numbered, this bounds only what is kept to be sent again.
+/// Without sequence numbers, this only bounds the batches kept for retries.
 const MAX_IN_FLIGHT_UNNUMBERED: usize = 64;
-/// No topic takes a larger batch. It is sent in a request of its own, which brokers have room for.
+/// No topic accepts a larger batch. It is sent in its own request, which fits the brokers' limit.
 const LARGEST_BATCH_BYTES: usize = 16 << 20;
 
 /// Sets up a [`Producer`]. Made by [`Client::producer`](crate::Client::producer).
@@ -95,7 +95,7 @@ impl ProducerBuilder {
     }
 
     /// How long a batch waits for more records; 5 ms unless set. Zero sends at once, and still
-    /// gathers while earlier batches are on their way.
+    /// batches records while earlier batches are in flight.
     pub fn linger(mut self, linger: Duration) -> Self {
         self.rules.gathering.linger = linger;
         self
@@ -154,14 +154,14 @@ impl ProducerBuilder {
         self
     }
 
-    /// How long to wait for an answer before the connection is given up; as the client's unless
-    /// set.
+    /// How long to wait for a response before closing the connection; the client's request timeout
+    /// unless set.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.rules.request_timeout = timeout;
         self
     }
 
-    /// Batches of one partition that are on their way at the same time: 1 to 16, or 1 to 64 without
+    /// The maximum number of batches in flight per partition: 1 to 16, or 1 to 64 without
     /// idempotence; 16 unless set.
     pub fn max_in_flight(mut self, batches: usize) -> Self {
         self.rules.max_in_flight = batches;
@@ -264,7 +264,7 @@ impl ProducerBuilder {
         NamedProducer::start(Client { cluster }, self.transactional(name).await?, name).await
     }
 
-    /// What is promised of a record fits together, and can be kept.
+    /// Checks that the delivery guarantees are consistent and achievable.
     fn check_promise(&self) -> Result<(), Error> {
         let (most, problem) = match self.rules.numbering {
             Numbering::On if self.acks != Acks::Quorum => {

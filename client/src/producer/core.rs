@@ -2,8 +2,8 @@
 //! means.
 //!
 //! A pure state machine between the callers of `send`, who append, and the task that talks to
-//! brokers, which asks
-//! [`Core::poll`] what to do and reports what came of it. Time and randomness come in as arguments.
+//! brokers, which asks [`Core::poll`] what to do and reports the results. Time and randomness come
+//! in as arguments.
 
 mod sending;
 mod stalls;
@@ -34,20 +34,20 @@ pub(crate) struct Rules {
     pub(crate) gathering: Gathering,
     pub(crate) max_in_flight: usize,
     pub(crate) numbering: Numbering,
-    /// After this a record has failed, whatever is under way.
+    /// A record fails after this time, even if a request is in flight.
     pub(crate) delivery_timeout: Duration,
-    /// After this without an answer a connection is given up.
+    /// A connection is closed after this time without a response.
     pub(crate) request_timeout: Duration,
     pub(crate) backoff: Backoff,
 }
 
-/// Whether a topic in use is there. What was heard may be older than the topic, so one that is
-/// missing there is asked for once more before it counts as deleted.
+/// Whether a topic in use exists. Metadata may predate the topic, so a missing topic is requested
+/// once more before it counts as deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Presence {
     /// As far as is known.
     There,
-    /// It was missing in what was heard last.
+    /// It was missing from the latest metadata.
     Missed,
     /// It was, and has been asked for since.
     AskedAgain,
@@ -88,7 +88,7 @@ pub(crate) struct Core {
     ended: Vec<ConnectionId>,
     /// Of the brokers that do not answer.
     leader_probe: LeaderProbe,
-    /// Others are in use than when this was last told.
+    /// The set of topics has changed since it was last reported.
     topics_changed: bool,
     closed: Option<Error>,
     failures: Failures,
@@ -118,9 +118,9 @@ impl Core {
         }
     }
 
-    /// Takes up what is known of a topic, and has it watched. More partitions become usable. What
-    /// is here for a topic that was deleted and made again under its name goes to the new one; it
-    /// fails only where that has no such partition.
+    /// Applies a topic's metadata and watches the topic. New partitions become usable. If the topic
+    /// was recreated, buffered batches go to the new one, and fail only if it lacks their
+    /// partition.
     pub(crate) fn learn(&mut self, name: &str, id: TopicId, partitions: u32) -> Resolutions {
         let mut resolutions = Resolutions::default();
         let place = match self.names.get(name) {
@@ -251,7 +251,7 @@ impl Core {
         self.metadata_is_stale = true;
     }
 
-    /// Takes up who leads a partition.
+    /// Records a partition's leader.
     pub(crate) fn led(&mut self, topic: &str, partition: u32, leader: Leader) {
         let place = self.names.get(topic).copied();
         let topic = place.and_then(|place| self.topics.get_mut(place));
@@ -278,8 +278,8 @@ impl Core {
         self.abandon_topic(place, &Error::Api(error), resolutions);
     }
 
-    /// Takes a record in for a partition of its topic: the one given, that of its key, or any.
-    /// `clock` tells the time if it is needed.
+    /// Appends a record to a partition of its topic: the one given, that of its key, or any.
+    /// `clock` supplies the time if it is needed.
     pub(crate) fn append(
         &mut self,
         clock: impl FnOnce() -> Instant,
@@ -341,7 +341,7 @@ impl Core {
         Some(self.last_topic)
     }
 
-    /// Makes everything gathered due at once; the slots of all unacknowledged batches.
+    /// Makes all buffered records due now. Returns the slots of all unacknowledged batches.
     pub(crate) fn flush(&mut self) -> Vec<Arc<Outcome>> {
         let mut outcomes = Vec::new();
         for lane in &self.active {
@@ -357,7 +357,7 @@ impl Core {
         self.failures.take(report)
     }
 
-    /// The room left in the buffer.
+    /// The free space in the buffer.
     pub(super) fn free_bytes(&self) -> usize {
         self.accumulator.free_bytes()
     }
@@ -476,8 +476,8 @@ impl Core {
         resolutions
     }
 
-    /// The connections that are gone since this was last asked. Nothing may be sent on them any
-    /// more: nobody would tell of their end a second time.
+    /// The connections that ended since the last call. Nothing may be sent on them, because their
+    /// end is reported only once.
     pub(crate) fn take_ended(&mut self) -> Vec<ConnectionId> {
         std::mem::take(&mut self.ended)
     }

@@ -143,7 +143,7 @@ struct Shared {
     core: Mutex<Core>,
     /// There may be something new to do for the task.
     wake: Notify,
-    /// There may be room in the buffer.
+    /// Signals that buffer space may be free.
     room: Notify,
     queue: Queue,
     monitor: Arc<Monitor>,
@@ -163,8 +163,7 @@ impl Shared {
     }
 
     fn core(&self) -> MutexGuard<'_, Core> {
-        // A panic inside the core is a defect of ours; what it left is still the best there is to
-        // fail batches with.
+        // A panic in the core is a bug, but its state is still needed to fail the batches.
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -278,8 +277,8 @@ impl Producer {
     /// Adds a record to a batch, and returns a future that waits for its acknowledgement.
     ///
     /// Waits while the buffer is full, which slows the program down to the speed of the cluster.
-    /// Senders get room in the order in which they came. To send quickly, do not wait for each
-    /// delivery before the next `send`.
+    /// Senders get space in arrival order. To send quickly, do not wait for each delivery before
+    /// the next `send`.
     ///
     /// # Errors
     /// The topic or partition does not exist, the record is too large, or the producer is closed.
@@ -329,8 +328,8 @@ impl Producer {
         }
     }
 
-    /// Like [`Producer::send`], but fails instead of waiting for room in the buffer. It waits only
-    /// to look up a topic that the client does not know yet.
+    /// Like [`Producer::send`], but fails instead of waiting for buffer space. It waits only to
+    /// look up a topic that the client does not know yet.
     ///
     /// ```no_run
     /// # use highwater_client::{Error, Producer, Record};
@@ -380,7 +379,7 @@ impl Producer {
     ) -> Result<Delivery, NotAppended> {
         let attempts = async {
             loop {
-                // Made before the attempt, so that it hears of room that is freed meanwhile.
+                // Created before the attempt, so that no wake-up is missed.
                 let room = self.shared.room.notified();
                 match append() {
                     Err(NotAppended::Full { .. }) => room.await,

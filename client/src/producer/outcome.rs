@@ -1,8 +1,8 @@
 //! What became of a batch, shared by all of its records.
 //!
 //! Records of a batch are acknowledged together, so a batch has one slot that all its [`Delivery`]
-//! futures look at: a record costs one reference count and no channel of its own, and nothing wakes
-//! where nobody waits.
+//! futures poll: a record costs one reference count and no channel of its own, and only waiting
+//! tasks are woken.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,7 +22,7 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// It is stored, and that is all there is to know.
+    /// Stored at an unknown offset.
     pub(crate) const SOMEWHERE: Self = Self {
         base_offset: None,
         log_append_time_ms: None,
@@ -54,7 +54,7 @@ impl Outcome {
         })
     }
 
-    /// Fills the slot and wakes who waits. The first result stays.
+    /// Fills the slot and wakes the waiters. The first result stays.
     pub(crate) fn resolve(&self, result: Result<Stored, Error>) {
         let mut state = self.lock();
         if let State::Pending(wakers) = &mut *state {
@@ -76,7 +76,7 @@ impl Outcome {
         std::future::poll_fn(|context| self.poll(context, &mut place)).await
     }
 
-    /// `place` is where the caller's waker stands among the wakers, once it does.
+    /// `place` is the index of the caller's waker, once registered.
     fn poll(
         &self,
         context: &mut Context<'_>,

@@ -10,12 +10,11 @@
 //! - After a failure nothing new is sent until every batch that is out has been answered; then all
 //!   that failed are sent again, in order, with their old numbers. A batch refused as out of order
 //!   behind a failed one is such a failure.
-//! - A batch given up (refused for good, or too late) leaves a *gap*: its numbers may be unused.
-//!   Those behind it are refused then. They get a new producer identity, counting from 0, but only
-//!   if no attempt of theirs can have been stored: otherwise they might be stored twice, and they
-//!   fail instead.
-//! - A topic that was deleted and made again holds nothing of what is here, and knows none of its
-//!   numbers: all batches go to the new one, under a new identity.
+//! - A failed batch (permanently refused or expired) leaves a *gap*: its sequence numbers may be
+//!   unused, so later batches are refused. They get a new producer identity, counting from 0, but
+//!   only if none of their attempts can have been stored. Otherwise they fail, to avoid duplicates.
+//! - A recreated topic has none of these batches or their sequence numbers: all batches go to the
+//!   new topic, under a new identity.
 //!
 //! A producer that does not number its batches repeats them all the same, and may so store them
 //! twice, or behind later ones.
@@ -68,7 +67,7 @@ impl Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ConnectionId(pub(crate) u64);
 
-/// Where the only attempt that may be under way stands.
+/// The state of a batch's current attempt; at most one is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
     Out {
@@ -122,7 +121,7 @@ pub(crate) struct Finished {
 pub(crate) struct Again {
     pub(crate) correlation: u64,
     pub(crate) payload: Bytes,
-    /// Set when the batch must be stamped anew before it is sent.
+    /// Set when the batch must be stamped again before it is sent.
     pub(crate) new_stamp: Option<ProducerStamp>,
 }
 
@@ -138,9 +137,8 @@ pub(crate) struct First {
 
 /// See the module.
 ///
-/// Invariants: sequences of `batches` follow each other, except where one was given up; all stamps
-/// carry the present identity while there is one; what is out is out on the connection its attempt
-/// names.
+/// Invariants: sequences of `batches` are contiguous, except where one failed; all stamps carry the
+/// current identity, if any; a batch in flight is on the connection that its attempt names.
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
     numbering: Numbering,
@@ -150,7 +148,7 @@ pub(crate) struct Pipeline {
     next_sequence: Sequence,
     /// How many batches the identity has numbered.
     numbered: u64,
-    /// A batch of this identity was given up: those behind it may be refused.
+    /// A batch of this identity failed, so later ones may be refused.
     gap: bool,
     /// All batches get a new identity as soon as none of them is out.
     renumber: bool,
@@ -363,7 +361,7 @@ impl Pipeline {
         again
     }
 
-    /// The batch was stored. The first of what is finished is that batch.
+    /// Marks the batch as stored. It comes first among the finished batches returned.
     pub(crate) fn acknowledged(&mut self, correlation: u64) -> Vec<Finished> {
         let Some(place) = self.place(correlation) else {
             return Vec::new();
@@ -374,7 +372,7 @@ impl Pipeline {
         finished
     }
 
-    /// The batch was refused, or its effect is unknown. Returns what has failed for good.
+    /// The batch was refused, or its effect is unknown. Returns the permanently failed batches.
     pub(crate) fn refused(
         &mut self,
         connection: ConnectionId,
@@ -406,7 +404,7 @@ impl Pipeline {
         finished
     }
 
-    /// The connection is gone: nobody will answer what was sent on it. `carried` says whether it
+    /// Handles a lost connection, whose requests will get no response. `carried` says whether it
     /// ever carried anything.
     pub(crate) fn disconnected(
         &mut self,
@@ -452,8 +450,7 @@ impl Pipeline {
         finished
     }
 
-    /// The topic was deleted and made again: what is here goes to the new one, as soon as nothing
-    /// of it is out to the old one.
+    /// Handles a recreated topic: batches go to the new one once none is in flight to the old one.
     pub(crate) fn begin_anew(&mut self) {
         self.begins_anew = true;
         self.leader_epoch = 0;
@@ -471,8 +468,8 @@ impl Pipeline {
         sent.last_error = Some(error);
     }
 
-    /// Drops the identity once it is known to be of no more use and nothing is out under it.
-    /// Batches that may be stored under it cannot be numbered anew: they fail.
+    /// Drops an unusable identity once it has no batch in flight. Batches that may be stored under
+    /// it cannot be renumbered, so they fail.
     fn settle(&mut self) -> Vec<Finished> {
         let spent = self.renumber || self.begins_anew || self.gap && self.batches.is_empty();
         if !spent

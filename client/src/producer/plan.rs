@@ -1,4 +1,4 @@
-//! What a producer's rules tell the shell around them to do.
+//! The actions that the producer's core asks its task to perform.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,7 @@ pub(crate) enum Body {
     Gathered(BatchBuilder, Option<ProducerStamp>),
     /// To be sent as it is.
     Encoded(Bytes),
-    /// To be stamped anew; the bytes go to [`super::core::Core::encoded`].
+    /// Needs a new stamp; the bytes go to [`super::core::Core::encoded`].
     Restamp(Bytes, ProducerStamp),
 }
 
@@ -102,7 +102,7 @@ impl Plan {
 pub(crate) enum NotAppended {
     /// The topic must be looked up first; see [`super::core::Core::learn`].
     UnknownTopic,
-    /// Wait for room. `completed`: there is a batch to send.
+    /// Wait for buffer space. `completed`: there is a batch to send.
     Full {
         completed: bool,
     },

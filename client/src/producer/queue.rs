@@ -1,4 +1,4 @@
-//! The senders that wait for room in the buffer. Whoever has waited longest is next.
+//! The FIFO queue of senders that wait for buffer space.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -20,15 +20,15 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// The room that those in line need. Others may use the rest of the buffer without waiting.
+    /// The bytes that queued senders need. Others may use the rest of the buffer without waiting.
     pub(super) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes.load(Ordering::Relaxed)
     }
 
-    /// Runs `turn` after the turns of all who came earlier. Dropping the future leaves the line.
+    /// Runs `turn` after those of all earlier senders. Dropping the future leaves the queue.
     ///
-    /// A program may keep a `send` without polling it. So that this blocks nobody, the order is
-    /// given up if the line does not move although the buffer `is_empty`.
+    /// A program may keep a `send` without polling it. To avoid blocking other senders, the order
+    /// is ignored if the queue stalls although the buffer `is_empty`.
     pub(super) async fn in_turn<T>(
         &self,
         bytes: usize,

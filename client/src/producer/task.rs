@@ -1,5 +1,5 @@
-//! The task that carries a producer's batches to brokers: it does what the core says, and reports
-//! what came of it.
+//! The task that sends a producer's batches to brokers. It executes the core's plan and reports the
+//! results.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl Connection {
         self.outbox.is_empty() && self.requests.capacity() > 0
     }
 
-    /// Moves requests from the outbox into the queue as far as there is room.
+    /// Moves requests from the outbox into the queue until that is full.
     fn pump(&mut self) {
         while let Some(request) = self.outbox.pop_front() {
             match self.requests.try_send(request) {
@@ -84,9 +84,9 @@ pub(super) struct Task {
     backoff: Backoff,
     connections: HashMap<BrokerId, Connection>,
     next_connection: u64,
-    /// A request for an identity, while one is under way.
+    /// The identity request in flight, if any.
     identity: Option<BoxFuture<'static, Result<Identity, Error>>>,
-    /// A request for metadata, while one is under way.
+    /// The metadata request in flight, if any.
     refresh: Option<BoxFuture<'static, Result<Arc<Metadata>, Error>>>,
     refreshed_at: Instant,
     watch: Option<Watch>,
@@ -190,10 +190,9 @@ impl Task {
         let metadata = self.cluster.metadata();
         let shared = Arc::clone(&self.shared);
         let mut core = shared.core();
-        // A connection is over when its end was told to the core, neither sooner nor later. The
-        // transport drops the queue of requests at another time: what is put there in between would
-        // be waited for, and so would be what is out on a connection that is replaced before it has
-        // told its end.
+        // Remove a connection exactly when the core learns of its end. The transport drops the
+        // request queue at a different time. Requests queued in between would get no response, nor
+        // would those on a connection that is replaced before it reports its end.
         let ended = core.take_ended();
         self.connections
             .retain(|_, connection| !ended.contains(&connection.id));
@@ -335,7 +334,7 @@ impl Task {
 }
 
 impl Drop for Task {
-    /// The task also ends with its runtime. Nobody may wait for it then.
+    /// The task also ends with its runtime. No caller may be left waiting.
     fn drop(&mut self) {
         self.shared.abandon();
     }
@@ -553,8 +552,7 @@ impl Conversation {
 }
 
 impl Conversation {
-    /// A broker that refuses because another one leads may say who does: then the batch goes there
-    /// at once.
+    /// If the refusal names the new leader, the batch is sent there without backoff.
     fn refused(
         &self,
         core: &mut Core,
@@ -581,8 +579,8 @@ fn stored(ack: &v1::ProduceAck) -> Stored {
     }
 }
 
-/// No repetition helps: a broker does not know us, or does not have what we need. Whoever is no
-/// broker has nothing to say in this: its answer is a connection lost.
+/// Whether retrying is useless: the broker rejects this client or lacks a needed feature. A
+/// response from a server that is not a broker only counts as a lost connection.
 fn is_fatal(error: &ApiError) -> bool {
     let refuses = matches!(
         error.code(),

@@ -159,8 +159,8 @@ impl TransactionalProducer {
         })
     }
 
-    /// Begins a transaction, after waiting for the previous one to end. Brokers hear of it with its
-    /// first batch, and its timeout counts from then.
+    /// Begins a transaction, after waiting for the previous one to end. Brokers learn of it with
+    /// its first batch, and its timeout counts from then.
     ///
     /// # Errors
     /// [`Error::Fenced`].

@@ -13,7 +13,7 @@ use crate::Error;
 /// The state of a producer's current transaction, which determines its next request.
 #[derive(Debug)]
 pub(super) enum State {
-    /// There is none, or it is aborted.
+    /// No transaction is open, or it is aborted.
     Idle,
     Committed,
     /// No commit was sent. Ending it means aborting it.
@@ -39,7 +39,7 @@ impl State {
                 _ => Self::Idle,
             };
         };
-        // Once the owner has expired, nobody knows what became of an earlier attempt.
+        // Once the owner has expired, the outcome of an earlier attempt is unknown.
         let is_forgotten = was_repeated && error.reason() == Reason::InvalidProducerIdMapping;
         match self {
             Self::Committing if !is_forgotten => Self::CommitRefused,

@@ -9,8 +9,8 @@
 //!   in.
 //! - `finished` of a partition never goes back, and nothing at or above it was reported done unless
 //!   everything below was.
-//! - What is abandoned of a partition stays unfinished, so that nothing behind it counts, until the
-//!   partition is forgotten.
+//! - Abandoned records stay unfinished until their partition is forgotten, so no later offset
+//!   counts as processed.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ fn partition_of(record: &ConsumedRecord) -> TopicPartition {
     }
 }
 
-/// What is known of a record whose processing began.
+/// Identifies a record that is being processed.
 #[derive(Clone, Debug)]
 pub(super) struct Ticket {
     pub(super) place: TopicPartition,
@@ -41,9 +41,9 @@ pub(super) struct Ticket {
 /// How many records may wait: `each` for every handler, of whichever partition; and as many again,
 /// of partitions of which fewer than `each` wait.
 ///
-/// So there is room for partitions in which no key is stuck as long as one handler is left to them:
-/// a stuck key has a handler of its own, so that the `n` partitions that have some fill no more
-/// than `each` for every handler and `n * each`, with `n` less than there are handlers.
+/// Partitions without a stuck key therefore have queue space while a handler is free. Each stuck
+/// key occupies a handler, so `n` partitions with stuck keys queue at most `each` per handler plus
+/// `n * each`, where `n` is less than the number of handlers.
 #[derive(Clone, Copy, Debug)]
 struct QueueLimits {
     each: usize,
@@ -76,7 +76,7 @@ pub(super) struct KeyQueues {
 /// How far a partition is.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Tells this reading of the partition from those before it was forgotten.
+    /// Distinguishes this pass over the partition from those before it was forgotten.
     reading: u64,
     unfinished: BTreeSet<u64>,
     running: usize,
@@ -123,8 +123,8 @@ impl KeyQueues {
         self.room.is_there(self.waiting, of_partition)
     }
 
-    /// Takes a record in. Those of a partition come in order, unless it was read again from
-    /// elsewhere: then it begins anew there.
+    /// Queues a record. A partition's records arrive in order, except after a seek, which restarts
+    /// the partition at the new offset.
     pub(super) fn push(&mut self, record: ConsumedRecord) {
         let place = partition_of(&record);
         let progress = self.places.entry(place.clone()).or_insert_with(|| {
@@ -175,8 +175,8 @@ impl KeyQueues {
         Some((ticket, record))
     }
 
-    /// A record that began will never be done, nor what waits behind it. Whether anybody still
-    /// waits for it.
+    /// Marks a started record as failed, which blocks those queued after it. Returns whether its
+    /// result is still needed.
     pub(super) fn fail(&mut self, ticket: &Ticket) -> bool {
         self.running -= 1;
         let Some(progress) = self.reading(ticket) else {
@@ -190,8 +190,8 @@ impl KeyQueues {
         true
     }
 
-    /// Partitions that stand still because of records that have failed, and the first of these in
-    /// each: as many wait behind them as may, and nothing else of the partition can be done.
+    /// Partitions blocked by failed records, each with its first failure: the queue is full and no
+    /// other record of the partition can be processed.
     pub(super) fn held_up(&self) -> impl Iterator<Item = (&TopicPartition, u64)> {
         self.places.iter().filter_map(|(place, progress)| {
             let failed = progress.failed.filter(|_| !progress.is_abandoned)?;
@@ -232,7 +232,7 @@ impl KeyQueues {
         has_moved.then_some(Offset(finished))
     }
 
-    /// Begins none of the partition's records that wait. They stay unfinished.
+    /// Abandons the partition's queued records. They stay unfinished.
     pub(super) fn abandon(&mut self, place: &TopicPartition) {
         let Some(progress) = self.places.get_mut(place) else {
             return;
@@ -270,7 +270,7 @@ impl KeyQueues {
         first.map(|offset| Offset(*offset))
     }
 
-    /// Where each partition is to be read again, for what is not done.
+    /// The offset from which to reread each partition's unfinished records.
     pub(super) fn unfinished(&self) -> impl Iterator<Item = (&TopicPartition, Offset)> {
         let places = self.places.keys();
         places.filter_map(|place| Some((place, self.lowest_unfinished(place)?)))

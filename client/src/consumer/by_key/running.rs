@@ -1,4 +1,4 @@
-//! Handlers at work: which record each has, and what became of it.
+//! Running handlers, with their records and results.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -15,7 +15,7 @@ use crate::{ConsumedRecord, TopicPartition};
 /// Records that wait at a time, for each that may be processed.
 const WAITING_PER_HANDLER: usize = 64;
 
-/// So often it is told that a partition is held up by a record that was not processed.
+/// How often a partition that is blocked by an unprocessed record is reported.
 const HELD_UP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What became of a handler that ended.
@@ -34,7 +34,7 @@ pub(crate) struct RunningHandlers<E> {
     running: HashMap<Id, Running>,
     /// When to look next whether something is held up; `None` where nothing has failed.
     look_at: Option<Instant>,
-    /// How often it was told.
+    /// The number of reports so far.
     told: usize,
 }
 
@@ -74,8 +74,8 @@ impl<E> RunningHandlers<E> {
         }
     }
 
-    /// The error for a partition that stands still because of a record that was not processed, if
-    /// there is one: for each in its turn.
+    /// Fails if an unprocessed record blocks a partition. Several blocked partitions are reported
+    /// in turn.
     pub(crate) fn held_up(&mut self) -> Result<(), ProcessingError<E>> {
         self.look_at = Some(Instant::now() + HELD_UP_INTERVAL);
         let held_up: Vec<_> = self.queues.held_up().collect();
@@ -97,7 +97,7 @@ impl<E> RunningHandlers<E> {
         self.queues.push(record);
     }
 
-    /// Begins none of a partition's records that wait. They stay unprocessed.
+    /// Abandons a partition's queued records. They stay unprocessed.
     pub(crate) fn abandon(&mut self, topic: &Arc<str>, partition: u32) {
         self.queues.abandon(&place(topic, partition));
     }
@@ -113,7 +113,7 @@ impl<E> RunningHandlers<E> {
         self.queues.lowest_unfinished(&place(topic, partition))
     }
 
-    /// Ends what is being done with records of a partition, and forgets them.
+    /// Cancels a partition's running handlers and forgets its records.
     pub(crate) fn drop_partition(&mut self, topic: &Arc<str>, partition: u32) {
         let place = place(topic, partition);
         self.queues.forget(&place);
@@ -124,14 +124,14 @@ impl<E> RunningHandlers<E> {
         of_place.for_each(|one| one.task.abort());
     }
 
-    /// Forgets partitions that were abandoned and belong to somebody else by now.
+    /// Forgets abandoned partitions that are no longer owned.
     pub(crate) fn forget_abandoned(&mut self, is_owned: impl Fn(&str, u32) -> bool) {
         let gone = |place: &&TopicPartition| !is_owned(&place.topic, place.partition);
         let gone: Vec<_> = self.queues.abandoned().filter(gone).cloned().collect();
         gone.iter().for_each(|place| self.queues.forget(place));
     }
 
-    /// Where each partition is to be read again, for what was taken in and not processed.
+    /// The offset from which to reread each partition's unprocessed records.
     pub(crate) fn unfinished(&self) -> impl Iterator<Item = (&Arc<str>, u32, Offset)> {
         let places = self.queues.unfinished();
         places.map(|(place, offset)| (&place.topic, place.partition, offset))
@@ -202,7 +202,7 @@ impl<E: Send + 'static> RunningHandlers<E> {
                 offset,
             },
         };
-        // Of a partition that was dropped nobody wants to know.
+        // Failures in a dropped partition are not reported.
         if self.queues.fail(&ticket) {
             let look_at = Instant::now() + HELD_UP_INTERVAL;
             self.look_at.get_or_insert(look_at);

@@ -12,8 +12,8 @@ use crate::consumer::plan::Fetched;
 use crate::consumer::prefetched::{Batch, Content, Item};
 
 impl Core {
-    /// Takes up what was read of a partition. Reading goes on where the broker says: offsets behind
-    /// the last batch that hold no records any more are passed.
+    /// Buffers a partition's fetched batches. Reading continues at the broker's next offset, which
+    /// skips any gap after the last batch.
     pub(super) fn take_up(&mut self, place: usize, broker: BrokerId, fetched: Fetched) {
         self.partitions[place].is_well();
         let mut batches = fetched.batches.into_iter();
@@ -73,8 +73,7 @@ impl Core {
         });
     }
 
-    /// Stops reading a partition at a batch that is none. `next`: the offset behind it, if that is
-    /// known.
+    /// Stops reading a partition at an invalid batch. `next` is the offset after it, if known.
     fn cannot_take_up(&mut self, place: usize, next: Offset, problem: batch::Error) {
         let partition = &self.partitions[place];
         let from = partition.offset;

@@ -21,8 +21,8 @@ pub(super) const MAX_NOT_FOUND: u32 = 6;
 pub(super) const WELL_AFTER: Duration = Duration::from_secs(5);
 
 impl Core {
-    /// A subscription has ended: what was read through it goes on through another, from behind the
-    /// last batch that came.
+    /// Handles the end of a subscription. Its partitions continue on another one, after the last
+    /// batch received.
     pub(crate) fn ended(&mut self, now: Instant, id: SubscriptionId, error: &ApiError) {
         self.subscriptions
             .retain(|subscription| subscription.id != id);
@@ -95,7 +95,7 @@ impl Core {
         self.metadata_is_stale |= wants_metadata(&error);
     }
 
-    /// Ends the reading of a partition, and says so behind what was fetched of it.
+    /// Stops reading a partition and queues the error after its prefetched batches.
     pub(super) fn give_up(&mut self, cursor: Cursor, error: ApiError) {
         self.leave_subscription(cursor.place);
         let partition = &mut self.partitions[cursor.place];

@@ -1,5 +1,4 @@
-//! Who may send how much: the buffer is shared out to brokers as credit, and to partitions by what
-//! is assigned.
+//! Flow control: the buffer is divided among brokers by credit, and among partitions by assignment.
 
 use super::super::broker_subscription::{BrokerSubscription, SubscriptionId};
 use super::super::partition::{Partition, State};
@@ -10,10 +9,9 @@ use super::Core;
 const CREDIT_STEPS: u64 = 4;
 
 impl Core {
-    /// The credit that a broker should get now: what it may send and has sent stays within its
-    /// share of the buffer, and within that of each partition if all of it were spent on that one.
-    /// Where the consumer wants what is not here, only the latter counts: what it does not want may
-    /// stay for ever.
+    /// The credit to grant a broker. Credit plus buffered bytes stay within the broker's share of
+    /// the buffer, and within each partition's quota even if all credit goes to that partition. If
+    /// the consumer waits for other data, only the quota applies: unwanted data may stay forever.
     pub(super) fn credit_due(&self, subscription: &BrokerSubscription) -> Option<u64> {
         let buffer = u64::from(self.rules.buffer_bytes);
         let of_subscription = (buffer / self.subscriptions.len() as u64).max(1);
@@ -40,8 +38,7 @@ impl Core {
         })
     }
 
-    /// What was fetched of each partition that a subscription's broker is to push, and not yet
-    /// taken out.
+    /// The buffered bytes of each partition that the subscription's broker should push.
     fn bytes_read_through(&self, subscription: SubscriptionId) -> impl Iterator<Item = u64> + '_ {
         let partitions = self.partitions.iter().enumerate();
         partitions
@@ -49,8 +46,8 @@ impl Core {
             .map(|(place, _)| self.prefetched.bytes_at(place))
     }
 
-    /// Leaves partitions out of what is read where they have their share and others of the same
-    /// broker wait for some, and takes in again those that have room.
+    /// Unassigns partitions that have used their quota while others on the same broker wait, and
+    /// reassigns those that have space again.
     pub(super) fn share_out(&mut self) {
         let changed: Vec<usize> = self.unfair().collect();
         for place in changed {
@@ -74,7 +71,7 @@ impl Core {
     /// The partitions that are read and should not be, or the other way round.
     fn unfair(&self) -> impl Iterator<Item = usize> + '_ {
         let quota = self.quota();
-        // Where nothing is full, nothing is to be left out, nor to be taken in again.
+        // If no partition is full, the assignments need no change.
         let may_be = quota.is_full(self.prefetched.bytes())
             || self.partitions.iter().any(Partition::is_full);
         let subscriptions = self.subscriptions.iter().filter(move |_| may_be);
@@ -93,7 +90,7 @@ impl Core {
         })
     }
 
-    /// Whether taking out what was fetched has made room that brokers should know of.
+    /// Whether consuming has freed enough buffer space to notify brokers.
     pub(crate) fn has_room(&self) -> bool {
         let mut subscriptions = self.subscriptions.iter();
         subscriptions.any(|subscription| self.credit_due(subscription).is_some())

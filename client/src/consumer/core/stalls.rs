@@ -24,7 +24,7 @@ impl Core {
         Some((Arc::clone(&stalled.topic), stalled.partition))
     }
 
-    /// Whether a partition is paused or has failed, so that nothing more is fetched of it.
+    /// Whether a partition is paused or has failed, so that it is no longer fetched.
     pub(crate) fn is_stopped(&self, place: usize) -> bool {
         matches!(
             self.partitions[place].state,

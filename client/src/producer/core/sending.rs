@@ -43,7 +43,7 @@ impl Core {
         plan
     }
 
-    /// Gives up what has waited for longer than the delivery timeout.
+    /// Fails batches that have exceeded the delivery timeout.
     fn expire(&mut self, now: Instant, lane: Lane, plan: &mut Plan) {
         let timeout = self.rules.delivery_timeout;
         let Some(opened_by) = now.checked_sub(timeout) else {
