@@ -4,6 +4,7 @@
 mod asking;
 mod connections;
 mod heartbeat_thread;
+mod topics;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use highwater_proto::{ApiError, Reason, TopicId, is_unsent, v1};
+use highwater_proto::{ApiError, Reason, is_unsent, v1};
 use hyper::header::HeaderValue;
 use tonic::transport::{Channel, Endpoint};
 use v1::cluster_service_client::ClusterServiceClient;
@@ -28,7 +29,7 @@ use crate::connector::{Connect, Tcp};
 use crate::coordinator::Coordinators;
 use crate::credentials::Credentials;
 use crate::line::Line;
-use crate::metadata::{Leader, Metadata, Topic};
+use crate::metadata::{Leader, Metadata};
 use crate::monitor::Monitor;
 use crate::retry::Backoff;
 use crate::tls::{Tls, TlsProblem};
@@ -424,69 +425,6 @@ impl Cluster {
         answer: &v1::ClusterMetadata,
     ) -> Result<(), ApiError> {
         self.check_cluster(line.address(), &self.metadata(), answer)
-    }
-
-    /// Forgets a deleted topic. Stale metadata that still lists it is ignored.
-    pub(crate) fn forget_topic(&self, name: &str, id: Option<TopicId>) {
-        let mut metadata = self
-            .metadata
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        Arc::make_mut(&mut metadata).forget(name, id);
-    }
-
-    /// Loads a new topic's metadata from the broker that answered last, which created it. Other
-    /// brokers may not know it yet.
-    pub(crate) async fn take_up_new_topic(&self, name: &str, id: Option<TopicId>) {
-        if let Some(known) = self.metadata().topic(name).map(|topic| topic.id)
-            && Some(known) != id
-        {
-            self.forget_topic(name, Some(known));
-        }
-        let Some(address) = self.addresses_to_ask().into_iter().next() else {
-            return;
-        };
-        let topics = [name.to_owned()];
-        let asked = self.ask_for_metadata(address, &topics);
-        // Without an answer it is looked up when it is first used.
-        let answer = tokio::time::timeout(PATIENCE_WITH_DETAILS, asked).await;
-        if !matches!(answer, Ok(Ok(_))) {
-            tracing::debug!(
-                topic = name,
-                "nothing was heard of a topic that was just made"
-            );
-        }
-    }
-
-    /// A topic, looked up if it is not known yet.
-    ///
-    /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` when no broker knows it after a second; see
-    /// [`Cluster::refresh`] for others.
-    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Error> {
-        if let Some(topic) = self.metadata().topic(name) {
-            return Ok(topic.clone());
-        }
-        let give_up_at = Instant::now() + UNKNOWN_TOPIC_PATIENCE;
-        for failures in 1.. {
-            let metadata = self.refresh(&[name.to_owned()]).await?;
-            if let Some(topic) = metadata.topic(name) {
-                return Ok(topic.clone());
-            }
-            metadata.check_authorized(name)?;
-            let wait = self
-                .settings
-                .backoff
-                .wait(failures, crate::random::number());
-            if Instant::now() + wait > give_up_at {
-                break;
-            }
-            tokio::time::sleep(wait).await;
-        }
-        Err(Error::Api(ApiError::new(
-            Reason::UnknownTopicOrPartition,
-            format!("topic {name} does not exist"),
-        )))
     }
 
     /// A request with the deadline that applies to all.

@@ -10,18 +10,16 @@ mod partition;
 mod partition_quota;
 mod plan;
 mod prefetched;
+mod receiving;
 mod subscription;
 mod task;
 
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use futures::Stream;
 use futures::task::AtomicWaker;
-use highwater_proto::batch::{self, BatchHeader, Headers, Records};
+use highwater_proto::batch::{Headers, Records};
 use highwater_proto::{Offset, TopicId};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
@@ -33,10 +31,9 @@ pub use self::by_key::{ByKey, Processed, ProcessingError};
 use self::core::Core;
 pub use self::core::OffsetReset;
 use self::plan::Cursor;
-use self::prefetched::{Content, Item};
 use crate::cluster::Cluster;
 use crate::metadata::Topic;
-use crate::{Error, Isolation, Problem, ProblemKind, Reason, StartOffset};
+use crate::{Error, Isolation, StartOffset};
 
 /// A record that a consumer received.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,7 +132,7 @@ struct Begun {
 /// ```
 ///
 /// It keeps no offsets after the program ends; [`GroupConsumer`](crate::GroupConsumer) does, and
-/// shares partitions with other processes. It is also a [`Stream`] of records.
+/// shares partitions with other processes. It is also a [`Stream`](futures::Stream) of records.
 ///
 /// Brokers send batches ahead in the background, up to [`ConsumerBuilder::buffer_bytes`]. When a
 /// broker restarts or a leader moves, reading continues exactly after the record received last.
@@ -350,248 +347,5 @@ impl Consumer {
         self.assigned
             .iter()
             .position(|a| !a.is_released && *a.topic == *topic && a.partition == partition)
-    }
-
-    /// Waits for the next record of any assigned partition. Dropping the future loses no record.
-    ///
-    /// # Errors
-    /// The failure that ended the reading of a partition; see [`Consumer`].
-    pub async fn recv(&mut self) -> Result<ConsumedRecord, Error> {
-        self.recv_of(|_, _| true).await
-    }
-
-    /// Like `recv`, but returns `None` after passing offsets without records, which a repair
-    /// dropped or [`ConsumerBuilder::skip_unreadable`] skipped. A caller that reads up to an offset
-    /// should then check [`Consumer::position`]: it may have reached that offset.
-    ///
-    /// # Errors
-    /// As [`Consumer::recv`].
-    pub async fn recv_or_gap(&mut self) -> Result<Option<ConsumedRecord>, Error> {
-        std::future::poll_fn(|context| self.poll_recv(context, &|_, _| true)).await
-    }
-
-    /// Receives from the wanted partitions only. Data of the others stays buffered.
-    pub(crate) async fn recv_of(
-        &mut self,
-        wants: impl Fn(&Arc<str>, u32) -> bool,
-    ) -> Result<ConsumedRecord, Error> {
-        std::future::poll_fn(|context| self.poll_record(context, &wants)).await
-    }
-
-    pub(crate) fn poll_record(
-        &mut self,
-        context: &mut Context<'_>,
-        wants: &impl Fn(&Arc<str>, u32) -> bool,
-    ) -> Poll<Result<ConsumedRecord, Error>> {
-        loop {
-            if let Some(record) = ready!(self.poll_recv(context, wants)).transpose() {
-                return Poll::Ready(record);
-            }
-        }
-    }
-
-    fn poll_recv(
-        &mut self,
-        context: &mut Context<'_>,
-        wants: &impl Fn(&Arc<str>, u32) -> bool,
-    ) -> Poll<Received> {
-        loop {
-            if let Some(received) = self.next_begun(wants) {
-                return Poll::Ready(received);
-            }
-            let item = match self.take(wants) {
-                Some(item) => item,
-                None => {
-                    self.shared.arrived.register(context.waker());
-                    // Data that arrived before the registration caused no wake-up.
-                    match self.take(wants) {
-                        Some(item) => item,
-                        None => return self.wait(),
-                    }
-                }
-            };
-            if let Some(received) = self.open(item) {
-                return Poll::Ready(received);
-            }
-        }
-    }
-
-    /// Nothing is here: waits, if anything can come.
-    fn wait(&mut self) -> Poll<Received> {
-        if self.shared.is_closed.load(Ordering::Acquire) {
-            return Poll::Ready(Err(Error::Closed));
-        }
-        if self.assigned.is_empty() && std::mem::take(&mut self.warns_if_empty) {
-            self.cluster.monitor.report(Problem::new(
-                ProblemKind::NothingAssigned,
-                "consumer",
-                Reason::InvalidConfig,
-                "it has no partitions to read; build it with `topic`, `assign` or `group`",
-            ));
-        }
-        Poll::Pending
-    }
-
-    /// Takes the next buffered item of a wanted partition, and wakes the task if that freed space.
-    fn take(&mut self, wants: impl Fn(&Arc<str>, u32) -> bool) -> Option<Item> {
-        let mut core = self.shared.core();
-        let new = core.partitions_from(self.assigned.len());
-        self.assigned.extend(new.map(|(topic, partition)| Assigned {
-            topic,
-            partition,
-            position: None,
-            is_released: false,
-        }));
-        let is_wanted = |assigned: &Assigned| wants(&assigned.topic, assigned.partition);
-        let item = core.take(|place| is_wanted(&self.assigned[place]));
-        if item.is_none() && self.assigned.iter().any(is_wanted) {
-            core.want();
-        }
-        if (item.is_some() || core.is_wanting()) && core.has_room() {
-            self.shared.wake.notify_one();
-        }
-        item
-    }
-
-    /// The next item from the open batches of wanted partitions.
-    fn next_begun(&mut self, wants: impl Fn(&Arc<str>, u32) -> bool) -> Option<Received> {
-        let is_wanted = |batch: &Begun| wants(&batch.topic, batch.partition);
-        while let Some(at) = self.begun.iter().position(is_wanted) {
-            if let Some(received) = self.next_of(at) {
-                return Some(received);
-            }
-            let read = self.begun.remove(at);
-            let place = read.cursor.place;
-            let next = read.records.header().next_offset();
-            if self.assigned[place].position != Some(next) {
-                return Some(self.pass(place, next));
-            }
-        }
-        None
-    }
-
-    /// Advances past offsets that hold no record.
-    fn pass(&mut self, place: usize, next: Offset) -> Received {
-        self.assigned[place].position = Some(next);
-        Ok(None)
-    }
-
-    fn next_of(&mut self, at: usize) -> Option<Received> {
-        let batch = &mut self.begun[at];
-        for record in batch.records.by_ref() {
-            let record = match record {
-                Ok(record) if record.offset < batch.from => continue,
-                Ok(record) => record,
-                Err(bad) => {
-                    let next = batch.records.header().next_offset();
-                    let (topic, partition) = (Arc::clone(&batch.topic), batch.partition);
-                    let cursor = batch.cursor;
-                    let error = unreadable(
-                        topic,
-                        partition,
-                        bad.record_offset,
-                        (bad.offset, next),
-                        bad.source,
-                    );
-                    return Some(self.cannot_read(cursor, next, error));
-                }
-            };
-            self.assigned[batch.cursor.place].position = Some(record.offset.plus(1));
-            return Some(Ok(Some(ConsumedRecord {
-                topic: Arc::clone(&batch.topic),
-                partition: batch.partition,
-                offset: record.offset.0,
-                timestamp_ms: record.timestamp_ms,
-                key: record.key,
-                value: record.value,
-                headers: record.headers,
-            })));
-        }
-        None
-    }
-
-    /// Opens a batch, or returns the gap or error that arrived instead.
-    fn open(&mut self, item: Item) -> Option<Received> {
-        let cursor = item.cursor;
-        let batch = match item.content {
-            Content::Batch(batch) => batch,
-            Content::Gap(next) => return Some(self.pass(cursor.place, next)),
-            Content::End { .. } => return None,
-            // Reading has ended there.
-            Content::Failure(error) => {
-                return Some(match (&self.skipped, error.unreadable()) {
-                    (Some(skipped), Some(batch)) => {
-                        skipped(&error);
-                        let start = StartOffset::Offset(batch.end);
-                        self.shared.core().start(cursor.place, start);
-                        self.shared.wake.notify_one();
-                        self.pass(cursor.place, batch.end)
-                    }
-                    _ => Err(error),
-                });
-            }
-        };
-        let header = BatchHeader::parse(&batch.bytes);
-        let bad = match Records::open(batch.bytes, self.max_decompressed_bytes) {
-            Ok(records) => {
-                let fetched = &self.cluster.monitor.records_fetched;
-                fetched.fetch_add(records.header().record_count.into(), Ordering::Relaxed);
-                self.begun.push(Begun {
-                    cursor,
-                    topic: batch.topic,
-                    partition: batch.partition,
-                    from: batch.from,
-                    records,
-                    is_before_end: false,
-                });
-                return None;
-            }
-            Err(bad) => bad,
-        };
-        let next = header.map_or(bad.offset.plus(1), |header| header.next_offset());
-        let error = unreadable(
-            batch.topic,
-            batch.partition,
-            bad.record_offset,
-            (bad.offset, next),
-            bad.source,
-        );
-        Some(self.cannot_read(cursor, next, error))
-    }
-
-    /// Skips and reports the rest of a batch, or stops reading its partition.
-    fn cannot_read(&mut self, cursor: Cursor, next: Offset, error: Error) -> Received {
-        if let Some(skipped) = &self.skipped {
-            skipped(&error);
-            return self.pass(cursor.place, next);
-        }
-        self.drop_begun_of(cursor.place);
-        self.shared.core().halt(cursor);
-        Err(error)
-    }
-}
-
-/// The error for a batch with these offsets, from its first to that behind its last, of which
-/// nothing can be read from `offset` on.
-fn unreadable(
-    topic: Arc<str>,
-    partition: u32,
-    offset: Offset,
-    (first, next): (Offset, Offset),
-    problem: batch::Error,
-) -> Error {
-    Error::BadBatch {
-        topic,
-        partition,
-        offset,
-        problem: Arc::new(batch::Error::unreadable(first, next, problem)),
-    }
-}
-
-impl Stream for Consumer {
-    type Item = Result<ConsumedRecord, Error>;
-
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.get_mut().poll_record(context, &|_, _| true).map(Some)
     }
 }

@@ -1,27 +1,27 @@
 //! The task that sends a producer's batches to brokers. It executes the core's plan and reports the
 //! results.
 
+mod conversation;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use highwater_proto::batch::{self, BatchBuilder, Compression, Compressor};
 use highwater_proto::{ApiError, BrokerId, Reason, v1};
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use v1::produce_service_client::ProduceServiceClient;
 
+use self::conversation::Conversation;
 use super::Shared;
 use super::builder::Acks;
-use super::core::{Core, Rules};
-use super::outcome::Stored;
+use super::core::Rules;
 use super::pipeline::{ConnectionId, Identity};
-use super::plan::{Body, Plan, Resolutions, Send};
-use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
+use super::plan::{Body, Plan, Send};
+use crate::cluster::{Cluster, Repeat};
 use crate::metadata::Metadata;
 use crate::monitor::{self, Alarm};
 use crate::retry::Backoff;
@@ -477,118 +477,6 @@ fn ack_timeout_ms(request_timeout: Duration) -> u32 {
     u32::try_from(two_thirds).map_or(LONGEST_MS, |ms| ms.clamp(1, LONGEST_MS))
 }
 
-/// One produce stream, from connecting to its end.
-struct Conversation {
-    shared: Arc<Shared>,
-    cluster: Arc<Cluster>,
-    connection: ConnectionId,
-    address: String,
-    /// The connection was established, so that batches may have reached the broker.
-    carried: bool,
-}
-
-impl Conversation {
-    async fn run(mut self, queue: mpsc::Receiver<v1::ProduceStreamRequest>) {
-        let error = match self.converse(queue).await {
-            Ok(()) => ApiError::new(Reason::NetworkException, "the broker ended the stream"),
-            Err(error) => error,
-        };
-        tracing::debug!(address = self.address, %error, "produce stream ended");
-        let (now, connection, carried) = (Instant::now(), self.connection, self.carried);
-        self.shared.settle(|core| {
-            if is_fatal(&error) {
-                return core.close(Error::Api(error));
-            }
-            core.disconnected(now, connection, &error, carried)
-        });
-        self.shared.wake.notify_one();
-    }
-
-    async fn converse(
-        &mut self,
-        queue: mpsc::Receiver<v1::ProduceStreamRequest>,
-    ) -> Result<(), ApiError> {
-        let channel = match self.cluster.connect(&self.address).await {
-            Ok(channel) => channel,
-            Err(error) => return Err(ApiError::new(Reason::NetworkException, error.to_string())),
-        };
-        self.carried = true;
-        let shared = Arc::clone(&self.shared);
-        let requests = ReceiverStream::new(queue).inspect(move |_| shared.wake.notify_one());
-        let mut client =
-            ProduceServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let mut responses = client.produce_stream(requests).await?.into_inner();
-        while let Some(response) = responses.message().await? {
-            self.apply(response);
-        }
-        Ok(())
-    }
-
-    fn apply(&self, response: v1::ProduceStreamResponse) {
-        let now = Instant::now();
-        self.shared.settle(|core| {
-            let mut resolutions = Resolutions::default();
-            for outcome in response.outcomes {
-                let correlation = outcome.correlation_id;
-                let outcome = outcome.outcome.and_then(|outcome| outcome.outcome);
-                resolutions.extend(match outcome {
-                    Some(v1::produce_outcome::Outcome::Ack(ack)) => {
-                        core.acknowledged(correlation, stored(&ack))
-                    }
-                    Some(v1::produce_outcome::Outcome::Error(error)) => {
-                        self.refused(core, now, correlation, error.into())
-                    }
-                    None => {
-                        let error = "the broker sent an outcome that says nothing";
-                        let error = ApiError::new(Reason::UnknownServerError, error);
-                        core.refused(now, self.connection, correlation, error)
-                    }
-                });
-            }
-            resolutions
-        });
-        self.shared.wake.notify_one();
-    }
-}
-
-impl Conversation {
-    /// If the refusal names the new leader, the batch is sent there without backoff.
-    fn refused(
-        &self,
-        core: &mut Core,
-        now: Instant,
-        correlation: u64,
-        error: ApiError,
-    ) -> Resolutions {
-        let place = core.place_of(correlation);
-        let leader = place
-            .as_ref()
-            .and_then(|(topic, partition)| self.cluster.hint(topic, *partition, &error));
-        let resolutions = core.refused(now, self.connection, correlation, error);
-        if let (Some((topic, partition)), Some(leader)) = (place, leader) {
-            core.led(&topic, partition, leader);
-        }
-        resolutions
-    }
-}
-
-fn stored(ack: &v1::ProduceAck) -> Stored {
-    Stored {
-        base_offset: Some(ack.base_offset),
-        log_append_time_ms: Some(ack.log_append_time_ms).filter(|time| *time >= 0),
-    }
-}
-
-/// Whether retrying is useless: the broker rejects this client or lacks a needed feature. A
-/// response from a server that is not a broker only counts as a lost connection.
-fn is_fatal(error: &ApiError) -> bool {
-    let refuses = matches!(
-        error.code(),
-        tonic::Code::Unauthenticated | tonic::Code::PermissionDenied | tonic::Code::Unimplemented
-    );
-    refuses && !error.is_foreign()
-}
-
 #[cfg(test)]
 mod tests {
     use highwater_proto::TopicId;
@@ -597,6 +485,7 @@ mod tests {
     use super::*;
     use crate::cluster::Settings;
     use crate::producer::accumulator::Gathering;
+    use crate::producer::core::Core;
     use crate::producer::pipeline::Numbering;
 
     #[test]

@@ -1,0 +1,92 @@
+//! Finding offsets and trimming partitions.
+
+use highwater_proto::{ApiError, Offset, Reason, v1};
+use v1::admin_service_client::AdminServiceClient;
+
+use super::Admin;
+use crate::offsets::{self, FoundOffset, StartOffset};
+use crate::{Error, Isolation};
+
+impl Admin {
+    /// The offset after a partition's last record, including those of open transactions.
+    ///
+    /// # Errors
+    /// As [`Admin::find_offset`].
+    pub async fn high_watermark(&self, topic: &str, partition: u32) -> Result<Offset, Error> {
+        let admin = self.isolation(Isolation::Uncommitted);
+        Ok(admin
+            .find_offset(topic, partition, StartOffset::Latest)
+            .await?
+            .offset)
+    }
+
+    /// Deletes the records of a partition before an offset, or all committed records if it is
+    /// `None`. Returns the offset at which the partition then starts.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, `OFFSET_OUT_OF_RANGE`.
+    pub async fn trim_partition(
+        &self,
+        topic: &str,
+        partition: u32,
+        before: Option<Offset>,
+    ) -> Result<Offset, Error> {
+        let request = v1::TrimPartitionsRequest {
+            items: vec![v1::TrimItem {
+                partition: Some(v1::TopicPartition {
+                    topic: topic.to_owned(),
+                    partition,
+                    ..v1::TopicPartition::default()
+                }),
+                before_offset: before.map(u64::from),
+            }],
+            override_owner: self.override_owner,
+        };
+        let trim = |channel| {
+            let request = self.cluster.request(request.clone());
+            async move {
+                let answer = AdminServiceClient::new(channel)
+                    .trim_partitions(request)
+                    .await?;
+                match answer.into_inner().outcomes.into_iter().next() {
+                    Some(v1::TrimOutcome {
+                        error: Some(error), ..
+                    }) => Err(error.into()),
+                    Some(outcome) => Ok(Offset(outcome.log_start_offset)),
+                    None => Err(ApiError::new(
+                        Reason::UnknownServerError,
+                        "the broker answered nothing for the partition",
+                    )),
+                }
+            }
+        };
+        offsets::at_leader(&self.cluster, topic, partition, trim).await
+    }
+
+    /// Finds an offset of a partition: its first, its next, or the first at or after a time.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, or the partition's leader cannot be reached.
+    pub async fn find_offset(
+        &self,
+        topic: &str,
+        partition: u32,
+        start: StartOffset,
+    ) -> Result<FoundOffset, Error> {
+        offsets::find(&self.cluster, topic, partition, start, self.isolation).await
+    }
+
+    /// Finds the first record at or after an offset, with its timestamp if it has one. `None` if no
+    /// such record is committed yet.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, or the partition's leader cannot be reached.
+    pub async fn record_at(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: Offset,
+    ) -> Result<Option<FoundOffset>, Error> {
+        offsets::record_at(&self.cluster, topic, partition, offset).await
+    }
+}

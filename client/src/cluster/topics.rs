@@ -1,0 +1,75 @@
+//! Looks up topics, and updates the metadata cache when one is created or deleted.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Instant;
+
+use highwater_proto::{ApiError, Reason, TopicId};
+
+use super::{Cluster, PATIENCE_WITH_DETAILS, UNKNOWN_TOPIC_PATIENCE};
+use crate::Error;
+use crate::metadata::Topic;
+
+impl Cluster {
+    /// Forgets a deleted topic. Stale metadata that still lists it is ignored.
+    pub(crate) fn forget_topic(&self, name: &str, id: Option<TopicId>) {
+        let mut metadata = self
+            .metadata
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut metadata).forget(name, id);
+    }
+
+    /// Loads a new topic's metadata from the broker that answered last, which created it. Other
+    /// brokers may not know it yet.
+    pub(crate) async fn take_up_new_topic(&self, name: &str, id: Option<TopicId>) {
+        if let Some(known) = self.metadata().topic(name).map(|topic| topic.id)
+            && Some(known) != id
+        {
+            self.forget_topic(name, Some(known));
+        }
+        let Some(address) = self.addresses_to_ask().into_iter().next() else {
+            return;
+        };
+        let topics = [name.to_owned()];
+        let asked = self.ask_for_metadata(address, &topics);
+        // Without an answer it is looked up when it is first used.
+        let answer = tokio::time::timeout(PATIENCE_WITH_DETAILS, asked).await;
+        if !matches!(answer, Ok(Ok(_))) {
+            tracing::debug!(
+                topic = name,
+                "nothing was heard of a topic that was just made"
+            );
+        }
+    }
+
+    /// A topic, looked up if it is not known yet.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION` when no broker knows it after a second; see
+    /// [`Cluster::refresh`] for others.
+    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Error> {
+        if let Some(topic) = self.metadata().topic(name) {
+            return Ok(topic.clone());
+        }
+        let give_up_at = Instant::now() + UNKNOWN_TOPIC_PATIENCE;
+        for failures in 1.. {
+            let metadata = self.refresh(&[name.to_owned()]).await?;
+            if let Some(topic) = metadata.topic(name) {
+                return Ok(topic.clone());
+            }
+            metadata.check_authorized(name)?;
+            let wait = self
+                .settings
+                .backoff
+                .wait(failures, crate::random::number());
+            if Instant::now() + wait > give_up_at {
+                break;
+            }
+            tokio::time::sleep(wait).await;
+        }
+        Err(Error::Api(ApiError::new(
+            Reason::UnknownTopicOrPartition,
+            format!("topic {name} does not exist"),
+        )))
+    }
+}
