@@ -105,7 +105,7 @@ async fn fill(options: &Options, client: &Client, topic: &Topic) -> Result<(), E
     let progress = Progress::of_items(count);
     for number in 0..count {
         let record = Record::to(&topic.name).value(payload.record(number));
-        // What becomes of it is told by the close below.
+        // The close below reports any failure.
         drop(producer.send(record).await.map_err(failure)?);
         progress.advance(1);
         if number % RECORDS_BETWEEN_DRAWS == 0 {
@@ -203,7 +203,7 @@ struct Reader {
     consumer: Consumer,
     topic: String,
     share: Share,
-    /// The first offset of each partition: going back there by number asks nobody.
+    /// The first offset of each partition: seeking to it needs no lookup.
     firsts: Arc<[Offset]>,
     window: Window,
     counter: Arc<Counter>,

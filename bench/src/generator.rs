@@ -41,8 +41,8 @@ pub(crate) struct Generator {
     pub(crate) pace: Pace,
     pub(crate) topic: Arc<str>,
     pub(crate) payload: Arc<Payload>,
-    /// Each record's key is its number, 8 bytes, big end first, so that whoever reads it knows when
-    /// it was due.
+    /// Each record's key is its number, 8 bytes, big-endian, so that the consumer knows when it was
+    /// due.
     pub(crate) is_numbered: bool,
     pub(crate) window: Window,
     pub(crate) counter: Arc<Counter>,
@@ -110,8 +110,8 @@ impl Generator {
             if now >= self.window.to {
                 return Ok(());
             }
-            // With one timestamp a batch of so many records always has the size that the producer
-            // was told.
+            // With one timestamp a batch of so many records always has the producer's configured
+            // size.
             let delivery = self.send_records(first, records, Some(now_ms())).await?;
             let group = Group {
                 begin: Begin::Sent(now),

@@ -1,5 +1,4 @@
-//! What is seen of a run while it goes on: the broker's process, and on a terminal what is done
-//! each second.
+//! Observes a run: samples the broker's process, and shows progress each second on a terminal.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +26,7 @@ pub(crate) struct Observed {
     pub(crate) mapped_bytes: Option<u64>,
 }
 
-/// Records that are done, for everybody to see while the run goes on.
+/// A shared count of the records completed so far.
 #[derive(Debug, Default)]
 pub(crate) struct Counter {
     records: AtomicU64,

@@ -22,8 +22,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Activity {
     /// Grows with all that is done.
     pub(crate) done: u64,
-    /// What brokers owe an answer to; none when there is nothing to wait for but further input, or
-    /// when nobody can tell, as of records that others have yet to produce.
+    /// The requests that brokers have yet to answer. `None` when only waiting for input, or when it
+    /// is unknown, as for records that others have yet to produce.
     pub(crate) owed: Option<String>,
     /// Shown beside the progress bar.
     pub(crate) message: String,
@@ -150,7 +150,7 @@ struct Judge {
     asked_at: Option<Instant>,
     /// Since when it is not, where the user was told.
     told_since: Option<Instant>,
-    /// Whether the user was told of a refusal since then.
+    /// Whether the user was notified of a refusal since then.
     knows_refusal: bool,
 }
 
@@ -166,8 +166,8 @@ impl Judge {
         }
     }
 
-    /// Takes a look; what was done since the last one is worth telling after the user heard of an
-    /// absence.
+    /// Records the activity. Progress since the last check is reported if an outage was reported
+    /// before.
     fn observe(&mut self, seen: &Activity, now: Instant) -> Option<String> {
         let was_owed = std::mem::replace(&mut self.is_owed, seen.owed.is_some());
         if seen.done != self.done {

@@ -38,7 +38,7 @@ pub(crate) async fn ask<T, F: Future>(
 }
 
 /// The same for requests that change something. After Ctrl-C no more are made, those in flight are
-/// waited for until the next Ctrl-C, and the user is told how far it came.
+/// waited for until the next Ctrl-C, and the user sees how many were completed.
 pub(crate) async fn change<T, A, E, F: Future<Output = Result<A, E>>>(
     context: &CommandContext,
     items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,

@@ -20,7 +20,7 @@ use crate::failure::Failure;
 pub(crate) const CANNOT_MAKE: &str = "cannot make certificates";
 /// Hosts by which each broker can be reached on the machine that it runs on.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// Who may read a key, and a certificate.
+/// File modes for a key and for a certificate.
 pub(crate) const PRIVATE: u32 = 0o600;
 pub(crate) const PUBLIC: u32 = 0o644;
 

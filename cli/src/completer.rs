@@ -13,7 +13,7 @@ use crate::login_options::LoginOptions;
 use crate::profile::{Given, Said, file};
 use crate::tls_options::TlsOptions;
 
-/// A completion that takes longer is worth less than none: the shell stands still for it.
+/// The timeout of a completion. It is short because the shell blocks meanwhile.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Completes arguments by names that `ask` has from the cluster.

@@ -17,7 +17,7 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
-    /// The same for what no script should do by accident: without a terminal only `--yes` goes on.
+    /// The same for dangerous actions: without a terminal, `--yes` is required.
     pub(crate) fn insist(&self, what: &str, question: &str) -> Result<(), Failure> {
         if self.yes || is_anybody_there() {
             return self.ask(what, question);
@@ -29,8 +29,8 @@ impl Consent {
         .remedy("to skip the question: --yes"))
     }
 
-    /// The same for a `deed`, such as `delete flights`, that cannot be undone in the cluster, which
-    /// is named: in the question, or beside the deed where nobody is asked.
+    /// The same for an irreversible `deed`, such as `delete flights`. The cluster is named in the
+    /// question or, if none is asked, next to the action.
     pub(crate) fn ask_of_cluster(
         &self,
         context: &CommandContext,
@@ -45,8 +45,8 @@ impl Consent {
         self.ask(what, &format!("At {cluster}: {deed}?"))
     }
 
-    /// Goes on when `--yes` was given, when nobody is there to answer, or when the answer to
-    /// `question` is yes.
+    /// Succeeds if `--yes` was given, if there is no terminal, or if the answer to `question` is
+    /// yes.
     pub(crate) fn ask(&self, what: &str, question: &str) -> Result<(), Failure> {
         if self.yes || !is_anybody_there() {
             return Ok(());

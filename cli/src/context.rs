@@ -1,4 +1,4 @@
-//! What every command is given: whom to ask, in which form to answer, and where failures are told.
+//! The context of every command: connection settings, output format and failure reporting.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -22,13 +22,13 @@ use crate::failure::Failure;
 use crate::profile::{Connection, Said};
 use crate::wrong_port;
 
-/// After so long without an answer the user is told what is being waited for.
+/// After this time without a response, the command prints what it is waiting for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// After so long without an answer a command that looks at the cluster gives up: whoever watches it
-/// must hear something.
+/// After this time without a response, a command that inspects the cluster fails, so that
+/// monitoring gets a result.
 const CONNECTION_PATIENCE: Duration = Duration::from_secs(8);
-/// How long the controller is waited for by who can do without it: time for a second broker where
-/// the first is cut off.
+/// How long to wait for the controller if it is optional: long enough to try a second broker if the
+/// first is isolated.
 const CONTROLLER_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The surroundings of one command.
@@ -45,12 +45,12 @@ pub(crate) struct CommandContext {
     /// Whether the brokers are those of the profile.
     is_profile_asked: bool,
     status: Cell<ExitStatus>,
-    /// Whether the user was told that answers may be out of date.
+    /// Whether the user was warned that answers may be out of date.
     is_stale: Cell<bool>,
 }
 
 impl CommandContext {
-    /// Surroundings in which nobody can be asked and nothing has failed yet.
+    /// A context with no brokers to ask and no failures yet.
     pub(crate) fn new(format: Format) -> Self {
         Self {
             brokers: Vec::new(),
@@ -167,7 +167,7 @@ impl CommandContext {
         })
     }
 
-    /// The same for a look at the cluster, which ends where no broker answers soon.
+    /// The same with a short timeout, for commands that inspect the cluster.
     pub(crate) async fn connect_soon(&self, what: &str) -> Result<Client, Failure> {
         match timeout(CONNECTION_PATIENCE, self.connect(what)).await {
             Ok(connected) => connected,
@@ -182,11 +182,11 @@ impl CommandContext {
         }
     }
 
-    /// What the controller can vouch for; `None` where nobody leads it, after a few seconds: then
-    /// the user is told that what is shown instead may be out of date.
+    /// The response confirmed by the controller. `None` if it has no leader after a few seconds;
+    /// the user is then warned that the output may be stale.
     ///
     /// # Errors
-    /// An answer that will be the same whoever leads.
+    /// An error that does not depend on the leader.
     pub(crate) async fn newest<T>(
         &self,
         question: impl Future<Output = Result<T, Error>>,
@@ -210,9 +210,9 @@ impl CommandContext {
         Ok(None)
     }
 
-    /// Brokers and topics, in order to do `what`: with every change that anybody was told of, or,
-    /// while nobody leads the controller, as one broker knows them, which the user is told. A look
-    /// at a cluster in trouble must not end in an error.
+    /// Brokers and topics, in order to do `what`. Includes every acknowledged change or, if the
+    /// controller has no leader, is one broker's view, with a warning. Inspecting an unhealthy
+    /// cluster must not fail.
     pub(crate) async fn overview(
         &self,
         admin: &Admin,
@@ -265,7 +265,7 @@ impl CommandContext {
     }
 }
 
-/// Writes to stderr. Where that fails there is nobody left to tell.
+/// Writes to stderr. A failure is ignored, since it cannot be reported.
 pub(crate) fn tell(text: &str) {
     let text = visible(text.as_bytes());
     let _nobody_reads = io::stderr().lock().write_all(text.as_bytes());

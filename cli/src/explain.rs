@@ -1,5 +1,4 @@
-//! What a user is told of an error of the client: its cause in plain words, and what to do about
-//! it.
+//! Explains client errors to the user: the cause in plain words, and what to do.
 
 use highwater_broker::controller::is_topic_name;
 use highwater_client::{ApiError, Error, Reason, TlsProblem};

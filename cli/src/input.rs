@@ -66,7 +66,7 @@ impl Input {
             found if found.is_dir() => {
                 return Err(cannot_read(io::Error::other("it is a directory")));
             }
-            // Nobody knows the length of some files, such as those of /proc.
+            // Some files, such as those in /proc, report no length.
             found if found.is_file() && found.len() > 0 => Kind::File(found.len()),
             _ if file.is_terminal() => Kind::Terminal,
             _ => Kind::Pipe,
@@ -79,7 +79,7 @@ impl Input {
         &self.name
     }
 
-    /// Whether a person types it, who sees a cursor and may wonder.
+    /// Whether the input is typed on a terminal.
     pub(crate) fn is_typed(&self) -> bool {
         self.kind == Kind::Terminal
     }
@@ -103,7 +103,7 @@ impl Input {
         let read = move || {
             let checked = self.find_bad_line(&options, format);
             let refusal = checked.unwrap_or_else(|error| Some(Chunk::unreadable(error)));
-            // Nobody receives after a record was refused: the rest of the input is not wanted.
+            // The receiver is dropped after a refused record, so the remaining input is not needed.
             let _is_read_whole = match refusal {
                 Some(refusal) => sender.blocking_send(refusal).is_ok(),
                 None => Reader::new(&self.file, &options, format)

@@ -68,7 +68,7 @@ impl LoginOptions {
         }
     }
 
-    /// The variable for the option that says who logs in, if one does.
+    /// The variable of the option that sets the login identity, if any.
     pub(crate) fn identity_variable(&self) -> Option<&'static str> {
         match self {
             Self { user: Some(_), .. } => Some("HIGHWATER_USER"),

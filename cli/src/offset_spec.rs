@@ -102,8 +102,7 @@ impl OffsetSpec {
         }
     }
 
-    /// What is said to whoever reads from a time on: which one was understood, and whether that may
-    /// be a mistake.
+    /// A note for reading from a time: how the time was parsed, and whether it may be a mistake.
     pub(crate) fn remark(self, now: Timestamp) -> Option<String> {
         let time = self.time_text()?;
         let doubt = match self.doubt(now) {

@@ -1,4 +1,4 @@
-//! Notices that nobody reads stdout any more, without writing to it.
+//! Detects that the reader of stdout is gone, without writing to it.
 
 use std::fs::File;
 use std::io;
@@ -18,7 +18,7 @@ pub(crate) async fn reader_gone() {
     std::future::pending().await
 }
 
-/// Whether stdout is a regular file, so that nobody reads along.
+/// Whether stdout is a regular file, which has no live reader.
 pub(crate) fn is_stdout_a_file() -> bool {
     let stdout = io::stdout().as_fd().try_clone_to_owned();
     stdout

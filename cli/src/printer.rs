@@ -63,7 +63,7 @@ impl Form {
 /// Whether more records are wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reader {
-    /// Somebody reads what is printed.
+    /// The output still has a reader.
     Present,
     /// The reader has closed the pipe: it has what it wanted.
     Gone,

@@ -21,10 +21,9 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// A config and its new value; `None`: the default.
 pub(crate) type Change<'a> = (&'a str, Option<&'a str>);
 
-/// How many records of these topics are beyond what they are to keep after the changes, and were
-/// not before. Retention takes whole segments, and the age of a record counts from when it was
-/// stored, so that some of them may stay. What cannot be found out is left out: a topic without
-/// leaders can be changed, too, and a topic that does not exist is told of by who changes it.
+/// How many more records of these topics fall outside retention after the changes. Some may stay,
+/// because retention deletes whole segments and counts age from the append. Failed lookups are left
+/// out: a topic without leaders can still be changed, and the caller reports a missing topic.
 pub(crate) async fn records_lost<'a>(
     admin: &Admin,
     topics: impl IntoIterator<Item = (&'a str, Vec<Change<'a>>)>,

@@ -1,5 +1,5 @@
-//! Topics and moves as the controller vouches for them, or, while nobody leads it, as the brokers
-//! know them that answer.
+//! Topics and moves as confirmed by the controller or, if it has no leader, as the reachable
+//! brokers know them.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -12,11 +12,11 @@ use tokio::sync::OnceCell;
 
 use crate::context::CommandContext;
 
-/// A look at the cluster that goes on without a controller. Whoever looks is told so once.
+/// A view of the cluster that also works without a controller, and then warns the user once.
 pub(crate) struct View<'a> {
     admin: &'a Admin,
     context: &'a CommandContext,
-    /// Whether the controller was waited for in vain.
+    /// Whether waiting for the controller timed out.
     is_cut_off: Cell<bool>,
     /// Whom to ask instead.
     brokers: OnceCell<Vec<Broker>>,
@@ -93,8 +93,8 @@ impl<'a> View<'a> {
     }
 }
 
-/// A topic as several brokers describe it: of each partition what its leader says, or else whoever
-/// has heard of the newest term.
+/// Merges several brokers' descriptions of a topic. For each partition the leader's wins, or else
+/// the one with the newest term.
 fn combined(answers: Vec<(u32, DescribeTopicResponse)>) -> Option<DescribeTopicResponse> {
     let most = answers.iter().map(|(_, answer)| answer);
     let mut topic = most.max_by_key(|answer| answer.partitions.len())?.clone();

@@ -10,7 +10,7 @@ pub enum Progress {
     Moving,
     /// It does not move now and will by itself.
     Waiting,
-    /// It does not move until somebody does something.
+    /// It makes no progress without intervention.
     Stuck,
 }
 
@@ -88,7 +88,7 @@ causes! {
 
     /// There is no such group.
     GroupUnknown = "group_unknown", Stuck;
-    /// Nobody coordinates the group.
+    /// The group has no coordinator.
     CoordinatorUnavailable = "coordinator_unavailable", Stuck;
     /// There is no such topic.
     TopicUnknown = "topic_unknown", Stuck;
@@ -137,7 +137,7 @@ causes! {
 }
 
 impl Cause {
-    /// Whether nobody can read the partition.
+    /// Whether the partition is unreadable for all consumers.
     pub(crate) fn stops_readers(self) -> bool {
         matches!(
             self,

@@ -30,9 +30,9 @@ impl Brokers {
     }
 }
 
-/// Why the partitions that a group has to do with do or do not move, those of topics that `wanted`
-/// matches where it is given, of which nobody in the group need read any. A member that has records
-/// to read and commits nothing `commit_within` this time is stuck.
+/// Explains why each of a group's partitions does or does not progress. `wanted` selects topics,
+/// even ones that no member reads. A member that has records to read and commits nothing within
+/// `commit_within` is stuck.
 ///
 /// # Errors
 /// The group's coordinator refuses to say anything, or no broker answers.

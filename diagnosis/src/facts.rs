@@ -111,7 +111,7 @@ pub(crate) struct MemberFacts {
     pub(crate) assigned: BTreeSet<TopicPartition>,
     pub(crate) revoking: BTreeSet<TopicPartition>,
     pub(crate) target: BTreeSet<TopicPartition>,
-    /// With for how long the coordinator has been told so, where it says that.
+    /// Each with how long the coordinator has known of the pause, if it reports that.
     pub(crate) paused: BTreeMap<TopicPartition, Option<u64>>,
     pub(crate) session_timeout_ms: u64,
     pub(crate) rebalance_timeout_ms: u64,

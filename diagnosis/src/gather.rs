@@ -119,8 +119,8 @@ impl Brokers {
         Some(any.partitions.iter().map(one).collect())
     }
 
-    /// The partitions as the metadata names them, where nobody says more; `None` where one who
-    /// would says that there is no such topic.
+    /// The partitions from the metadata alone, if no broker describes them; `None` if a broker
+    /// reports that the topic does not exist.
     fn without_answers(&self, name: &str, said: &Said) -> Option<Vec<PartitionFacts>> {
         let answering = self.brokers.iter().filter(|(_, said)| said.is_ok());
         if answering.count() > said.len() {
@@ -148,7 +148,7 @@ impl Brokers {
         views: &[(u32, &PartitionDescription)],
         said: &Said,
     ) -> PartitionFacts {
-        // Whoever knows of the newest term knows the placement best, and who leads beyond doubt.
+        // The view with the newest term has the best placement; a leader's view is certain.
         let newest = views.iter().max_by_key(|(broker, seen)| {
             let leads = seen.leader_broker_id == Some(*broker);
             (seen.leader_epoch, leads, seen.leader_broker_id.is_some())
@@ -244,7 +244,7 @@ impl Brokers {
         let Some(replica) = seen.and_then(|seen| seen.replica.as_ref()) else {
             return ReplicaHealth::Starting;
         };
-        // What is damaged and goes on being read takes no records all the same.
+        // A damaged log may still be readable, but refuses writes.
         let takes_none = |finding: &&HealthFinding| {
             matches!(finding.reason.as_str(), "LOG_DAMAGED" | "LOG_FAILED")
         };

@@ -39,7 +39,7 @@ pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) 
     }
 }
 
-/// What is said of a topic that somebody subscribes to, or asks for, and that does not exist.
+/// The verdict for a subscribed or requested topic that does not exist.
 pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict {
     let wants = group
         .members
@@ -158,7 +158,7 @@ struct Case<'a> {
 }
 
 impl<'a> Case<'a> {
-    /// The member that may read the partition; otherwise why nobody may.
+    /// The member that owns the partition, or the reason why none does.
     fn owner_or_why_none(&self) -> Result<&'a MemberFacts, Verdict> {
         let members = &self.group.members;
         if members.is_empty() {
@@ -341,7 +341,7 @@ impl<'a> Case<'a> {
         Verdict::new(Cause::NeverCommitted, why)
     }
 
-    /// Where the group is to go on is not a place in the partition.
+    /// The verdict if the committed offset is outside the partition's range.
     fn out_of_range(&self, committed: &CommittedFacts) -> Option<Verdict> {
         let (start, end) = (self.partition.start, self.partition.end);
         let offset = committed.offset;

@@ -62,7 +62,7 @@ impl PartitionFacts {
         format!("{what}; {since}if it stays so, see: highwater cluster health")
     }
 
-    /// Whether its leader has no memory for those who ask: nothing else is known of it then.
+    /// Whether its leader refused the request for lack of memory, so that nothing else is known.
     pub(crate) fn is_refused(&self) -> bool {
         let leading = self.leading();
         leading.is_some_and(|leading| matches!(leading.health, ReplicaHealth::Refusing(_)))
@@ -74,8 +74,8 @@ impl PartitionFacts {
         meant.map(|one| one.broker.to_string()).collect()
     }
 
-    /// For how long nobody has led it, as far as anybody says, with what separates it from what
-    /// follows. Nobody sees the whole cluster, so it is said who says so.
+    /// How long it has had no leader, if known, with a trailing separator. No broker sees the whole
+    /// cluster, so the text names its source.
     fn since_when(&self) -> String {
         self.leaderless.map_or(String::new(), |leaderless| {
             let Leaderless { broker, for_ms } = leaderless;
@@ -84,7 +84,7 @@ impl PartitionFacts {
     }
 }
 
-/// Nobody can be read from, or asked.
+/// The verdict if no replica can be read or queried.
 fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let count = facts.replicas.len();
     match facts.leading().map(|leader| &leader.health) {

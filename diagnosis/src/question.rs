@@ -1,6 +1,5 @@
-//! Questions to single brokers. Each has one limit for name, connection, handshake and answer
-//! together, so that a broker that hangs silences nobody else, and what the others know of it is
-//! shown in its place.
+//! Requests to single brokers. One timeout covers name resolution, connection, handshake and
+//! response, so a hung broker does not block the others, whose view of it is shown instead.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -130,8 +129,8 @@ pub async fn describe_brokers(
     try_join_all(asked).await
 }
 
-/// What the brokers that answer know of one that does not, to follow what is wrong with it; empty
-/// where nobody answers.
+/// The other brokers' view of an unreachable one, to append to its error; empty if no broker
+/// answers.
 pub fn as_others_see_it<'a>(
     broker: u32,
     others: impl Iterator<Item = &'a DescribeClusterResponse>,

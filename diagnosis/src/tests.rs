@@ -179,11 +179,11 @@ fn replicas_that_are_there_elect_a_leader() {
     facts.replicas[1].health = ReplicaHealth::Starting;
     let words = ["before the replicas on broker 2 have started", since];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
-    // Who is said to lead says otherwise.
+    // The listed leader denies that it leads.
     let mut facts = replicated();
     facts.replicas[0].health = ReplicaHealth::Votes;
     assert_said(&of_topic(&facts), Cause::Electing, &["brokers 1, 2, 3"]);
-    // A sole replica elects itself when somebody needs it.
+    // A sole replica elects itself on demand.
     assert_said(&of_topic(&sole(ReplicaHealth::Votes)), Cause::Serving, &[]);
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct GroupCopies {
 
 #[derive(Clone, Default)]
 struct Group {
-    /// Final translations, by source partition. They save a search while the group stands still.
+    /// Final translations, by source partition. They save a search while the group is idle.
     translated: BTreeMap<TopicPartition, Anchor>,
     /// Offsets in the target that are known to be copies, by source partition.
     copied: BTreeMap<TopicPartition, u64>,

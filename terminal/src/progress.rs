@@ -24,7 +24,7 @@ pub struct Progress {
 
 /// Shape of a bar whose end is known. The message is cut where the terminal ends.
 const WITH_END: &str = "[{bar:12}] {percent:>3}% {wide_msg}";
-/// Shape of a line about work whose end nobody knows.
+/// The template for work of unknown length.
 const OPEN_ENDED: &str = "{spinner} {elapsed} {wide_msg}";
 
 /// Whether this process has drawn a bar.
@@ -78,7 +78,7 @@ impl Progress {
         WAS_DRAWN.load(Ordering::Relaxed)
     }
 
-    /// Work whose end nobody knows.
+    /// Progress of work of unknown length.
     pub fn open_ended() -> Self {
         Self::new(Total::Unknown)
     }

@@ -115,7 +115,7 @@ pub(crate) struct Options {
     template: Option<FormatString>,
 }
 
-/// Prints records until there are no more wanted, or to be read, or nobody reads them.
+/// Prints records until a limit or the end is reached, or stdout is closed.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let topic = &options.topic;
     let what = format!("cannot consume topic \"{topic}\"");
@@ -405,7 +405,7 @@ async fn print(
     Ok(())
 }
 
-/// Prints one record. `headers` is room that is used again for each.
+/// Prints one record. `headers` is a reusable buffer.
 pub(super) fn print_record(
     received: &ConsumedRecord,
     headers: &mut Vec<Header>,

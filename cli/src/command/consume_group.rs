@@ -1,7 +1,7 @@
 //! `highwater consume -g`: records of this process's share of a topic, as a member of a consumer
 //! group.
 //!
-//! A record is committed once whoever reads stdout is done with it, as far as one can know:
+//! A record is committed once the reader of stdout is done with it, as far as one can know:
 //! [`reader`] has the rule.
 
 mod backlog;
@@ -84,7 +84,7 @@ impl From<highwater_client::Error> for Error {
     }
 }
 
-/// Prints records until there are no more wanted, or nobody reads them; then leaves the group.
+/// Prints records until a limit is reached or stdout is closed, then leaves the group.
 pub(super) async fn run(
     job: Job<'_>,
     what: &str,
@@ -119,7 +119,7 @@ pub(super) async fn run(
              committed, and come again; to take so many and no more: -n COUNT"
         ));
     }
-    // That all partitions go with the end of the command is no news to who ends it.
+    // Do not report the revocations caused by the command's own exit.
     is_leaving.store(true, Ordering::Relaxed);
     // What is done is committed, and the others need not wait for this member's session to end.
     let closed = consumer.close().await.map_err(Error::from);
@@ -206,7 +206,7 @@ fn news(rebalance: &Rebalance, group: &str) -> String {
     }
 }
 
-/// Records on their way to whoever reads them.
+/// Records being written to the reader of stdout.
 struct Output {
     printer: Printer<Gathered>,
     gathered: Gathered,
@@ -262,7 +262,7 @@ impl Output {
         loop {
             match ended {
                 Ok(ended) => return ended,
-                // A slow reader goes on meanwhile, and what it is done with is not to come again.
+                // A slow reader progresses meanwhile; its finished records must not be redelivered.
                 Err(_) => self.activity(false),
             }
             ended = timeout(LOOK_INTERVAL, self.writer.finish()).await;

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 
 const WHAT: &str = "cannot find out who you are";
 
-/// Shows who the brokers take the user for.
+/// Shows the user's authenticated identity.
 pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let client = context.connect_soon(WHAT).await?;
     let identity = client

@@ -78,7 +78,7 @@ const WORDS: &[(&str, &str, Meaning)] = &[
     ("produce", "--compression-codec", Same("--compression")),
     ("produce", "-l", Same("")),
 
-    // Kafka's script only shows what it would do, unless it is told to execute.
+    // Kafka's script does a dry run by default.
     ("group", "reset-offsets|--reset-offsets", Tip(SEEK)),
     ("group seek", "--to-earliest|--execute", Tip(SEEK)),
     ("group seek", "--to-latest", Tip("to skip all records: --to end")),

@@ -24,8 +24,7 @@ pub(crate) fn read() -> Result<Profiles, Failure> {
     }
 }
 
-/// Replaces the file by one with these profiles, at once or not at all; nobody but the user may
-/// read it.
+/// Atomically replaces the file with these profiles. Only the user may read it.
 pub(crate) fn write(profiles: &Profiles) -> Result<(), Failure> {
     let path = path().ok_or_else(|| {
         Failure::new("cannot keep profiles", "there is no place for them")

@@ -67,7 +67,7 @@ pub(crate) struct Given {
     pub(crate) environment: Said,
 }
 
-/// What one of those who may say something of a connection says.
+/// Connection settings from one source.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Said {
     /// Addresses of brokers; none: not said.

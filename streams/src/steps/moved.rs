@@ -85,7 +85,7 @@ fn decode<K: Key, V: Stored>(
 
 struct Sender<K, V> {
     format: Format<V>,
-    /// What each partition was told last by this instance of the task.
+    /// The last mark that this instance of the task sent to each partition.
     sent: Vec<Option<Mark>>,
     /// The last watermark before the end of time, which is never passed on.
     watermark: Time,

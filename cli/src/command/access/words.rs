@@ -117,7 +117,7 @@ pub(super) fn resource(kind: ResourceType, name: Option<&str>) -> Result<Resourc
     }
 }
 
-/// Refuses an operation that nobody ever performs on this type.
+/// Refuses an operation that does not apply to this resource type.
 pub(super) fn check_operation(operation: Operation, kind: ResourceType) -> Result<(), Error> {
     match kind.operations().contains(&operation) {
         true => Ok(()),

@@ -36,7 +36,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
         .map_err(|error| Failure::new("cannot start a broker", error))?;
     context::print(&format!("ready {}\n", broker.address()))?;
     let mut nothing = Vec::new();
-    // An error ends it as well as an end does: there is nobody left.
+    // A read error, like the end of input, means that the parent is gone.
     let _ = tokio::io::stdin().read_to_end(&mut nothing).await;
     broker.shutdown().await;
     Ok(())

@@ -134,8 +134,8 @@ async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<OfflinePartition>,
     lost.map_err(|error| explain(WHAT, &error))
 }
 
-/// What is lost once no broker that is missing can be taken for one that is slow. Whoever waits is
-/// told for what.
+/// Waits until the missing brokers cannot be merely slow, and returns the lost partitions. Prints
+/// what it waits for.
 async fn await_loss(
     admin: &Admin,
     topics: &[String],

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 /// The cluster, as all of its brokers together describe it.
 pub(super) struct Cluster {
-    /// As it is, or as one broker sees it while nobody leads the controller.
+    /// The current metadata, or one broker's view if the controller has no leader.
     pub(super) metadata: ClusterMetadata,
     /// What each says of itself, or why it says nothing.
     pub(super) brokers: Vec<(Broker, Result<DescribeClusterResponse, Silence>)>,
@@ -21,7 +21,7 @@ pub(super) struct Cluster {
     views: HashMap<u32, Leaders>,
 }
 
-/// Who leads each partition.
+/// The leader of each partition.
 type Leaders = HashMap<TopicPartition, Option<u32>>;
 
 impl Cluster {
@@ -55,7 +55,7 @@ impl Cluster {
         })
     }
 
-    /// Tells the user of them where the answer has no room for it.
+    /// Prints a note about silent brokers, for output that has no field for them.
     pub(super) fn note_silent(&self, context: &CommandContext) {
         for (broker, what) in self.silent() {
             context.note(&format!("broker {broker} at {what}"));
@@ -67,11 +67,11 @@ impl Cluster {
         let named = self.metadata.controller_broker_id?;
         let mut answers = self.answers();
         let itself = answers.find(|answer| answer.broker_id == named);
-        // Nobody knows better than the one that is named.
+        // The named broker's own view is authoritative.
         itself.map_or(Some(named), |itself| itself.controller_broker_id)
     }
 
-    /// The partitions that nobody leads, each as `TOPIC-NUMBER`.
+    /// The partitions without a leader, each as `TOPIC-NUMBER`.
     pub(super) fn leaderless(&self) -> Vec<String> {
         let topics = self.metadata.topics.iter();
         let partitions = topics.flat_map(|topic| {
@@ -84,7 +84,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Whether anybody leads a partition of which `named` is said to be the leader.
+    /// Whether a partition really has a leader, given that the metadata lists `named`.
     fn is_led(&self, topic: &str, partition: u32, named: Option<u32>) -> bool {
         let place = TopicPartition {
             topic: topic.into(),
@@ -93,10 +93,10 @@ impl Cluster {
         let leader_seen_by = |view: &Leaders| view.get(&place).copied().flatten();
         if let Some(named) = named {
             match self.views.get(&named) {
-                // It may have stepped down, and nobody tells the others of an end.
+                // It may have stepped down, which is not announced to other brokers.
                 Some(its_own) if leader_seen_by(its_own).is_some() => return true,
                 Some(_) => {}
-                // The others hear it, or else it is named only because nobody else has a replica.
+                // Either it is up, or it is listed only because it has the sole replica.
                 None => return self.is_up(named),
             }
         }

@@ -1,11 +1,10 @@
 //! Which printed records the reader of stdout is done with. Pure.
 //!
-//! What is in a file or on a terminal has arrived. What was written to a pipe may still be in it,
-//! and what the reader took out it may not have used: `head -1` takes thousands of lines, prints
-//! one and goes. Nobody can know what a reader does with what it has, so the rule is that of a
-//! group's consumer: who asks for more is done with what it had before. What it had last counts
-//! only when the pipe was empty for so long, and the reader still there, that it can be taken to
-//! wait for more.
+//! Output to a file or terminal counts as delivered. Output to a pipe may still be in the pipe, or
+//! be read but unused: `head -1` reads thousands of lines, prints one and exits. So the group
+//! consumer's rule applies: a reader that asks for more has processed what it read before. Its last
+//! read counts only once the pipe has stayed empty and open long enough to assume that the reader
+//! is waiting for more.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 /// again how far writing is.
 const PIECE_BYTES: usize = 4096;
 
-/// Bytes to write, and who is told when that has ended.
+/// Bytes to write, and the channel for the result.
 type Request = (Vec<u8>, oneshot::Sender<io::Result<()>>);
 
 /// See the module.
@@ -43,7 +43,7 @@ impl Writer {
         let write = move || {
             for (bytes, ended) in wanted {
                 let result = write_counted(&mut stdout, &bytes, &written);
-                // Who has gone does not want to know.
+                // The caller may have stopped waiting.
                 drop(ended.send(result));
             }
         };
@@ -56,13 +56,13 @@ impl Writer {
         })
     }
 
-    /// Writes, and waits until that has ended. It goes on when the future is dropped: see
+    /// Writes, and waits for completion. The write continues if the future is dropped: see
     /// [`Writer::finish`].
     pub(super) async fn write(&mut self, bytes: Vec<u8>) -> io::Result<()> {
         self.finish().await?;
         let (ended, under_way) = oneshot::channel();
         self.under_way = Some(under_way);
-        // There is room, since nothing else is being written.
+        // The channel has capacity, since nothing else is being written.
         let sent = self.requests.try_send((bytes, ended));
         sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         self.finish().await

@@ -7,7 +7,7 @@ use super::plan::{Action, Step};
 /// What is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Whether the step would be taken. Nobody can say that of the deletion of a topic.
+    /// Only validates the step. The deletion of a topic cannot be validated.
     Check,
     /// To take it.
     Take,

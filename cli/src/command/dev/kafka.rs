@@ -9,7 +9,7 @@ use super::{CANNOT_START, DEFAULT_LISTEN, resolve};
 use crate::context;
 use crate::failure::Failure;
 
-/// Where Kafka's clients look unless they are told otherwise.
+/// The default port of Kafka clients.
 const DEFAULT_PORT: u16 = 9092;
 
 #[derive(Debug, Args)]

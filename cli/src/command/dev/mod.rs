@@ -126,8 +126,8 @@ fn single(options: &Options, listen: SocketAddr) -> Result<BrokerBuilder, Failur
     Ok(builder.address(listen).http_address(http_address(listen)))
 }
 
-/// The brokers of a cluster. Clients find the first one where they are told, and the others through
-/// it.
+/// The brokers of a cluster. Clients find the first one at the given address, and the others
+/// through it.
 fn several(options: &Options, listen: SocketAddr) -> Result<Vec<BrokerBuilder>, Failure> {
     let count = options.broker_count;
     let seeds = if options.ephemeral {

@@ -177,8 +177,8 @@ async fn partitions(
     join_all(described).await
 }
 
-/// How old the first record at or after an offset is, in seconds. `None` where it has no time, or
-/// nobody tells.
+/// How old the first record at or after an offset is, in seconds. `None` if it has no timestamp or
+/// the lookup fails.
 async fn waiting(admin: &Admin, topic: &str, partition: u32, offset: u64) -> Option<f64> {
     let found = admin.record_at(topic, partition, Offset(offset)).await;
     let then_ms = found.ok().flatten()?.timestamp_ms?;

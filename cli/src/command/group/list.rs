@@ -19,8 +19,8 @@ use crate::explain::explain;
 use crate::failure::Failure;
 use crate::near_names::near_names;
 
-/// How long the whole list is waited for: the first who asks for groups has their coordinators made
-/// and elected.
+/// The timeout for the whole list. The first request for groups has to wait until their
+/// coordinators are created and elected.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(6);
 /// A broker looks for leaders for two seconds before it says that there are none.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
@@ -110,8 +110,8 @@ async fn groups(
     Ok(groups)
 }
 
-/// The groups that the brokers coordinate, and how many coordinators none of them is; `None` where
-/// nobody answered.
+/// The groups that the brokers coordinate, and the number of coordinators that none of them leads;
+/// `None` if no broker answered.
 fn combined(answers: Vec<ListGroupsResponse>) -> (Vec<ListedGroup>, Option<usize>) {
     let shares = answers.iter().map(|answer| {
         let elsewhere = answer.elsewhere.iter();

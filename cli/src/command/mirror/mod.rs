@@ -21,7 +21,7 @@ use crate::near_names::near_names;
 use crate::pair;
 use crate::selection::{Kind, Selection};
 
-/// How long a copy that does not follow waits for a cluster, unless told otherwise.
+/// How long a copy that does not follow waits for a cluster, by default.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Options of `highwater import`.

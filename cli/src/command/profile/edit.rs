@@ -42,7 +42,7 @@ pub(super) fn run(
         return Ok(());
     }
     let profile = checked(profile, WHAT)?;
-    // Somebody else may have changed others meanwhile.
+    // Another process may have changed other profiles meanwhile.
     let mut profiles = file::read()?;
     let shown = Shown::new(&name, &profile, profiles.current.as_deref());
     profiles.by_name.insert(name.clone(), profile);

@@ -1,4 +1,4 @@
-//! A view as lines of text, in the room that there is.
+//! Renders a view as lines of text that fit the screen.
 
 use std::cmp::Reverse;
 use std::fmt::Display;
@@ -7,7 +7,7 @@ use highwater_terminal::{Table, human_bytes};
 
 use super::view::View;
 
-/// Room on a screen, in characters.
+/// A screen size, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Room {
     pub(super) lines: usize,
@@ -18,7 +18,7 @@ pub(super) struct Room {
 /// tables.
 const LINES_WITHOUT_ROWS: usize = 1 + 3 * 2;
 
-/// The view as text, the busiest first; all of it where there is no bound to the room.
+/// The view as text, busiest first. Nothing is cut if `room` is `None`.
 pub(super) fn text(view: &View, room: Option<Room>) -> String {
     let counts = [view.brokers.len(), view.topics.len(), view.groups.len()];
     let rows = match room {

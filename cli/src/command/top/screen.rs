@@ -19,7 +19,7 @@ const CLEAR_LINE: &str = "\x1b[K";
 /// Clears what stands below the cursor.
 const CLEAR_BELOW: &str = "\x1b[J";
 
-/// Room where the terminal does not say.
+/// The size to assume if the terminal reports none.
 const USUAL_ROOM: Room = Room {
     lines: 24,
     columns: 80,
@@ -31,7 +31,7 @@ pub(super) struct Screen {
     modes: Option<Termios>,
 }
 
-/// How much there is room for, now.
+/// The current size of the terminal.
 pub(super) fn room() -> Room {
     match tcgetwinsize(io::stdout()) {
         Ok(size) if size.ws_row > 0 && size.ws_col > 0 => Room {
@@ -69,7 +69,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // Where the terminal is gone there is nobody to tell.
+        // If the terminal is gone, the error cannot be shown.
         let _ = write(LEAVE);
         if let Some(modes) = &self.modes {
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, modes);
@@ -90,7 +90,7 @@ fn write(text: &str) -> io::Result<()> {
     stdout.flush()
 }
 
-/// Waits until `q` is typed; for ever where nobody types.
+/// Waits until `q` is typed; forever if there is no keyboard input.
 pub(super) async fn quit_typed() {
     if !io::stdin().is_terminal() {
         return std::future::pending().await;

@@ -20,7 +20,7 @@ const ASKED_AT_ONCE: usize = 32;
 /// What a topic or the list of groups is waited for. Beyond it the rest of the page is worth more.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// What was said, and why nothing was said of groups where nobody did.
+/// Takes a sample. Also returns the error if groups could not be listed.
 pub(super) async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Error> {
     let metadata = admin.metadata(&[]).await?;
     let (topics, groups) = futures::join!(topics(admin, metadata.topics), groups(admin));
@@ -44,7 +44,7 @@ async fn topics(admin: &Admin, known: Vec<TopicMetadata>) -> Result<Vec<Topic>, 
             // It was deleted meanwhile.
             Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
             Ok(Err(error)) if !error.is_retriable() => Err(error),
-            // Who leads it is known all the same.
+            // Its leaders are still known.
             Ok(Err(_)) | Err(_) => Ok(Some(Topic::from(known))),
         }
     });

@@ -36,7 +36,7 @@ pub(super) struct BrokerView {
 pub(super) struct TopicView {
     pub(super) topic: String,
     pub(super) partitions: u64,
-    /// Partitions that nobody leads.
+    /// Partitions without a leader.
     pub(super) leaderless: u64,
     pub(super) records_per_second: u64,
     pub(super) bytes_per_second: u64,

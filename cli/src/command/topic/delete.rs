@@ -78,8 +78,7 @@ async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> V
     report_failures(admin, context, "delete", names.iter().zip(answers)).await
 }
 
-/// Deletes the topics that were looked at, not others that somebody may have created meanwhile
-/// under their names.
+/// Deletes exactly the topics that were inspected, not newer ones created under the same names.
 async fn delete(
     admin: &Admin,
     doomed: Vec<Deleted>,

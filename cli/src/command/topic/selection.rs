@@ -70,8 +70,8 @@ impl Selection {
         self.resolve(topics).await
     }
 
-    /// The same for a command that only looks: it goes on with what brokers know while nobody leads
-    /// the controller.
+    /// The same for a read-only command: it uses the brokers' local metadata if the controller has
+    /// no leader.
     pub(crate) async fn names_seen(
         &self,
         admin: &Admin,

@@ -25,7 +25,7 @@ pub(super) struct Committed {
 }
 
 impl Worker {
-    /// Whether the tasks must commit before they go on.
+    /// Whether the tasks must commit before they continue.
     pub(super) fn is_full(&mut self) -> bool {
         self.slots.tasks().any(|task| task.has_skipped_poison())
             || self

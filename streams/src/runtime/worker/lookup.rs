@@ -1,4 +1,4 @@
-//! What a task asks the brokers. The requests run in the background, so other tasks go on.
+//! A task's requests to brokers. They run in the background and do not block other tasks.
 
 use std::sync::Arc;
 
