@@ -1,4 +1,4 @@
-//! What a benchmark found out.
+//! The result of a benchmark.
 
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};

@@ -1,4 +1,4 @@
-//! One producer, and what feeds it: by the clock, or as fast as acknowledgements come.
+//! A load generator for one producer: open loop at a fixed rate, or closed loop.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// When a generator sends.
 #[derive(Debug)]
 pub(crate) enum Pace {
-    /// Whole batches of so many records, as long as there are permits for them.
+    /// Whole batches of `records` records, as long as there are permits for them.
     Closed { batches: Semaphore, records: u64 },
     /// Each record when it is due.
     Open(Schedule),

@@ -53,7 +53,7 @@ impl Latencies {
     }
 }
 
-/// What share of latencies is no longer than this, in microseconds.
+/// Latency percentiles, in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Percentiles {
     /// The median.

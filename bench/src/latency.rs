@@ -296,8 +296,7 @@ async fn receive(
     };
     match sent {
         Ok(sent) => {
-            // The producer's latencies are those of acknowledgements: only what went wrong is taken
-            // over.
+            // The producer's latencies are those of acknowledgements: only its failures are copied.
             tally.add_failures(&sent);
             let end = schedule.due_by(window.to - window.start);
             for number in end - sent.unsent..end {

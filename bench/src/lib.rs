@@ -1,4 +1,4 @@
-//! What a machine can do, and what a broker makes of it: the benchmarks behind `highwater bench`.
+//! The machine and broker benchmarks behind `highwater bench`.
 //!
 //! The calling program knows the brokers, stdout and Ctrl-C. It gives a [`Workload`] a [`Target`],
 //! prints the [`Answer`], and cleans up with [`Topic::remove`] and [`Target::stop`], also after an

@@ -15,7 +15,7 @@ use crate::window::Window;
 /// How often memory is looked at and progress is shown.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the broker's process took within the window; `None` where it cannot be learned.
+/// The broker process's resource usage within the window; `None` if unavailable.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Observed {
     /// Seconds on processors.
@@ -34,7 +34,7 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
-    /// Records with values of so many bytes altogether were done.
+    /// Counts completed records and the total size of their values.
     pub(crate) fn add(&self, records: u64, bytes: u64) {
         self.records.fetch_add(records, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);

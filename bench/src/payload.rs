@@ -1,4 +1,4 @@
-//! What the records consist of: bytes that do not compress, the same in each run, made once.
+//! Record payloads: incompressible, deterministic bytes, generated once.
 
 /// Bytes that are made; larger records make the pool larger.
 const POOL_BYTES: usize = 4 << 20;
@@ -15,7 +15,7 @@ pub(crate) struct Payload {
 }
 
 impl Payload {
-    /// Content for records of so many bytes.
+    /// Content for records of `record_bytes`.
     pub(crate) fn new(record_bytes: usize) -> Self {
         let places = (POOL_BYTES / record_bytes.max(1)).max(2);
         Self {

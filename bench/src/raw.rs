@@ -40,7 +40,7 @@ const ACK_TIMEOUT_MS: u32 = 30_000;
 /// Bytes that may be on their way to this side: acknowledgements are small.
 const WINDOW_BYTES: u32 = 1 << 20;
 
-/// What failed, in every failure to start.
+/// The prefix of all startup errors.
 const CANNOT_START: &str = "cannot open a produce stream";
 
 /// What is sent.
@@ -182,7 +182,7 @@ impl Stream {
 
     /// Sends a batch for each that is acknowledged, until the window ends; then waits for the rest.
     async fn converse(&self, tally: &mut Tally) -> Result<(), tonic::Status> {
-        // A place for each batch on its way: its number goes with it and comes back.
+        // One slot per batch in flight. Its index is sent with the batch and echoed back.
         let mut sent_at = vec![Instant::now(); self.in_flight];
         let mut free: Vec<usize> = (0..self.in_flight).collect();
         let (requests, queue) = mpsc::channel(self.in_flight);

@@ -1,4 +1,4 @@
-//! What the records of a run are like, and how long it takes.
+//! Record options and the duration of a run.
 
 use std::time::Instant;
 

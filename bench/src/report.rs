@@ -1,4 +1,4 @@
-//! What a benchmark answers: the arithmetic, and how it looks to people and to programs.
+//! Computes benchmark results and formats them as text and JSON.
 
 use highwater_terminal::{Summary, Table, counted, human_bytes};
 use serde::Serialize;
@@ -54,7 +54,7 @@ impl<'a, O> Parameters<'a, O> {
     }
 }
 
-/// How near a figure is to what bounds it.
+/// The ratio of a result to the machine's limit.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct LimitRatio {
     /// Name of the limit, as in `limits`.
@@ -66,7 +66,7 @@ pub(crate) struct LimitRatio {
     pub(crate) words: String,
 }
 
-/// What a workload is held against.
+/// The limit with which a workload is compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bound {
     /// 64 KiB overwritten and synced, again and again: for what is acknowledged from disk.

@@ -20,8 +20,7 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// The share of the generator number `generator` of `generators` in a rate of so many records
-    /// per second.
+    /// One generator's share of `rate` records per second, divided among `generators`.
     pub(crate) fn new(rate: u64, generator: u64, generators: u64) -> Self {
         assert!(rate > 0 && generator < generators, "there is a share");
         Self {

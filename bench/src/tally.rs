@@ -20,7 +20,7 @@ pub(crate) struct Tally {
     pub(crate) spikes: Spikes,
     /// Records that failed, at any time, or operations where there is no record to name.
     pub(crate) errors: u64,
-    /// What the first of them said.
+    /// The message of the first error.
     pub(crate) first_error: Option<String>,
     /// Records that were due within the window and could not be sent by its end.
     pub(crate) unsent: u64,
@@ -41,7 +41,7 @@ impl Tally {
         }
     }
 
-    /// Records with values of so many bytes altogether were done with at this moment.
+    /// Counts records completed at `at`, and the total size of their values.
     pub(crate) fn done(&mut self, at: Instant, records: u64, bytes: u64) {
         if self.window.contains(at) {
             self.records += records;
@@ -83,7 +83,7 @@ impl Tally {
         self.add_failures(&other);
     }
 
-    /// Adds what failed in another, and nothing else.
+    /// Adds only the failures of another tally.
     pub(crate) fn add_failures(&mut self, other: &Self) {
         self.errors += other.errors;
         if self.first_error.is_none() {

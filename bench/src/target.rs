@@ -16,7 +16,7 @@ use crate::probe::{self, Limits};
 use crate::usage::Meter;
 use crate::workload::Workload;
 
-/// What failed, in every failure to start.
+/// The prefix of all startup errors.
 const CANNOT_START: &str = "cannot start a broker to measure";
 
 /// Which broker.

@@ -1,5 +1,4 @@
-//! What a broker's process takes: processor time and memory, as the kernel counts them, or its
-//! metrics.
+//! A broker process's CPU time and memory, from the kernel or from its metrics.
 
 use std::fs;
 use std::io;
@@ -14,7 +13,7 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most that is read of a page of metrics, in bytes.
 const MAX_METRICS_BYTES: u64 = 16 << 20;
 
-/// What was taken up to now.
+/// Resource usage so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Usage {
     /// Seconds on processors, in the program and in the kernel for it.
@@ -26,7 +25,7 @@ pub(crate) struct Usage {
     pub(crate) mapped_bytes: Option<u64>,
 }
 
-/// Where it can be learned from.
+/// The source of usage figures.
 #[derive(Debug, Clone)]
 pub(crate) enum Meter {
     /// A process of this machine.
@@ -38,7 +37,7 @@ pub(crate) enum Meter {
 }
 
 impl Meter {
-    /// Reads it; `None` where it cannot be learned.
+    /// Reads the usage; `None` if unavailable.
     ///
     /// # Errors
     /// The process has ended, or the metrics cannot be had.

@@ -1,8 +1,8 @@
-//! What of a run is measured: what happens after the warm-up and before the end.
+//! The measurement window: from the end of the warm-up to the end of the run.
 
 use std::time::{Duration, Instant};
 
-/// The measured part of a run. What is counted, is counted by when it happened.
+/// The measured part of a run. Events count by the time at which they happened.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Window {
     /// When the generators start: time 0 of schedules.

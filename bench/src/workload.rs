@@ -1,4 +1,4 @@
-//! What a broker is measured with.
+//! The benchmark workloads.
 
 use clap::Subcommand;
 

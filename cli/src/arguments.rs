@@ -1,4 +1,4 @@
-//! What can be written on the command line.
+//! Command-line arguments.
 
 use std::path::PathBuf;
 
@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
     pub(crate) command: Command,
 }
 
-/// Whom to ask where nothing else is said.
+/// The default broker address.
 pub(crate) const DEFAULT_BROKERS: &str = "127.0.0.1:7410";
 
 /// Options of every command.
@@ -94,7 +94,7 @@ pub(crate) struct Global {
 }
 
 impl Global {
-    /// What is said of the connection, by flags and by variables apart.
+    /// The connection settings, from flags and from variables separately.
     pub(crate) fn connection(&self, matches: &ArgMatches) -> Given {
         let is_typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let from = |is_wanted: &dyn Fn(&str) -> bool| {
@@ -136,7 +136,7 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// What stands between the cells, if the form has rows.
+    /// The cell delimiter, if the format has rows.
     pub(crate) fn delimiter(self) -> Option<char> {
         match self {
             Self::Text | Self::Json => None,

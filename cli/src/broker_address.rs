@@ -28,8 +28,8 @@ pub(crate) fn parse_list(text: &str) -> Result<Addresses, String> {
     list.split(',').map(str::trim).map(parse_one).collect()
 }
 
-/// Checks an address, and says what is wrong with it in words of its own for the usual slips. The
-/// host is looked up when it is connected to.
+/// Validates an address, with specific messages for common mistakes. The host is resolved only when
+/// connecting.
 pub(crate) fn parse(text: &str) -> Result<String, String> {
     const FORM: &str = "use HOST:PORT, such as 127.0.0.1:7410";
     if let Some((scheme, rest)) = text.split_once("://") {

@@ -52,7 +52,7 @@ pub(crate) async fn keep(
         let mut news = judge.observe(&seen, Instant::now());
         if judge.wants_to_know(Instant::now()) {
             let answer = broker.ask().await.map(|()| refusal(client));
-            // What was done while the broker was asked is the better answer.
+            // Progress made during the probe outweighs its result.
             news = judge.hear(&activity(), answer, &broker.addresses, Instant::now());
         }
         if let Some(news) = news {
@@ -96,7 +96,7 @@ pub(crate) async fn relay_problems(context: &CommandContext, client: &Client) ->
     std::future::pending().await
 }
 
-/// The broker that is asked, over connections of its own: those of the work may be what is stuck.
+/// The broker to probe, over separate connections: the command's own may be stuck.
 struct Broker {
     addresses: String,
     builder: ClientBuilder,
@@ -140,7 +140,7 @@ impl Broker {
     }
 }
 
-/// Judges from looks and answers what the user should hear.
+/// Decides what to report, from activity samples and probe results.
 #[derive(Debug)]
 struct Judge {
     done: u64,
@@ -186,7 +186,7 @@ impl Judge {
         now.saturating_duration_since(last) >= PATIENCE
     }
 
-    /// Hears what came of asking: why no broker answers, or else why the work is refused.
+    /// Handles a probe's result: why no broker answers, or why requests are refused.
     fn hear(
         &mut self,
         seen: &Activity,

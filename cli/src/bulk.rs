@@ -15,7 +15,7 @@ use crate::interrupts::Interrupts;
 const CHANGES_AT_ONCE: usize = 128;
 /// Reads share nothing: more of them would only wait longer for a busy broker.
 const READS_AT_ONCE: usize = 32;
-/// Up to so many requests are made in order, so that placement is the same each time.
+/// Up to this many requests are made in order, so that placement is the same each time.
 const FEW: usize = 16;
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -31,7 +31,7 @@ where
     })
 }
 
-/// The names; none where no broker gives them in time.
+/// The names; empty if no broker answers in time.
 fn known<F: Future<Output = Result<Vec<String>, Error>>>(ask: fn(Client) -> F) -> Vec<String> {
     let line = Line {
         arguments: std::env::args().collect(),
@@ -64,7 +64,7 @@ struct Line<V> {
 }
 
 impl<V: Fn(&str) -> Option<String>> Line<V> {
-    /// What it says of the connection.
+    /// Its connection settings.
     fn given(&self) -> Given {
         let typed = |flag: &str, _: &str| self.typed(flag);
         let variable =
@@ -81,7 +81,7 @@ impl<V: Fn(&str) -> Option<String>> Line<V> {
         }
     }
 
-    /// The value behind the last of these flags.
+    /// The value after the last of these flags.
     fn typed(&self, flag: &str) -> Option<String> {
         let mut arguments = self.arguments.iter();
         let mut value = None;
@@ -98,7 +98,7 @@ impl<V: Fn(&str) -> Option<String>> Line<V> {
     }
 }
 
-/// What flags or variables say, of which `value` gives one by both names.
+/// Settings from flags or variables. `value` looks one up, given both names.
 fn said(tls: bool, value: impl Fn(&str, &str) -> Option<String>) -> Said {
     let brokers = value("--brokers", "HIGHWATER_BROKERS");
     let brokers = brokers.and_then(|list| broker_address::parse_list(&list).ok());

@@ -22,8 +22,8 @@ fn unit_of(name: &str) -> Option<Unit> {
     }
 }
 
-/// The value as brokers take it: `7d` of `retention.ms` is `604800000`. What is no number with a
-/// unit stays as it is, for the broker to judge.
+/// The value as brokers take it: `7d` of `retention.ms` is `604800000`. Other values are left
+/// unchanged for the broker to validate.
 pub(crate) fn plain(name: &str, value: &str) -> String {
     let is_number = value.trim().parse::<i64>().is_ok();
     let number = match unit_of(name) {

@@ -2,7 +2,7 @@
 
 use crate::positions::Position;
 
-/// What is still wanted of a topic.
+/// The remaining limits on reading a topic.
 #[derive(Debug)]
 pub(crate) struct ConsumeLimits {
     /// Records still to come (`-n`); none: any number.
@@ -22,16 +22,16 @@ struct Range {
     from: u64,
     /// First offset that is not wanted any more; none: all to come.
     end: Option<u64>,
-    /// Whether something may still come of it.
+    /// Whether more records are expected from it.
     is_open: bool,
 }
 
 impl ConsumeLimits {
-    /// Wants what stands at `positions` and after them, `count` records at most, and, where
-    /// `until_end` says so, nothing that came after the positions were found.
+    /// Reads from `positions`, at most `count` records. With `until_end`, stops at the ends seen
+    /// when the positions were looked up.
     pub(crate) fn new(positions: &[Position], count: Option<u64>, until_end: bool) -> Self {
         let range = |position: &Position| {
-            // What is gone will not come: an end below which nothing is left is no end to wait for.
+            // Do not wait for an end if all records before it are deleted.
             let from = position.offset.max(position.held.start);
             let end = until_end.then_some(position.held.end);
             let is_open = end.is_none_or(|end| from < end);
@@ -63,7 +63,7 @@ impl ConsumeLimits {
         self
     }
 
-    /// How many records are wanted at the most; none where there is no end.
+    /// The maximum number of records to read; `None` if unbounded.
     pub(crate) fn total(&self) -> Option<u64> {
         let held = self
             .partitions
@@ -123,7 +123,7 @@ impl ConsumeLimits {
         }
     }
 
-    /// Nothing comes any more of what a partition holds below `position`.
+    /// Records that a partition has been read up to `position`.
     pub(crate) fn reach(&mut self, partition: u32, position: u64) {
         let range = self.partitions.get_mut(partition as usize);
         if let Some(Some(range)) = range

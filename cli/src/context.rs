@@ -92,8 +92,7 @@ impl CommandContext {
         Ok(())
     }
 
-    /// What the cluster is called where something in it is lost: by its brokers, and the profile
-    /// that names them.
+    /// Names the cluster for destructive actions, by its brokers and their profile.
     pub(crate) fn cluster(&self) -> String {
         let brokers = self.brokers.join(",");
         match &self.profile {
@@ -286,8 +285,7 @@ pub(crate) fn print(output: &str) -> Result<(), Failure> {
     }
 }
 
-/// The failure to do `what` with the topic `name`: where there is no such topic, with names that
-/// are near.
+/// The failure to do `what` with the topic `name`: suggests similar names if it does not exist.
 pub(crate) async fn explain_topic(
     admin: &Admin,
     what: impl Into<String>,
@@ -304,7 +302,7 @@ pub(crate) async fn explain_topic(
     }
 }
 
-/// The failure to do `what` because there is no topic `name`, with names that are near.
+/// The failure to do `what` because there is no topic `name`, with similar names.
 pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: &str) -> Failure {
     let metadata = admin.metadata(&[name.to_owned()]).await.unwrap_or_default();
     if !metadata.unauthorized_topics.is_empty() {

@@ -1,4 +1,4 @@
-//! Timestamps that are too small for what they count: mostly seconds where milliseconds are wanted.
+//! Detects implausibly small timestamps, usually seconds given instead of milliseconds.
 
 use std::cell::Cell;
 
@@ -27,7 +27,7 @@ impl EarlyTimestamps {
         }
     }
 
-    /// What the user should hear of them.
+    /// The note for the user, if any.
     pub(crate) fn note(&self) -> Option<String> {
         let (line, timestamp) = self.first.get()?;
         let records = counted(self.count.get(), "record");

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// What came of the command. The worst of several counts, in this order.
+/// A command's outcome, in order of severity. The worst of several wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ExitStatus {
     /// Everything was done.

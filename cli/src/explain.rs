@@ -111,7 +111,7 @@ fn explain_api(what: String, error: &Error, api: &ApiError) -> Failure {
     }
 }
 
-/// What helps where the broker's message cannot know what the user has at hand.
+/// Advice specific to the command line, which the broker's message cannot give.
 fn remedy(reason: Reason, topic: &str) -> Option<String> {
     Some(match reason {
         Reason::InvalidReplicationFactor => {

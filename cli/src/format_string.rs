@@ -59,7 +59,7 @@ pub(crate) enum Error {
     UnknownField(char),
     /// `%` at the end.
     Unfinished,
-    /// An escape that is none.
+    /// An invalid escape.
     Escape(escape::Error),
 }
 
@@ -115,7 +115,7 @@ impl FormatString {
         }
     }
 
-    /// Whether nothing stands between one record and the next.
+    /// Whether records are printed without a separator.
     pub(crate) fn joins_records(&self) -> bool {
         [self.parts.first(), self.parts.last()]
             .iter()

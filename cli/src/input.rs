@@ -35,7 +35,7 @@ pub(crate) struct Input {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// A file of so many bytes.
+    /// A file, with its size in bytes.
     File(u64),
     /// A person types.
     Terminal,
@@ -74,7 +74,7 @@ impl Input {
         Ok(Self { name, file, kind })
     }
 
-    /// What messages call it.
+    /// Its name in messages.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }

@@ -9,8 +9,7 @@ use bytes::Bytes;
 /// Most bytes of input in a block, unless one line alone is longer.
 const BLOCK_BYTES_MAX: usize = 256 * 1024;
 
-/// No line may be longer: far above what any topic takes as a record, so what is refused here was
-/// no text.
+/// The maximum line length. It far exceeds any topic's record limit, so longer input is not text.
 pub(crate) const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Reads blocks of whole lines from `source`.
@@ -146,7 +145,7 @@ impl Block {
     }
 }
 
-/// Where the lines of `bytes` stand, without their ends.
+/// The ranges of the lines in `bytes`, without line endings.
 fn line_ranges(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     let rest = (!bytes.ends_with(b"\n")).then_some(bytes.len());

@@ -84,7 +84,7 @@ impl LoginOptions {
         }
     }
 
-    /// Takes over what is not said yet, but never one user's password for another.
+    /// Fills in unset options, but never one user's password for another.
     pub(crate) fn fill_from(&mut self, other: &Self) {
         let other = other.clone();
         if self.identity_variable().is_none() {

@@ -65,20 +65,20 @@ pub(crate) struct HeldOffsets {
 /// Why a time may not be the one that was meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Doubt {
-    /// It lies before there were records with times: mostly a number that is none of a time.
+    /// It predates timestamped records: usually a number that is not a time.
     Early,
-    /// It is still to come.
+    /// It is in the future.
     Future,
 }
 
 /// 1980-01-01T00:00:00Z, in milliseconds since the Unix epoch. Times before it are mostly numbers
 /// in another unit.
 pub(crate) const EARLIEST_MS: i64 = 315_532_800_000;
-/// Clocks of this machine and others may differ by so much, in milliseconds.
+/// The tolerated clock skew between machines, in milliseconds.
 const CLOCKS_DIFFER_MS: i64 = 60_000;
 
 impl OffsetSpec {
-    /// The time that is meant, as text to check it by; none where it is no time.
+    /// The parsed time as text, for the user to check; `None` if this is not a time.
     pub(crate) fn time_text(self) -> Option<String> {
         let Self::Time(time_ms) = self else {
             return None;

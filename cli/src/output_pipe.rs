@@ -7,8 +7,8 @@ use std::os::fd::AsFd;
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
 
-/// Waits until the reader of the pipe that is stdout has gone, as `head` does when it has its
-/// lines. For ever where stdout is no pipe.
+/// Waits until the reader closes the stdout pipe, as `head` does when it has its lines. Never
+/// returns if stdout is not a pipe.
 pub(crate) async fn reader_gone() {
     if let Ok(pipe) = watched_stdout()
         && pipe.ready(Interest::ERROR).await.is_ok()

@@ -122,16 +122,16 @@ async fn find_one(
     })
 }
 
-/// What to count back from: the end, unless a repair gave up what stood before it.
+/// The offset to count back from: the end, unless a repair dropped the last records.
 async fn behind_last_record(admin: &Admin, topic: &str, partition: u32, held: HeldOffsets) -> u64 {
-    // The last record stands below `to`, and not below `from`; mostly it is the very last.
+    // The last record is in `from..to`, usually at the very end.
     let (mut from, mut to) = (held.start, held.end);
     let mut probe = to.saturating_sub(1);
     while from < to {
         match admin.record_at(topic, partition, Offset(probe)).await {
             Ok(Some(found)) if found.offset.0 < to => from = found.offset.0 + 1,
             Ok(_) => to = probe,
-            // What cannot be read there is for the reader to meet.
+            // Leave read errors for the consumer to report.
             Err(_) => return held.end,
         }
         probe = from + (to - from) / 2;

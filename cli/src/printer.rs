@@ -99,7 +99,7 @@ impl<W: Write> Printer<W> {
         self.flush()
     }
 
-    /// Writes what has gathered.
+    /// Writes the buffered output.
     pub(crate) fn flush(&mut self) -> io::Result<Reader> {
         let written = self
             .out

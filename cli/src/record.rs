@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use highwater_client::Header;
 
-/// One record with the place where it stands. A missing key, value or header value is null, which
-/// is not empty.
+/// One record with its position. A missing key, value or header value is null, which is not empty.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Record<'a> {
     /// Name of the topic.

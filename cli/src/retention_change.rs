@@ -1,4 +1,4 @@
-//! What goes when a topic is to keep less: said before it is changed, as of a trim.
+//! Estimates the records lost by lowering retention, to warn beforehand as for a trim.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ fn lowered(
     (new < limit(now.unwrap_or(default))).then_some(new)
 }
 
-/// How many records of a partition are beyond so many bytes, if all are of one size.
+/// How many records of a partition are beyond `keep_bytes`, if all are of one size.
 fn surplus(partition: &PartitionDescription, keep_bytes: i64) -> u64 {
     let keep_bytes = u64::try_from(keep_bytes).unwrap_or(0);
     let records =

@@ -6,7 +6,7 @@ use memchr::memmem::Finder;
 
 use crate::escape;
 
-/// One or more bytes; the first place in a line where they stand ends the key.
+/// One or more bytes; their first occurrence in a line ends the key.
 #[derive(Debug, Clone)]
 pub(crate) struct Separator {
     /// Boxed, as it is some hundred bytes large.

@@ -8,13 +8,13 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::failure::Failure;
 
-/// What is said of text in an encoding that cannot be recognised.
+/// The error for text in an encoding that cannot be recognised.
 pub(crate) const NOT_UTF8: &str = "not UTF-8: save the file as UTF-8";
 
 /// A file that was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TextFile {
-    /// What messages call it.
+    /// Its name in messages.
     pub(crate) name: String,
     pub(crate) text: String,
 }

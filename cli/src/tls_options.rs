@@ -40,7 +40,7 @@ impl TlsOptions {
         self.tls || self.tls_ca.is_some()
     }
 
-    /// Whether they say what is shown to brokers.
+    /// Whether they specify a client certificate.
     pub(crate) fn says_what_to_show(&self) -> bool {
         self.tls_certificate.is_some() || self.tls_key.is_some()
     }

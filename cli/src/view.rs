@@ -18,7 +18,7 @@ pub(crate) struct View<'a> {
     context: &'a CommandContext,
     /// Whether waiting for the controller timed out.
     is_cut_off: Cell<bool>,
-    /// Whom to ask instead.
+    /// The brokers to ask instead.
     brokers: OnceCell<Vec<Broker>>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> View<'a> {
         Ok(answer)
     }
 
-    /// What each of the brokers answers that answer.
+    /// The responses of all reachable brokers.
     async fn ask_all<T>(
         &self,
         ask: impl AsyncFn(&Broker) -> Result<T, Error>,

@@ -1,5 +1,4 @@
-//! The way to the brokers: connections and metadata. Requests that any broker can answer are in
-//! [`asking`].
+//! Broker connections and cached metadata. Requests that any broker can answer are in [`asking`].
 
 mod asking;
 mod connections;
@@ -76,11 +75,10 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A broker that has not answered by then is not waited for alone: the next one is asked as well.
 const PATIENCE_WITH_ONE: Duration = Duration::from_millis(200);
-/// A broker that is asked for what only it knows of itself, and does not answer by then, is left
-/// out.
+/// The timeout for details that only one broker knows. A slower broker is left out.
 const PATIENCE_WITH_DETAILS: Duration = Duration::from_secs(2);
-/// Where other clusters answer at all known addresses for so long, the one that was known is gone:
-/// a broker that restarts is back by then.
+/// If other clusters answer at all known addresses for this long, the known cluster is gone: a
+/// restarting broker would be back by then.
 const REPLACED_AFTER: Duration = Duration::from_secs(10);
 /// How often a request is made whose connection ends each time before it is sent: on a busy machine
 /// that happens some times in a row.
@@ -335,7 +333,7 @@ impl Cluster {
         let status = loop {
             let request = v1::GetMetadataRequest {
                 topics: topics.to_vec(),
-                // The way to records must not depend on the controller.
+                // The data path must not depend on the controller.
                 linearizable: false,
             };
             match client.get_metadata(self.request(request)).await {
@@ -356,8 +354,7 @@ impl Cluster {
         Err((cause, ApiError::from(status)))
     }
 
-    /// Takes up whom a broker names as the leader of a partition, when it refuses to be that
-    /// itself. The leader, if that is news.
+    /// Applies the leader hint in a broker's error. Returns the leader if it is new.
     pub(crate) fn hint(&self, topic: &str, partition: u32, error: &ApiError) -> Option<Leader> {
         if error.reason != Reason::NotLeaderOrFollower {
             return None;
@@ -369,7 +366,7 @@ impl Cluster {
         Arc::make_mut(&mut metadata).hint(topic, partition, error)
     }
 
-    /// Takes up what the broker at an address says of `topics`, all where none is named.
+    /// Caches a broker's metadata for `topics`, or for all topics if that is empty.
     ///
     /// # Errors
     /// It belongs to another cluster.
@@ -418,7 +415,7 @@ impl Cluster {
         Err(error)
     }
 
-    /// The same for an answer that is not taken up.
+    /// The same for an answer that is not cached.
     pub(crate) fn check_answer(
         &self,
         line: &Line,
@@ -434,7 +431,7 @@ impl Cluster {
         request
     }
 
-    /// The same for what can be done without.
+    /// A request with a short deadline, for optional information.
     pub(crate) fn short_request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         request.set_timeout(self.settings.request_timeout.min(PATIENCE_WITH_DETAILS));

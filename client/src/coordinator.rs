@@ -178,7 +178,7 @@ impl Cluster {
         Err(ApiError::new(Reason::CoordinatorNotAvailable, problem).into())
     }
 
-    /// The broker that answered last, or the next one behind that which failed.
+    /// The broker that answered last, or the next one after `failed`.
     async fn address_behind(&self, failed: Option<&str>) -> Result<String, Error> {
         let addresses = self.own_addresses().await?;
         let failed = addresses

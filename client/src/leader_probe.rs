@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 /// How long an answer to a produce request may take before its broker is doubted.
 pub(crate) const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-/// How long a subscription may bring nothing before its broker is doubted. There may be nothing to
-/// bring, so this is what an idle consumer costs: one small request each time.
+/// How long a subscription may be silent before the leader is checked. There may be no new records,
+/// so an idle consumer costs one small request per interval.
 pub(crate) const SUBSCRIPTION_PATIENCE: Duration = Duration::from_secs(5);
 
 /// See the module.

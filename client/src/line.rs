@@ -1,5 +1,5 @@
-//! The way to one broker, where each call has one limit for all that it takes: finding the broker
-//! by its name, connecting, the handshake of TLS, and the answer up to its end.
+//! A channel to one broker. Each call has one timeout that covers name resolution, connecting, the
+//! TLS handshake and the complete response.
 //!
 //! The transport times a call only once it has a connection. Until then the call waits without a
 //! limit, and blocks others on the same channel. All calls of a client go through a [`Line`], so
@@ -74,7 +74,7 @@ impl Line {
         Self { client_id, ..self }
     }
 
-    /// Where it leads to.
+    /// The broker's address.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }

@@ -173,8 +173,8 @@ impl Metadata {
         self.topics.clear();
     }
 
-    /// Takes up an answer that was asked for `topics`; empty means that all were asked for. Topics
-    /// asked for and not in the answer were deleted, and are forgotten.
+    /// Merges the response to a request for `topics`; empty means all. Requested topics that are
+    /// missing from it were deleted, and are forgotten.
     ///
     /// Brokers learn at different times: an answer older than the one that named a topic neither
     /// makes that vanish nor takes partitions from it, and a leader older than the one known is not

@@ -76,8 +76,8 @@ pub(crate) async fn find(
     )))
 }
 
-/// The first record at or after an offset, with its timestamp where it has one; `None` where there
-/// is none yet.
+/// The first record at or after an offset, with its timestamp if it has one; `None` if there is
+/// none yet.
 pub(crate) async fn record_at(
     cluster: &Cluster,
     topic: &str,
@@ -154,7 +154,7 @@ where
     }
 }
 
-/// The way to the partition's leader.
+/// The connection to the partition's leader.
 fn leader(cluster: &Cluster, topic: &str, partition: u32) -> Result<Line, ApiError> {
     let metadata = cluster.metadata();
     let known = metadata.topic(topic);

@@ -61,7 +61,7 @@ pub struct SilentBroker {
     pub lost_in: Duration,
 }
 
-/// What a broker answered, and its number.
+/// A broker's id and its response.
 pub(crate) type Answer = (u32, v1::DescribeLeaderlessResponse);
 
 /// The partitions that need a decision. Those that a majority of their replicas can still lead are

@@ -1,4 +1,4 @@
-//! When and after what wait to try again.
+//! Retry conditions and backoff.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! TLS of a client: whom it trusts, and what it shows of itself.
+//! Client TLS: trusted authorities and the client certificate.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -132,7 +132,7 @@ fn wrong(problem: impl Into<String>) -> Error {
     Error::config(SETTING, problem.into())
 }
 
-/// What a broker says where it does not take the certificate of a client, or the absence of one.
+/// The alerts with which a broker rejects a client certificate, or the lack of one.
 const OF_CERTIFICATES: &[AlertDescription] = &[
     AlertDescription::CertificateRequired,
     AlertDescription::UnknownCA,
@@ -177,7 +177,7 @@ pub enum TlsProblem {
 }
 
 impl TlsProblem {
-    /// What an error has to do with TLS, or its absence.
+    /// The TLS problem that caused an error, including a lack of TLS.
     pub(crate) fn of(error: &(dyn StdError + 'static)) -> Option<Self> {
         let mut next = Some(error);
         while let Some(error) = next {
@@ -188,8 +188,7 @@ impl TlsProblem {
             if text.contains(TLS_ONLY) {
                 return Some(Self::Needed);
             }
-            // HTTP/2 keeps only the words of what a broker says of the client's certificate after
-            // the handshake.
+            // HTTP/2 keeps only the text of a certificate alert that arrives after the handshake.
             let said = |alert: &AlertDescription| {
                 text.contains(&rustls::Error::AlertReceived(*alert).to_string())
             };
@@ -236,7 +235,7 @@ impl TlsProblem {
     }
 }
 
-/// An error of rustls, also where it hides in one of the operating system's.
+/// Finds a rustls error, even inside an I/O error.
 fn rustls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     let inside = || error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref();
     error.downcast_ref().or_else(inside)

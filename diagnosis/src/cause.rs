@@ -1,4 +1,4 @@
-//! Why a partition stands where it stands: the names that programs see, and what goes with each.
+//! Causes of a partition's state: their machine-readable names and properties.
 
 use serde::Serialize;
 
@@ -29,8 +29,7 @@ impl Progress {
 /// Declares the causes: each with its name in output and how it moves.
 macro_rules! causes {
     ($($(#[$doc:meta])* $variant:ident = $name:literal, $progress:ident;)*) => {
-        /// Why a partition stands where it stands. The names are part of the output that programs
-        /// read.
+        /// The cause of a partition's state. The names are part of the output that programs read.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Cause {
             $($(#[$doc])* $variant,)*
@@ -69,11 +68,11 @@ causes! {
     OpenTransaction = "open_transaction", Waiting;
     /// The broker that leads has no memory left for requests.
     Throttled = "throttled", Waiting;
-    /// Too few replicas keep up for what the topic asks for.
+    /// Fewer replicas are in sync than the topic requires.
     NotEnoughInSync = "not_enough_in_sync", Stuck;
     /// The disk of the broker that leads is full down to the reserve.
     DiskFloor = "disk_floor", Stuck;
-    /// The disk failed under what all logs of the broker need.
+    /// A disk failure hit files that all of the broker's logs need.
     DirectoryFailed = "directory_failed", Stuck;
     /// The disk failed under the log of the only replica that counts.
     LogFailed = "log_failed", Stuck;
@@ -104,7 +103,7 @@ causes! {
     NoSubscriber = "no_subscriber", Stuck;
     /// Another member has not let the partition go yet.
     WaitingForRevocation = "waiting_for_revocation", Waiting;
-    /// Its member is to take it with its next heartbeat.
+    /// Its member will receive it with its next heartbeat.
     WaitingForMember = "waiting_for_member", Waiting;
     /// The classic group is between two generations.
     Rebalancing = "rebalancing", Waiting;
@@ -116,7 +115,7 @@ causes! {
     StaticMemberAway = "static_member_away", Waiting;
     /// Several processes read it under one member id.
     MemberIdShared = "member_id_shared", Stuck;
-    /// Its member is not heard.
+    /// Its member sends no heartbeats.
     MemberSilent = "member_silent", Waiting;
     /// Its member has paused it.
     Paused = "paused", Stuck;
@@ -159,10 +158,10 @@ impl Cause {
     }
 }
 
-/// What is said of a partition.
+/// The diagnosis of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Verdict {
-    /// Why it stands where it stands.
+    /// The cause of its state.
     pub(crate) cause: Cause,
     /// The same as a sentence, with what can be done.
     pub(crate) explanation: String,

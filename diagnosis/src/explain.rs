@@ -1,4 +1,4 @@
-//! The answers: brokers are asked, and what they say is judged.
+//! Entry points: query the brokers and diagnose their responses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub async fn explain_group(
     Ok(lines)
 }
 
-/// What is to be said beside the partitions.
+/// Findings about the group itself.
 fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) -> Vec<Line> {
     let mut lines = Vec::new();
     if deleted > 0 {
@@ -108,7 +108,7 @@ fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) 
     lines
 }
 
-/// What is said where the group itself cannot be had; `None` where the error says it all.
+/// The diagnosis if the group cannot be described; `None` if the error is enough.
 fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
     let verdict = match error.reason() {
         Reason::GroupIdNotFound => Verdict {

@@ -1,4 +1,4 @@
-//! What the brokers said, as the rules want it.
+//! The brokers' responses, as input for the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,14 +71,14 @@ pub(crate) struct RequestMemory {
 pub(crate) struct PartitionFacts {
     pub(crate) topic: String,
     pub(crate) partition: u32,
-    /// The broker that leads it, by what the newest term says.
+    /// Its leader in the newest term.
     pub(crate) leader: Option<u32>,
     /// That term.
     pub(crate) epoch: u64,
     /// Of the replicas that know no leader, the one that has known none for longest.
     pub(crate) leaderless: Option<Leaderless>,
     pub(crate) replicas: Vec<ReplicaFacts>,
-    /// Brokers whose replica keeps up, as the leader said last.
+    /// Brokers with an in-sync replica, as last reported by the leader.
     pub(crate) in_sync: Vec<u32>,
     /// How many of them `acks=quorum` needs (`min.insync.replicas`).
     pub(crate) min_in_sync: usize,

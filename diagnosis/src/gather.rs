@@ -21,7 +21,7 @@ use crate::question::{self, ANSWER_LIMIT, Silence};
 /// The brokers of the cluster, and what is going on among them.
 #[derive(Debug)]
 pub struct Brokers {
-    /// Each with what it says of itself, or how its replicas stand where it says nothing.
+    /// Each broker's status or, if it did not answer, the health of its replicas.
     brokers: Vec<(Broker, Result<DescribeClusterResponse, ReplicaHealth>)>,
     /// The topics, as one of them knows them.
     topics: Vec<TopicMetadata>,
@@ -29,8 +29,7 @@ pub struct Brokers {
     open_transactions: Vec<TransactionDescription>,
 }
 
-/// What brokers say of a topic: each its partitions, or how its replicas stand where it says
-/// nothing.
+/// Each broker's description of a topic or, if it did not answer, the health of its replicas.
 type Said = BTreeMap<u32, Result<DescribeTopicResponse, ReplicaHealth>>;
 
 /// Now, in milliseconds since the Unix epoch.
@@ -276,7 +275,7 @@ impl Brokers {
     }
 }
 
-/// How the replicas of a broker stand that does not say what it was asked.
+/// The health of the replicas on a broker that did not answer.
 impl From<Silence> for ReplicaHealth {
     fn from(silence: Silence) -> Self {
         let why = silence.why().to_owned();
@@ -358,7 +357,7 @@ impl GroupFacts {
         topics
     }
 
-    /// Finds out how old the records are that the group is to read next, where there are some.
+    /// Looks up the age of the group's next records, if there are any.
     pub(crate) async fn look_at_next_records(&mut self, admin: &Admin, of: &[PartitionFacts]) {
         let lagging = self.committed.iter_mut().filter_map(|(place, committed)| {
             let mut partitions = of.iter();

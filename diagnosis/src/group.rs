@@ -9,11 +9,11 @@ use crate::cause::{Cause, Verdict};
 use crate::facts::{CommittedFacts, FencedFacts, GroupFacts, MemberFacts, PartitionFacts};
 use crate::{classic, partition};
 
-/// A member is heard three times in a session at least; one that was not for more than half of it
-/// is in trouble.
+/// A member sends at least three heartbeats per session, so silence for more than half a session
+/// indicates a problem.
 const SILENT_PART_OF_SESSION: u64 = 2;
 
-/// What is said of the group in a partition.
+/// The verdict for the group in a partition.
 pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) -> Verdict {
     let of_partition = partition::explain(partition, group.now_ms);
     if of_partition.cause.stops_readers() || partition.is_refused() {
@@ -58,7 +58,7 @@ pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict 
     Verdict::new(Cause::TopicUnknown, why)
 }
 
-/// What is said of offsets whose topic is gone.
+/// The verdict for offsets whose topic is gone.
 pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
     let why = format!(
         "offsets are committed of {partitions} {} of topics that were deleted since: nothing of \
@@ -73,7 +73,7 @@ pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
     Verdict::new(Cause::TopicDeleted, why)
 }
 
-/// What is said of a group that has neither members nor offsets.
+/// The verdict for a group that has neither members nor offsets.
 pub(crate) fn explain_idle(group: &str) -> Verdict {
     let why = format!(
         "the group has no members and has committed nothing; start one: highwater consume TOPIC -g \
@@ -82,7 +82,7 @@ pub(crate) fn explain_idle(group: &str) -> Verdict {
     Verdict::new(Cause::NoMember, why)
 }
 
-/// What is said of a member to which no partition belongs, where there is something to say.
+/// The verdict, if any, for a member without partitions.
 pub(crate) fn explain_member(
     group: &GroupFacts,
     member: &MemberFacts,
@@ -278,7 +278,7 @@ impl<'a> Case<'a> {
         Verdict::new(Cause::StaticMemberAway, why)
     }
 
-    /// What is said where `owner` may read it.
+    /// The verdict for a partition that `owner` owns.
     fn explain_owned(&self, owner: &MemberFacts, of_partition: Verdict) -> Verdict {
         if owner.is_away {
             return self.explain_away(owner);

@@ -1,9 +1,8 @@
 //! Why a partition does or does not move.
 //!
-//! [`Brokers::explain_topic`] and [`explain_group`] answer. `gather` asks brokers and coordinator;
-//! what they say is put down as `facts`; `partition` and `group` are rules that make one verdict of
-//! it and are pure. Facts that contradict each other, because they were asked for one after the
-//! other, give a verdict all the same: that of the first rule that applies.
+//! [`Brokers::explain_topic`] and [`explain_group`] are the entry points. `gather` queries brokers
+//! and the coordinator for `facts`; `partition` and `group` are pure rules that derive a verdict.
+//! Facts gathered at different times may conflict; the first rule that applies then decides.
 
 pub mod age;
 mod cause;

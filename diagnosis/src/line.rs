@@ -1,10 +1,10 @@
-//! What is said of partitions, as programs read it.
+//! Machine-readable verdicts.
 
 use serde::Serialize;
 
 use crate::cause::{Progress, Verdict};
 
-/// What is said of one thing, as JSON.
+/// One verdict, as JSON.
 #[derive(Debug, Serialize)]
 pub struct Line {
     /// Absent where it is about the group as a whole, or about a member.

@@ -4,7 +4,7 @@ use crate::age::{since, span};
 use crate::cause::{Cause, Verdict};
 use crate::facts::{Finding, Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
 
-/// What is said of a partition at `now_ms`.
+/// The verdict for a partition at `now_ms`.
 pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
     unreadable(facts, now_ms)
         .or_else(|| failed(facts, now_ms))
@@ -35,7 +35,7 @@ impl PartitionFacts {
         self.replicas.len() / 2 + 1
     }
 
-    /// What is said where those that are there, or about to be, are enough to elect a leader.
+    /// The explanation if enough replicas are available, or soon will be, to elect a leader.
     fn electing(&self) -> String {
         let votes = |health: &ReplicaHealth| {
             matches!(

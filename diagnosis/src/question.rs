@@ -15,15 +15,15 @@ use tokio::time::timeout;
 
 use crate::age::span;
 
-/// What a broker has for all of it.
+/// The total timeout for one broker.
 pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// Of one that has not answered by then it is found out whether it takes connections at least.
 const LOOK_AFTER: Duration = Duration::from_secs(1);
 
-/// Why a broker did not say what it was asked.
+/// Why a broker did not answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Silence {
-    /// It is there, and nothing comes of it: it hangs, or waits at its start.
+    /// It is reachable but does not respond: it hangs, or is still starting.
     Mute,
     /// It answered that it has no memory left for requests.
     Refusing(String),
@@ -81,7 +81,7 @@ pub async fn ask<T>(
     ask_within(ANSWER_LIMIT, broker, question).await
 }
 
-/// The same with a limit of its own, for what takes longer to find out.
+/// The same with a custom timeout, for slower requests.
 pub async fn ask_within<T>(
     limit: Duration,
     broker: &Broker,
@@ -105,7 +105,7 @@ pub async fn ask_within<T>(
     }
 }
 
-/// What each of the brokers says of the cluster and of itself, or why it says nothing.
+/// Each broker's description of the cluster and itself, or why it did not answer.
 ///
 /// # Errors
 /// The user may not describe the cluster, which says nothing about a broker's health.
@@ -139,8 +139,8 @@ pub fn as_others_see_it<'a>(
     let missing = others.iter().flat_map(|other| &other.missing);
     let missing = missing.filter(|missing| missing.broker_id == broker);
     if let Some(missing) = missing.max_by_key(|missing| missing.unheard_ms) {
-        // Heartbeats come several times in a second: one that is heard and down all the same is
-        // down for another cause.
+        // Heartbeats arrive several times a second. A broker that sends them but is down has
+        // another problem.
         let is_heard = missing.unheard_ms < 1_000;
         return match is_heard {
             true => format!("; the others count it as down: {}", missing.cause),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::Error;
 
-/// Something that the user should hear of at once.
+/// An event to report to the user immediately.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// Information; the copy continues.

@@ -12,8 +12,7 @@ use crate::human_bytes;
 /// Work that is over sooner than this shows no bar: it would only flash.
 const APPEARS_AFTER: Duration = Duration::from_secs(1);
 
-/// How far some work has come. Counting costs next to nothing; drawing happens in
-/// [`Progress::draw`].
+/// A progress indicator. Counting costs next to nothing; drawing happens in [`Progress::draw`].
 #[derive(Debug)]
 pub struct Progress {
     started_at: Instant,
@@ -63,12 +62,12 @@ impl Total {
 }
 
 impl Progress {
-    /// Work on so many things.
+    /// Progress over `total` items.
     pub fn of_items(total: u64) -> Self {
         Self::new(Total::Items(total))
     }
 
-    /// Work that goes through a file of so many bytes.
+    /// Progress through a file of `total` bytes.
     pub fn of_bytes(total: u64) -> Self {
         Self::new(Total::Bytes(total))
     }

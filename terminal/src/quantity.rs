@@ -12,7 +12,7 @@ pub enum PartitionCount {
 }
 
 impl PartitionCount {
-    /// The number afterwards, where there are `now`; none above 2^32 - 1.
+    /// The resulting count, given the current count `now`; `None` above 2^32 - 1.
     pub fn total(self, now: u32) -> Option<u32> {
         match self {
             Self::Total(total) => Some(total),

@@ -11,7 +11,7 @@ use crate::latencies::Latencies;
 /// Bytes of a message, each way.
 const MESSAGE_BYTES: usize = 100;
 
-/// Sends and awaits messages for so long.
+/// Measures round trips for the given time.
 pub(super) fn measure(time: Duration) -> io::Result<Latencies> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut asking = TcpStream::connect(listener.local_addr()?)?;

@@ -1,4 +1,4 @@
-//! What this machine can do at most: the yardstick for what a broker makes of it.
+//! Measures this machine's limits, as a baseline for the broker's results.
 
 mod loopback;
 mod sequential;

@@ -41,13 +41,13 @@ impl SyncRate {
         count / self.elapsed.as_secs_f64()
     }
 
-    /// What they bring to the disk, in MB per second.
+    /// The write throughput, in MB per second.
     pub(crate) fn megabytes_per_second(&self) -> f64 {
         megabytes_per_second(self.count * self.bytes as u64, self.elapsed)
     }
 }
 
-/// Fills the file, which is empty, then syncs writes of each size for so long.
+/// Fills the file, which is empty, then syncs writes of each size for the given time.
 pub(super) fn measure<const SIZES: usize>(
     file: &File,
     sizes: [usize; SIZES],

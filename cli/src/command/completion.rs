@@ -43,7 +43,7 @@ impl Shell {
     }
 }
 
-/// Answers the script of a shell, and ends the process, where that is what it was called for.
+/// If called by a shell's completion script, prints the completions and exits.
 pub(crate) fn answer_the_shell() {
     CompleteEnv::with_factory(Arguments::command)
         .var(VARIABLE)

@@ -285,8 +285,8 @@ impl Options {
         }
     }
 
-    /// What reads the partitions that are wanted, from these positions on; with `follows` also
-    /// partitions that the topic gets later.
+    /// A consumer of the selected partitions, from these positions; with `follows` also partitions
+    /// that the topic gets later.
     fn consumer(
         &self,
         client: &Client,
@@ -332,7 +332,7 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
     }
 }
 
-/// The failure to read on, with the way on where a batch is all that is in it.
+/// Explains a read failure, and how to continue if only a bad batch caused it.
 pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> Failure {
     let failure = explain(what, error);
     match error.unreadable() {
@@ -354,9 +354,8 @@ enum Error {
     Write(io::Error),
 }
 
-/// Prints what is wanted of the records that come. Output gathers while more records are at hand,
-/// and is written when there are none to be had at once; what is left at the end is for the caller
-/// to flush.
+/// Prints records within the limits. Output is buffered while more records are ready, and written
+/// when none is. The caller flushes the rest.
 async fn print(
     mut consumer: Consumer,
     topic: &str,

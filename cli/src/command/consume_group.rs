@@ -50,23 +50,21 @@ pub(super) struct Job<'a> {
     pub(super) form: Form,
 }
 
-/// As many bytes are written together, where so many records are at hand.
+/// The size of one write, if enough records are ready.
 const BATCH_BYTES: usize = 64 * 1024;
-/// How often it is looked what the reader of a pipe has taken, while it may not be done with
-/// something.
+/// How often to check the pipe reader's progress while records are outstanding.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a reader may take to fetch the last of the records that were asked for, before it is
 /// not waited for. Most take them at once; one that goes without them is noticed so.
 const FETCH_TIME: Duration = Duration::from_secs(1);
-/// How long an interrupted command waits for the end of what it is writing. Only a reader that
-/// takes nothing needs more.
+/// How long an interrupted command waits for its current write. Only a stalled reader needs longer.
 const FINISH_TIME: Duration = Duration::from_secs(1);
 
 /// Why printing ended.
 enum End {
     /// As many records as were asked for are written, and the reader is there, or has them all.
     Complete,
-    /// The reader went when it had what it wanted.
+    /// The reader closed the pipe.
     ReaderGone,
     /// A signal asked the process to end.
     Interrupted,
@@ -107,7 +105,7 @@ pub(super) async fn run(
             Ok(End::Interrupted)
         }
     };
-    // The end of what is being written is to be the end of a record.
+    // Finish the write, so that the output ends with a whole record.
     if let Ok(Err(error)) = timeout(FINISH_TIME, output.writer.finish()).await {
         ended = ended.and_then(|_| end_of_writing(error));
     }
@@ -215,7 +213,7 @@ struct Output {
     reader: Reader,
 }
 
-/// What is printed and not written yet.
+/// Formatted output that is not written yet.
 #[derive(Clone, Default)]
 struct Gathered(Rc<RefCell<Vec<u8>>>);
 
@@ -269,7 +267,7 @@ impl Output {
         }
     }
 
-    /// Names to the consumer what the reader is done with: all that was written, where it
+    /// Marks the records that the reader has processed as done: all written ones if it
     /// `has_taken_all`.
     fn settle(&mut self, consumer: &mut GroupConsumer, has_taken_all: bool) {
         self.activity(has_taken_all);
@@ -291,7 +289,7 @@ impl Output {
     }
 }
 
-/// Prints what comes. What is at hand is written together.
+/// Prints records as they arrive, batching those that are ready.
 async fn print(
     consumer: &mut GroupConsumer,
     count: Option<u64>,

@@ -246,9 +246,8 @@ struct Sending<'a> {
 }
 
 impl Sending<'_> {
-    /// Sends all lines, or those before the first refusal that becomes known, or before an
-    /// interrupt, and waits for what is on its way then. The first interrupt gives up nothing of
-    /// that, wherever it comes; a second one does.
+    /// Sends lines until the end, the first known refusal or an interrupt, then waits for the
+    /// records in flight. The first interrupt never abandons those; a second one does.
     async fn run(
         &mut self,
         chunks: mpsc::Receiver<Chunk>,
@@ -344,8 +343,8 @@ impl Sending<'_> {
         self.settle().await.map_or(Ok(()), Err)
     }
 
-    /// Waits for the acknowledgements in the order of the lines, until one is refused; for ever
-    /// where none is.
+    /// Waits for the acknowledgements in the order of the lines, until one is refused; forever if
+    /// none is.
     async fn next_refusal(&mut self) -> Refusal {
         match self.settle().await {
             Some(refusal) => refusal,
@@ -372,8 +371,7 @@ impl Sending<'_> {
 
     /// Waits until everything sent is acknowledged or refused; returns the first refusal.
     async fn finish(&mut self) -> Result<(), Refusal> {
-        // A first look at it is enough: it sends what has gathered, and the deliveries tell what
-        // came of it.
+        // One poll is enough: it sends the buffered records, and the deliveries report the results.
         let _ = self.producer.flush().now_or_never();
         let mut first_refusal = None;
         while let Some(refusal) = self.settle().await {

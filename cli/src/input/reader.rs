@@ -15,7 +15,7 @@ use crate::lines::{self, BlockReader, Line};
 use crate::record::InputRecord;
 use crate::text_file;
 
-/// What one read of the input brought.
+/// The result of one read of the input.
 #[derive(Debug, Default)]
 pub(crate) struct Chunk {
     /// Each with the number of the line in which it begins.

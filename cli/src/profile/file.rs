@@ -13,7 +13,7 @@ use super::Profiles;
 use crate::failure::Failure;
 use crate::text_file;
 
-/// A file that is longer is none of profiles, in bytes.
+/// The maximum size of the profiles file, in bytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Reads the profiles; none where there is no file.

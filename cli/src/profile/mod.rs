@@ -1,8 +1,7 @@
-//! Named ways to reach a cluster, kept in a file of the user: whom to ask, and how to talk to them.
+//! Named connection profiles, stored in a per-user file: broker addresses and settings.
 //!
-//! What stands on the command line comes first: flags, then the profile that `--profile` names.
-//! What is left open then comes from the environment, and at last from the profile in use. This
-//! module is the rules; [`mod@file`] reads and writes.
+//! Precedence: flags, the profile that `--profile` names, the environment, then the profile in use.
+//! This module has the rules; [`mod@file`] reads and writes.
 
 mod field;
 pub(crate) mod file;
@@ -21,7 +20,7 @@ use crate::login_options::LoginOptions;
 use crate::near_names::near_names;
 use crate::tls_options::TlsOptions;
 
-/// A name has at most so many characters.
+/// The maximum length of a name, in characters.
 const NAME_LENGTH_MAX: usize = 64;
 
 /// All profiles of a user.
@@ -54,23 +53,23 @@ pub(crate) struct Profile {
     pub(crate) login: LoginOptions,
 }
 
-/// What the command line and the environment say.
+/// Settings from the command line and the environment.
 #[derive(Debug, Default)]
 pub(crate) struct Given {
     /// The profile that is named; empty: none is wanted.
     pub(crate) profile: Option<String>,
     /// Whether it is named on the command line.
     pub(crate) is_profile_typed: bool,
-    /// What flags say of the connection.
+    /// Connection settings from flags.
     pub(crate) typed: Said,
-    /// What variables say.
+    /// Connection settings from variables.
     pub(crate) environment: Said,
 }
 
 /// Connection settings from one source.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Said {
-    /// Addresses of brokers; none: not said.
+    /// Broker addresses; empty if unset.
     pub(crate) brokers: Vec<String>,
     pub(crate) tls: TlsOptions,
     pub(crate) login: LoginOptions,
@@ -83,11 +82,11 @@ pub(crate) struct Connection {
     pub(crate) brokers: Vec<String>,
     pub(crate) tls: TlsOptions,
     pub(crate) login: LoginOptions,
-    /// The profile that filled in what was not said.
+    /// The profile that supplied the remaining settings.
     pub(crate) profile: Option<String>,
     /// Whether the brokers are those of that profile.
     pub(crate) is_profile_asked: bool,
-    /// What the user may not expect: variables that come before the profile.
+    /// A note if variables override the profile.
     pub(crate) note: Option<String>,
 }
 
@@ -155,15 +154,15 @@ impl Given {
         })
     }
 
-    /// What flags and variables say together.
+    /// The merged settings of flags and variables.
     pub(crate) fn said(&self) -> Said {
         let mut said = self.typed.clone();
         said.fill_from(&self.environment);
         said
     }
 
-    /// That variables come before a profile which is not named on the command line, where they say
-    /// something else.
+    /// A note if variables override a profile that is not named on the command line with different
+    /// values.
     pub(crate) fn overridden(&self, name: &str, profile: &Profile) -> Option<String> {
         let (typed, variables) = (&self.typed, &self.environment);
         let brokers = typed.brokers.is_empty()
@@ -223,7 +222,7 @@ impl From<&Profile> for Said {
 }
 
 impl Said {
-    /// Takes over what is not said yet. Whom to trust is one question, what to show another.
+    /// Fills in unset settings. Trust and the client certificate are filled in separately.
     fn fill_from(&mut self, other: &Self) {
         if self.brokers.is_empty() {
             self.brokers.clone_from(&other.brokers);

@@ -54,7 +54,7 @@ impl Admin {
         }
     }
 
-    /// The way to one broker, for a request about that broker alone.
+    /// The connection to one broker, for a request about that broker alone.
     pub(super) async fn channel_to(&self, broker: u32) -> Result<Line, Error> {
         let brokers = self.metadata(&[]).await?.brokers;
         let at = brokers.iter().find(|at| at.broker_id == broker);

@@ -42,7 +42,7 @@ impl Repeat {
     }
 }
 
-/// Gives up an attempt at the broker at an address when its time is over.
+/// Limits the time of one attempt at a broker.
 pub(crate) async fn within<T>(
     limit: Duration,
     address: &str,
@@ -114,8 +114,8 @@ impl Cluster {
         Err(Error::config("addresses", "at least one is needed"))
     }
 
-    /// All brokers of this cluster, beginning with the one that answered last: it is there, and it
-    /// has seen what it answered.
+    /// All brokers of this cluster, beginning with the one that answered last: it is reachable, and
+    /// its state includes that response.
     pub(super) fn addresses_to_ask(&self) -> Vec<String> {
         let mut addresses = self.addresses();
         let strangers = self

@@ -48,8 +48,7 @@ impl BrokerSubscription {
         self.is_stale
     }
 
-    /// Number of the assignment to send now. What follows from an earlier one is not wanted any
-    /// more.
+    /// The id of the assignment to send now. It supersedes earlier ones.
     pub(super) fn assign(&mut self) -> u64 {
         self.is_stale = false;
         self.assignment_id += 1;

@@ -82,8 +82,8 @@ pub enum OffsetReset {
 /// Limits of a consumer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// Bytes of batches fetched and not yet taken out, or allowed to come; each broker has an equal
-    /// share. One batch may go beyond.
+    /// The limit on buffered bytes plus outstanding credit, shared equally among brokers. One batch
+    /// may exceed it.
     pub(crate) buffer_bytes: u32,
     /// How much of that one partition may take.
     pub(crate) partition_buffer_bytes: u32,

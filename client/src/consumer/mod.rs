@@ -87,8 +87,8 @@ impl Shared {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes up fresh metadata. Read under the core's lock, it knows each topic that was looked up
-    /// for the core.
+    /// Applies fresh metadata. It is read under the core's lock, so it has every topic that was
+    /// looked up for the core.
     fn learn(&self, cluster: &Cluster) {
         self.core().refreshed(&cluster.metadata());
         self.arrived.wake();
@@ -101,7 +101,7 @@ struct Assigned {
     /// Next offset to receive; `None` until something was received, or offsets without records were
     /// passed.
     position: Option<Offset>,
-    /// It is read no longer. Its place stays, since places number what the core reads.
+    /// No longer read. The entry stays because the core identifies partitions by index.
     is_released: bool,
 }
 

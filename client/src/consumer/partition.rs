@@ -78,7 +78,7 @@ impl Partition {
         }
     }
 
-    /// What failed before does not count any more.
+    /// Resets the failure counts.
     pub(super) fn is_well(&mut self) {
         (self.failures, self.not_found) = (0, 0);
     }

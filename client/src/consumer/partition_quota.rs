@@ -23,7 +23,7 @@ impl PartitionQuota {
         (self.bytes / 2).max(1)
     }
 
-    /// What may still come of a partition that has this much.
+    /// The remaining quota of a partition that has `bytes` buffered.
     pub(super) fn room(self, bytes: u64) -> u64 {
         self.bytes.saturating_sub(bytes)
     }

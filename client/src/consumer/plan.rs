@@ -1,5 +1,4 @@
-//! What a consumer's rules and the shell around them say to each other: what to do now, and what
-//! brokers sent.
+//! Messages between the consumer's core and its task: planned actions and broker responses.
 
 use std::sync::Arc;
 use std::time::Instant;

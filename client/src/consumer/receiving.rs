@@ -80,7 +80,7 @@ impl Consumer {
         }
     }
 
-    /// Nothing is here: waits, if anything can come.
+    /// Waits on an empty buffer, or fails if the task has ended.
     fn wait(&mut self) -> Poll<Received> {
         if self.shared.is_closed.load(Ordering::Acquire) {
             return Poll::Ready(Err(Error::Closed));
@@ -235,8 +235,7 @@ impl Consumer {
     }
 }
 
-/// The error for a batch with these offsets, from its first to that behind its last, of which
-/// nothing can be read from `offset` on.
+/// The error for the batch with offsets `first..next`, which is unreadable from `offset` on.
 fn unreadable(
     topic: Arc<str>,
     partition: u32,

@@ -159,7 +159,7 @@ fn pushed(message: v1::SubscribeResponse, shared: &Shared) -> Pushed {
     }
 }
 
-/// `None`: it does not say of what partition.
+/// `None` if the message does not identify the partition.
 fn pushed_partition(fetched: v1::FetchedPartition, shared: &Shared) -> Option<PushedPartition> {
     let named = fetched.partition.as_ref()?;
     Some(PushedPartition {

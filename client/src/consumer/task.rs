@@ -1,5 +1,5 @@
-//! The task behind a consumer: it does what the core says. Subscriptions and lookups report to the
-//! core themselves.
+//! A consumer's background task, which executes the core's plan. Subscriptions and lookups report
+//! to the core themselves.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ impl Task {
         ))
     }
 
-    /// Does all that can be done now; returns when to come back.
+    /// Does all work that is due and returns the next wake-up time.
     fn step(&mut self) -> Option<Instant> {
         let metadata = self.cluster.metadata();
         let plan = self.shared.core().poll(Instant::now(), &metadata);

@@ -1,4 +1,4 @@
-//! What "from now on" means to a group: a moment, and not one for each partition. Pure.
+//! Defines "from now on" for a group as one moment for all partitions. Pure.
 //!
 //! A group that starts at the end skips the records that a topic held at that time. Partitions
 //! created later held none, so they are read in full whenever a member discovers them. Partitions
@@ -29,8 +29,8 @@ pub(super) fn skips_what_is_there(reset: OffsetReset) -> bool {
     }
 }
 
-/// The text to keep beside an offset of a topic that had so many partitions when the group began
-/// with it.
+/// The note to commit with an offset, given the topic's partition count when the group started with
+/// it.
 pub(super) fn note(partitions: u32) -> String {
     format!("{NOTE}{partitions}")
 }

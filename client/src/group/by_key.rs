@@ -179,7 +179,7 @@ where
     }
 }
 
-/// Gives away what nothing is being done with any more.
+/// Releases revoked partitions whose handlers have finished.
 fn give_away<E>(consumer: &mut GroupConsumer, handlers: &mut RunningHandlers<E>) {
     let at_work = &*handlers;
     consumer.depart(

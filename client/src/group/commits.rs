@@ -103,7 +103,7 @@ impl Future for Committed {
     }
 }
 
-/// What listeners asked for and is not being committed yet.
+/// Commits that listeners requested and that have not started yet.
 #[derive(Debug, Default)]
 pub(super) struct Requested {
     offsets: BTreeMap<Key, (Owned, Offset)>,

@@ -21,7 +21,7 @@ const LEAVING: i64 = -1;
 /// The epoch that says: I leave, and will be back under my instance id.
 const LEAVING_FOR_A_WHILE: i64 = -2;
 
-/// What a member says of itself.
+/// The settings that a member sends to the coordinator.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings {
     pub(crate) group: String,
@@ -61,7 +61,7 @@ impl Owned {
     }
 }
 
-/// What an answer changes.
+/// The changes caused by a heartbeat response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct News {
     /// The member has just joined. Others may have to release its partitions first; the next
@@ -75,7 +75,7 @@ pub(crate) struct News {
     pub(crate) standbys: Option<Vec<TaskId>>,
 }
 
-/// What a failure means.
+/// The effect of a failed heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Setback {
     /// It passes: the next heartbeat is tried after a wait.
@@ -132,7 +132,7 @@ impl Membership {
         &self.settings.group
     }
 
-    /// The topics that it reads by their names; none where it reads others, too.
+    /// The topics subscribed by name; empty if the member also reads others.
     pub(crate) fn named_topics(&self) -> Vec<String> {
         match self.settings.topic_regex.is_empty() {
             true => self.settings.topics.iter().cloned().collect(),
@@ -316,7 +316,7 @@ impl Membership {
         }
     }
 
-    /// The member takes itself for removed: its partitions may be others' by now. What it owned.
+    /// Assumes that the member was removed and returns its partitions, which may have new owners.
     pub(crate) fn give_up(&mut self) -> Vec<Owned> {
         // A commit may still be in flight. Under a new id, the member gets its partitions back only
         // after the coordinator has removed the old one, which fences that commit.

@@ -140,7 +140,7 @@ pub struct GroupConsumer {
     auto_commit: Option<Duration>,
     committed_at: Instant,
     listener: Option<Listener>,
-    /// What of the records given out may be committed.
+    /// Tracks which delivered records may be committed.
     processed: Processed,
     exactly_once: Option<ExactlyOnce>,
     /// The commit in flight. There is only one, because two could be reordered.

@@ -1,9 +1,8 @@
 //! Which of the records that a member was given are processed, and so may be committed. Pure.
 //!
 //! - A record that was given out and is not processed is never below an offset that is committed.
-//! - Unless the caller names what it is done with, asking for the next record says that the last
-//!   one is processed, and nothing else does: a caller that closes its consumer, or was cut in the
-//!   middle of a record, has not said so.
+//! - Unless the caller marks records itself, only requesting the next record marks the last one as
+//!   processed. Closing the consumer, or being cancelled during a record, does not.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ pub(super) enum Processed {
         /// The last one, until the next is asked for.
         in_hand: Option<(GroupPartition, Offset)>,
     },
-    /// What the caller names, in any order.
+    /// The caller marks records, in any order.
     Named(HashMap<GroupPartition, Given>),
 }
 
@@ -117,7 +116,7 @@ fn place(record: &ConsumedRecord) -> GroupPartition {
 pub(super) struct Given {
     first: u64,
     above: BTreeMap<u64, u64>,
-    /// Behind the last one given out.
+    /// The offset after the last delivered record.
     next: u64,
 }
 

@@ -28,8 +28,8 @@ pub(super) struct Starts {
     cluster: Arc<Cluster>,
     reset: OffsetReset,
     commits_by_itself: bool,
-    /// The topics that there were before the member joined: "from now on" is that moment, not the
-    /// one at which it has its share. `None` where it does not matter, or could not be found out.
+    /// The topics that existed before the member joined: "from now on" means the join, not the
+    /// assignment. `None` if not needed, or if the lookup failed.
     when_joined: Option<Partitions>,
 }
 

@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Repeat, Slot};
 use crate::monitor::CHECK_INTERVAL;
 use crate::{Error, Problem, ProblemKind, StartOffset};
 
-/// Time for an answer beside what the coordinator may wait.
+/// Time allowed for a response, in addition to the coordinator's long poll.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
 /// The minimum timeout of a heartbeat, however little of the session is left.
@@ -259,7 +259,7 @@ impl Task {
         })
     }
 
-    /// What a failure means. Whether it is the end.
+    /// Handles a failed heartbeat. Returns whether the failure is fatal.
     fn set_back(&self, error: &ApiError, heard_at: Instant) -> bool {
         let mut membership = self.shared.membership();
         let is_silent_for_too_long =
@@ -327,8 +327,8 @@ impl Task {
     }
 }
 
-/// Refuses an answer that a process takes up so late that the member may have been removed since:
-/// it was frozen meanwhile.
+/// Rejects a response handled so late, because the process was frozen, that the member may have
+/// been removed since.
 fn not_outdated(
     asked_at: Instant,
     answer: v1::HeartbeatResponse,

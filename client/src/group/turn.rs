@@ -1,4 +1,4 @@
-//! What happens to a member between two records: partitions come and go, and commits are due.
+//! A member's work between two records: assignment changes and periodic commits.
 
 use std::pin::pin;
 use std::sync::Arc;

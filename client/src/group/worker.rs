@@ -311,7 +311,7 @@ impl<H> Shift<H> {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<Boxed> + 'static,
     {
-        // What it shares with others is the caller's to keep whole, as with any task that panics.
+        // As with any task that panics, the caller must keep shared state consistent.
         let handled = AssertUnwindSafe(async { (self.handler)(record).await.map_err(Into::into) });
         match handled.catch_unwind().await {
             Ok(handled) => handled,

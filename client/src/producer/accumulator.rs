@@ -39,11 +39,11 @@ pub(crate) struct Gathered {
     pub(crate) builder: BatchBuilder,
     pub(crate) outcome: Arc<Outcome>,
     pub(crate) opened_at: Instant,
-    /// What it takes of the buffer, to be released when it is acknowledged or has failed.
+    /// Its buffer space, to be released when it is acknowledged or has failed.
     pub(crate) buffered_bytes: usize,
 }
 
-/// A record that was taken in.
+/// A record that was accepted.
 #[derive(Debug)]
 pub(crate) struct Appended {
     pub(crate) outcome: Arc<Outcome>,
@@ -55,7 +55,7 @@ pub(crate) struct Appended {
     pub(crate) completed: bool,
 }
 
-/// A record that was not taken in.
+/// A record that was refused.
 #[derive(Debug)]
 pub(crate) enum Refused {
     /// The buffer is temporarily full.
@@ -295,7 +295,7 @@ impl Accumulator {
         self.queue(lane).complete.pop_front()
     }
 
-    /// Gives back what a batch took of the buffer.
+    /// Frees a batch's buffer space.
     pub(crate) fn release(&mut self, buffered_bytes: usize) {
         self.buffered_bytes -= buffered_bytes;
     }

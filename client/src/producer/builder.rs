@@ -136,10 +136,9 @@ impl ProducerBuilder {
     /// Whether batches are numbered, so that brokers recognise one that is sent again; they are
     /// unless this is called with `false`.
     ///
-    /// Without it a record is stored *at least* once: after a lost connection it is sent again all
-    /// the same, since an answer may have been lost and not the record, and so it may be stored
-    /// twice, or behind records that were sent after it. What it buys is more than 16 batches of a
-    /// partition in flight, and no request for a producer id.
+    /// Without it a record is stored *at least* once. After a lost connection it is sent again,
+    /// even if only the response was lost, so it may be stored twice or out of order. In return, a
+    /// partition can have more than 16 batches in flight, and no producer id is requested.
     pub fn enable_idempotence(mut self, enable: bool) -> Self {
         self.rules.numbering = match enable {
             true => Numbering::On,
@@ -255,7 +254,7 @@ impl ProducerBuilder {
         })
     }
 
-    /// Makes a producer that remembers under `name` how far it has come; see [`NamedProducer`].
+    /// Makes a producer that stores its progress under `name`; see [`NamedProducer`].
     ///
     /// # Errors
     /// As [`ProducerBuilder::transactional`], or the topic for positions cannot be created.

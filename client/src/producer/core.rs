@@ -79,7 +79,7 @@ pub(crate) struct Core {
     active: BTreeSet<Lane>,
     correlations: HashMap<u64, Lane>,
     next_correlation: u64,
-    /// To whom connections lead.
+    /// The broker of each connection.
     brokers: HashMap<ConnectionId, BrokerId>,
     identity: Option<Identity>,
     /// A failure suggests that the metadata is out of date.
@@ -213,7 +213,7 @@ impl Core {
         self.failures.records
     }
 
-    /// Refuses records from now on. Those taken in are still sent.
+    /// Refuses records from now on. Those already accepted are still sent.
     pub(crate) fn refuse_records(&mut self) {
         self.closed.get_or_insert(Error::Closed);
     }
@@ -223,14 +223,14 @@ impl Core {
         self.accumulator.buffered_bytes()
     }
 
-    /// Refuses records from now on, and gives up all that is not acknowledged.
+    /// Refuses further records and fails all unacknowledged ones.
     pub(crate) fn close(&mut self, error: Error) -> Resolutions {
         let resolutions = self.abandon_all(&error);
         self.closed.get_or_insert(error);
         resolutions
     }
 
-    /// Gives up all that is not acknowledged.
+    /// Fails all unacknowledged records.
     pub(crate) fn abandon_all(&mut self, error: &Error) -> Resolutions {
         let mut resolutions = Resolutions::default();
         for place in 0..self.topics.len() {
@@ -249,7 +249,7 @@ impl Core {
         self.identity = Some(identity);
     }
 
-    /// The bytes of a batch whose body had to be made; `builder` is what it was made with.
+    /// Stores a newly encoded batch and recycles its `builder`.
     pub(crate) fn encoded(
         &mut self,
         correlation: u64,

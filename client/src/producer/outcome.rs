@@ -1,4 +1,4 @@
-//! What became of a batch, shared by all of its records.
+//! The result of a batch, shared by all of its records.
 //!
 //! Records of a batch are acknowledged together, so a batch has one slot that all its [`Delivery`]
 //! futures poll: a record costs one reference count and no channel of its own, and only waiting

@@ -5,19 +5,19 @@
 //! batch may be sent again after any failure whose effect is unknown, as long as it keeps its
 //! number and the order is kept:
 //!
-//! - At most `max_in_flight` batches are out, and none that is so far behind the oldest of them
-//!   that its leader would forget that one: leaders remember the last 16.
-//! - After a failure nothing new is sent until every batch that is out has been answered; then all
+//! - At most `max_in_flight` batches are in flight, and none that is so far after the oldest of
+//!   them that its leader would forget that one: leaders remember the last 16.
+//! - After a failure nothing new is sent until every batch in flight has been answered; then all
 //!   that failed are sent again, in order, with their old numbers. A batch refused as out of order
-//!   behind a failed one is such a failure.
+//!   after a failed one is such a failure.
 //! - A failed batch (permanently refused or expired) leaves a *gap*: its sequence numbers may be
 //!   unused, so later batches are refused. They get a new producer identity, counting from 0, but
 //!   only if none of their attempts can have been stored. Otherwise they fail, to avoid duplicates.
 //! - A recreated topic has none of these batches or their sequence numbers: all batches go to the
 //!   new topic, under a new identity.
 //!
-//! A producer that does not number its batches repeats them all the same, and may so store them
-//! twice, or behind later ones.
+//! A producer without sequence numbers also retries, and so may store batches twice or out of
+//! order.
 //!
 //! This is a pure state machine: `now` comes in, batches to send come out, nothing waits here.
 
@@ -34,7 +34,7 @@ use highwater_proto::{ApiError, ProducerEpoch, ProducerId, REMEMBERED_BATCHES, R
 use super::outcome::Outcome;
 use crate::Error;
 
-/// What a broker gave the producer to mark its batches with.
+/// The producer id and epoch that a broker assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) id: ProducerId,
@@ -152,7 +152,7 @@ pub(crate) struct Pipeline {
     numbered: u64,
     /// A batch of this identity failed, so later ones may be refused.
     gap: bool,
-    /// All batches get a new identity as soon as none of them is out.
+    /// All batches get a new identity as soon as none of them is in flight.
     renumber: bool,
     /// The topic was made again: the same, and whatever an attempt stored was deleted with the old
     /// one.
@@ -214,7 +214,7 @@ impl Pipeline {
         self.numbering == Numbering::On && self.identity.is_none()
     }
 
-    /// Takes up an identity; false when it has been used up here.
+    /// Adopts an identity; false if this pipeline has already retired it.
     pub(crate) fn adopt(&mut self, identity: Identity) -> bool {
         if self.burnt == Some(identity.id) {
             return false;
@@ -263,7 +263,7 @@ impl Pipeline {
             && self.batches.iter().all(|sent| sent.payload.is_some())
     }
 
-    /// Something has failed and nothing is out any more.
+    /// Whether a batch has failed and none is in flight.
     fn is_settled(&self) -> bool {
         !self.batches.is_empty()
             && self
@@ -278,7 +278,7 @@ impl Pipeline {
             .filter(|_| self.batches.is_empty() || self.is_settled())
     }
 
-    /// The earliest time at which a batch that is out was sent.
+    /// The earliest time at which a batch in flight was sent.
     pub(crate) fn oldest_attempt(&self) -> Option<(Instant, ConnectionId)> {
         let attempts = self.batches.iter().filter_map(|sent| match sent.attempt {
             Attempt::Out { connection, since } => Some((since, connection)),

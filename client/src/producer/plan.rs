@@ -97,7 +97,7 @@ impl Plan {
     }
 }
 
-/// Why a record was not taken in.
+/// Why a record was refused.
 #[derive(Debug)]
 pub(crate) enum NotAppended {
     /// The topic must be looked up first; see [`super::core::Core::learn`].

@@ -144,7 +144,7 @@ impl Task {
         ))
     }
 
-    /// Does all that can be done now; returns when to come back.
+    /// Does all work that is due and returns the next wake-up time.
     fn step(&mut self) -> Instant {
         let now = Instant::now();
         for connection in self.connections.values_mut() {

@@ -34,7 +34,7 @@ impl From<Isolation> for v1::Isolation {
     }
 }
 
-/// Whom a transaction belongs to.
+/// The owner of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionOwner {
     /// The producer with this transactional id.

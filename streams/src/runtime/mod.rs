@@ -77,7 +77,7 @@ impl Instance {
         if tracing::dispatcher::has_been_set() {
             tracing::warn!(app, "{message}");
         } else {
-            // A first program has no logger, and must still hear of late and dead records.
+            // A simple program has no logger, but late and dead records must still be reported.
             eprintln!("warning: app {app}: {message}");
         }
     }

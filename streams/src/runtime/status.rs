@@ -142,7 +142,7 @@ impl Page<'_, '_> {
     }
 }
 
-/// What the workers and the session tell each other. It is never touched for a single event.
+/// State shared by the workers and the session. It is never touched for a single event.
 #[derive(Default)]
 pub(super) struct Board {
     pub(super) totals: Status,

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::topology::Plan;
 use crate::{LateReason, OnUnreadable, Time};
 
-/// The app ends if more than half of so many consecutive offsets are dead.
+/// The app ends if more than half of this many consecutive offsets are dead.
 const POISON_SPAN: u64 = 1000;
 /// An error may quote a whole record.
 const MAX_REASON_BYTES: usize = 1000;

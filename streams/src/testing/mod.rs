@@ -71,7 +71,7 @@ impl TestDriver {
         }
     }
 
-    /// Starts over with so many partitions in each topic that does not set [`Topic::partitions`].
+    /// Starts over with this many partitions in each topic that does not set [`Topic::partitions`].
     /// A partition without events holds time back until the clock has advanced by a second.
     #[must_use]
     pub fn partitions(self, partitions: u32) -> Self {

@@ -25,7 +25,7 @@ impl Time {
     /// The watermark once the input has ended.
     pub const MAX: Self = Self(i64::MAX);
 
-    /// The time so many milliseconds after 1970-01-01T00:00Z.
+    /// The time `millis` milliseconds after 1970-01-01T00:00Z.
     pub const fn from_millis(millis: i64) -> Self {
         Self(millis)
     }

@@ -17,10 +17,10 @@ struct Broker {
     port: u32,
     rack: Option<String>,
     alive: bool,
-    /// What is to become of it.
+    /// Its lifecycle state.
     state: &'static str,
     controller: bool,
-    /// What follows is what the broker says of itself.
+    /// The broker itself reports the remaining fields.
     version: Option<String>,
     health: Option<&'static str>,
     log_bytes: Option<u64>,

@@ -30,7 +30,7 @@ fn serialize_state<S: Serializer>(state: &HealthState, to: S) -> Result<S::Ok, S
     to.serialize_str(state_name(*state))
 }
 
-/// Shows what needs attention. That something does not work is a failure of this command.
+/// Shows the health findings. The command fails if something does not work.
 pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let cluster = Cluster::describe(context, "cannot ask for the cluster's health").await?;
     let state = state(&cluster);
@@ -57,7 +57,7 @@ pub(super) fn state(cluster: &Cluster) -> HealthState {
     found.chain(said).max().unwrap_or(HealthState::Ok)
 }
 
-/// What the brokers say, and what only shows when all are asked.
+/// The brokers' own findings, and those that come from comparing their responses.
 fn findings(cluster: &Cluster) -> Vec<Finding> {
     let of_cluster = |reason: &str, message: &str| Finding {
         broker: None,

@@ -187,7 +187,7 @@ impl From<Move> for Moving {
     }
 }
 
-/// Shows what is under way.
+/// Lists the moves in progress.
 pub(crate) async fn list(context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot list the moves";
     let admin = context.connect(WHAT).await?.admin();

@@ -13,13 +13,13 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
-/// What fails, when all of it does.
+/// The error prefix if the whole command fails.
 const WHAT: &str = "cannot recover partitions";
 /// Time between two looks while brokers may be back.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// How long is waited for brokers that come and go.
+/// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
-/// Where the brokers keep what consumer groups committed.
+/// The topic that holds the committed offsets of consumer groups.
 const GROUPS_TOPIC: &str = "__consumer_groups";
 /// Consumer groups that are named to people.
 const GROUPS_SHOWN: usize = 20;
@@ -94,7 +94,7 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
     silent.filter(|silent| !silent.lost_in.is_zero())
 }
 
-/// Shows what would be lost, asks, and lets the partitions begin again, each for itself.
+/// Shows the data loss, asks for confirmation, and recovers each partition separately.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let lost = if options.dry_run {

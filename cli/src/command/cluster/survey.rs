@@ -1,4 +1,4 @@
-//! What all brokers of the cluster say together.
+//! The combined reports of all brokers.
 
 use std::collections::HashMap;
 
@@ -15,9 +15,9 @@ use crate::failure::Failure;
 pub(super) struct Cluster {
     /// The current metadata, or one broker's view if the controller has no leader.
     pub(super) metadata: ClusterMetadata,
-    /// What each says of itself, or why it says nothing.
+    /// Each broker's status, or why it did not answer.
     pub(super) brokers: Vec<(Broker, Result<DescribeClusterResponse, Silence>)>,
-    /// Whom each broker that answers takes for the leaders of partitions.
+    /// The partition leaders as seen by each reachable broker.
     views: HashMap<u32, Leaders>,
 }
 
@@ -38,14 +38,14 @@ impl Cluster {
         })
     }
 
-    /// What the brokers say that say something.
+    /// The responses of the reachable brokers.
     pub(super) fn answers(&self) -> impl Iterator<Item = &DescribeClusterResponse> {
         self.brokers
             .iter()
             .filter_map(|(_, described)| described.as_ref().ok())
     }
 
-    /// The brokers that say nothing, each with what is wrong and what the others know of it.
+    /// The unreachable brokers, each with its error and the other brokers' view of it.
     pub(super) fn silent(&self) -> impl Iterator<Item = (u32, String)> {
         self.brokers.iter().filter_map(|(broker, described)| {
             let silence = described.as_ref().err()?;

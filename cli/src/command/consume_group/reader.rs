@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use highwater_client::{ConsumedRecord, Headers};
 
-/// After so long without anything left to read, the reader is taken to be done with all that it
-/// has.
+/// After the pipe has been empty for this long, the reader is assumed to have processed all its
+/// input.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// See the module.
@@ -20,11 +20,10 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Invariants: `printed` is in the order of its ends; `done_bytes <= read_bytes`.
 #[derive(Debug)]
 pub(super) struct Reader {
-    /// Records that the reader may not be done with, by the byte behind each.
+    /// Records that the reader may not be done with, each with its end position in bytes.
     printed: VecDeque<(u64, ConsumedRecord)>,
     printed_bytes: u64,
-    /// What the reader has taken, as seen last, and since when it took nothing more and nothing was
-    /// left.
+    /// The bytes read at the last check, and since when the pipe has been empty and idle.
     read_bytes: u64,
     idle_since: Option<Instant>,
     done_bytes: u64,
@@ -41,7 +40,7 @@ impl Reader {
         }
     }
 
-    /// A record is to be written, and takes so many bytes.
+    /// Registers a record that takes `bytes` of output.
     pub(super) fn print(&mut self, record: &ConsumedRecord, bytes: usize) {
         self.printed_bytes += bytes as u64;
         // Its place is all that is needed: the rest would keep whole batches in memory.
@@ -62,13 +61,13 @@ impl Reader {
         self.printed.len()
     }
 
-    /// So many bytes have arrived where nothing can be lost any more.
+    /// Marks the first `written_bytes` as safely delivered.
     pub(super) fn arrived(&mut self, written_bytes: u64) {
         self.read_bytes = self.read_bytes.max(written_bytes);
         self.done_bytes = self.read_bytes;
     }
 
-    /// So many bytes were written to a pipe, and so many are still in it.
+    /// Records how many bytes were written to a pipe, and how many are still unread.
     pub(super) fn activity(&mut self, now: Instant, written_bytes: u64, unread_bytes: u64) {
         let read_bytes = written_bytes.saturating_sub(unread_bytes);
         if read_bytes > self.read_bytes {
@@ -86,7 +85,7 @@ impl Reader {
         }
     }
 
-    /// Takes out what the reader is done with.
+    /// Removes and returns the records that the reader has processed.
     pub(super) fn take_done(&mut self) -> impl Iterator<Item = ConsumedRecord> + '_ {
         std::iter::from_fn(|| {
             let done_bytes = self.done_bytes;

@@ -12,8 +12,7 @@ use std::thread;
 
 use tokio::sync::oneshot;
 
-/// As much is written at a time: what a pipe takes whole or not at all, and after which it is known
-/// again how far writing is.
+/// The size of one write: atomic on a pipe, so the number of bytes written is known after each.
 const PIECE_BYTES: usize = 4096;
 
 /// Bytes to write, and the channel for the result.
@@ -22,7 +21,7 @@ type Request = (Vec<u8>, oneshot::Sender<io::Result<()>>);
 /// See the module.
 pub(super) struct Writer {
     requests: SyncSender<Request>,
-    /// The end of what is being written.
+    /// The result of the current write.
     under_way: Option<oneshot::Receiver<io::Result<()>>>,
     written_bytes: Arc<AtomicU64>,
     /// Stdout, where it is a pipe.
@@ -68,7 +67,7 @@ impl Writer {
         self.finish().await
     }
 
-    /// Waits for the end of what is being written.
+    /// Waits for the current write.
     pub(super) async fn finish(&mut self) -> io::Result<()> {
         let Some(under_way) = &mut self.under_way else {
             return Ok(());

@@ -16,7 +16,7 @@ use crate::explain::explain;
 use crate::failure::Failure;
 use crate::retention_change::records_lost;
 
-/// What fails, when all of it does.
+/// The error prefix if the whole command fails.
 const WHAT: &str = "cannot apply";
 
 /// Options of `highwater apply`.
@@ -39,7 +39,7 @@ pub(crate) struct Options {
     consent: Consent,
 }
 
-/// Makes the topics what the files say.
+/// Changes the topics to match the files.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let declared = options.sources.read(WHAT)?;
     let admin = context.connect(WHAT).await?.admin();

@@ -9,7 +9,7 @@ use crate::context::CommandContext;
 use crate::exit_status::ExitStatus;
 use crate::failure::Failure;
 
-/// What fails, when all of it does.
+/// The error prefix if the whole command fails.
 const WHAT: &str = "cannot compare topics";
 
 /// Options of `highwater diff`.

@@ -1,4 +1,4 @@
-//! What a file says of topics, in YAML:
+//! Topic declarations in YAML:
 //! ```yaml
 //! topics:
 //!   - name: orders
@@ -26,11 +26,11 @@ pub(super) struct Declared {
     pub(super) name: String,
     /// Where it is written.
     pub(super) place: SourcePosition,
-    /// None: not said.
+    /// `None` if unspecified.
     pub(super) partitions: Option<u32>,
-    /// None: not said.
+    /// `None` if unspecified.
     pub(super) replicas: Option<u32>,
-    /// All configs that the topic sets; none: not said.
+    /// All configs that the topic sets; `None` if unspecified.
     pub(super) configs: Option<BTreeMap<String, String>>,
 }
 
@@ -63,7 +63,7 @@ struct Topic {
     configs: Option<BTreeMap<String, Spanned<Option<String>>>>,
 }
 
-/// Reads `text`, which is what stands in the file of this name.
+/// Parses `text`, the content of `file`.
 pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Declared>, Failure> {
     if text.trim().is_empty() {
         return Err(
@@ -86,7 +86,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Declared>, Failure> {
     topics.map(|topic| declared(&file, topic)).collect()
 }
 
-/// Puts together what several files say; each topic is in one of them, once.
+/// Merges several files. Each topic may be declared only once.
 pub(super) fn merge(files: Vec<Vec<Declared>>) -> Result<Vec<Declared>, Failure> {
     let mut places: BTreeMap<String, SourcePosition> = BTreeMap::new();
     let merged: Vec<Declared> = files.into_iter().flatten().collect();
@@ -171,7 +171,7 @@ fn not_understood(file: &Arc<str>, error: &YamlError) -> Failure {
             ),
         YamlError::Budget { .. } => cannot_read(&place, "up to here it is too long")
             .remedy("each use of an alias counts; several files may be given: -f FILE -f FILE"),
-        // Its words for users end in the place, which is said already.
+        // The parser's message ends with the position, which is already shown.
         error => {
             let words = error.render_with_formatter(&UserMessageFormatter);
             let words = words.lines().next().unwrap_or_default();

@@ -1,8 +1,8 @@
 //! `highwater diff` and `highwater apply`: topics as files say them.
 //!
-//! [`mod@file`] reads what is wanted, [`plan`] compares it with what there is and says the steps
-//! from one to the other, [`report`] shows them; all three do no input or output. [`survey`] asks
-//! the cluster what there is, and whether it would take the steps; only [`apply`] has them taken.
+//! [`mod@file`] parses the declarations, [`plan`] computes the steps from the current state to
+//! them, and [`report`] formats the steps; none of these does I/O. [`survey`] reads the cluster's
+//! state and validates the steps; only [`apply`] executes them.
 
 pub(crate) mod apply;
 pub(crate) mod diff;

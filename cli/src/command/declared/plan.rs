@@ -1,4 +1,4 @@
-//! The steps from the topics that there are to those that are declared.
+//! The steps that turn the existing topics into the declared ones.
 //!
 //! - A topic that is not declared is left alone, or with `prune` deleted.
 //! - What a declaration does not say is left alone; a declared `configs` is all that the topic
@@ -34,12 +34,12 @@ pub(super) struct Setting {
     pub(super) is_set: bool,
 }
 
-/// What is to be done.
+/// The planned changes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// In this order; those of one topic stand together.
+    /// In execution order, grouped by topic.
     pub(super) steps: Vec<Step>,
-    /// What is declared and cannot be.
+    /// Declarations that cannot be satisfied.
     pub(super) refusals: Vec<Refusal>,
 }
 
@@ -98,7 +98,7 @@ pub(super) struct Refusal {
 /// The config that is bounded by the number of replicas.
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
-/// Compares. Where topics that are not declared are to be deleted, `prune` is set.
+/// Compares declared and existing topics. `prune` deletes undeclared ones.
 pub(super) fn plan(declared: &[Declared], existing: &[Existing], prune: bool) -> Plan {
     let mut plan = Plan::default();
     let by_name: BTreeMap<_, _> = existing.iter().map(|known| (&known.name, known)).collect();
@@ -180,8 +180,8 @@ impl Plan {
         self.steps.extend(in_order.into_iter().flatten());
     }
 
-    /// The steps that the cluster can judge by what there is now. One about replicas that must be
-    /// in sync cannot be judged beside one that changes how many there are.
+    /// The steps that the cluster can validate against its current state. A change of the minimum
+    /// in-sync replicas cannot be validated together with a change of the replica count.
     pub(super) fn judged_alone(&self) -> impl Iterator<Item = usize> {
         (0..self.steps.len()).filter(|&index| {
             let step = &self.steps[index];

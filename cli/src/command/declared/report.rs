@@ -35,7 +35,7 @@ struct Change {
     to: Option<String>,
 }
 
-/// The steps by topic. Those of one topic stand together.
+/// The steps by topic. Those of one topic are adjacent.
 pub(super) fn by_topic(steps: &[Step]) -> Vec<Changed> {
     let mut topics: Vec<Changed> = Vec::new();
     for step in steps {

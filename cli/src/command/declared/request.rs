@@ -75,7 +75,7 @@ pub(super) async fn request(admin: &Admin, step: &mut Step, mode: Mode) -> Resul
     Ok(())
 }
 
-/// What could not be done when a step of it failed.
+/// The error prefix for a failed step.
 pub(super) fn failed(what: &str, step: &Step) -> String {
     match &step.place {
         Some(place) => format!("{what}: {place}: topic \"{}\"", step.topic),

@@ -1,4 +1,4 @@
-//! Which files say what the topics should be.
+//! The files that declare topics.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! What topics there are, and whether the cluster would take the steps of a plan.
+//! Reads the existing topics and validates a plan against the cluster.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ use crate::failure::Failure;
 /// Topics that are asked for at a time.
 const ASKED_AT_ONCE: usize = 16;
 
-/// Reads the files, looks at the cluster and compares. Steps and declarations that cannot be are
-/// reported, and then nothing is to be done: `None`.
+/// Compares the files with the cluster. If any steps or declarations are invalid, reports them and
+/// returns `None`.
 pub(super) async fn find_plan(
     sources: &Sources,
     admin: &Admin,

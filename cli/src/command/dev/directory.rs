@@ -13,7 +13,7 @@ use crate::failure::Failure;
 const SEEDS: &str = "seeds";
 /// Any free port of this machine.
 const ANY: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
-/// What stands in the directory of a single broker.
+/// The entry that marks a single broker's directory.
 const OF_ONE_BROKER: &str = "identity";
 
 /// Where the brokers of a cluster listen for each other, in the order of their numbers. The ports

@@ -18,10 +18,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::context::{self, CommandContext};
 use crate::failure::Failure;
 
-/// Where the data is kept unless something else is said.
+/// The default data directory.
 const DEFAULT_DATA_DIR: &str = "./highwater-data";
 
-/// Where clients connect unless something else is said; also the default of `--brokers`.
+/// The default listen address; also the default of `--brokers`.
 const DEFAULT_LISTEN: &str = "127.0.0.1:7410";
 
 /// Where probes connect to a broker that clients find at the default address.
@@ -34,7 +34,7 @@ const ANY_HTTP: &str = "127.0.0.1:0";
 /// The most data that `--ephemeral` keeps, in bytes. Memory is taken as records come.
 const EPHEMERAL_BYTES: u64 = 1 << 30;
 
-/// What failed, in every failure to start.
+/// The prefix of all startup errors.
 const CANNOT_START: &str = "cannot start a broker";
 
 /// Options of `highwater dev`.

@@ -11,7 +11,7 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
-/// What fails, when all of it does.
+/// The error prefix if the whole command fails.
 const WHAT: &str = "cannot delete groups";
 
 /// Options of `highwater group delete`.

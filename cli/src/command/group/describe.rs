@@ -74,7 +74,7 @@ struct Partition {
     committed: Option<u64>,
     end: Option<u64>,
     lag: Option<u64>,
-    /// How old the oldest record is that is not committed yet; 0 where there is none.
+    /// The age of the oldest uncommitted record; 0 if there is none.
     lag_seconds: Option<f64>,
     member: Option<String>,
 }
@@ -117,7 +117,7 @@ async fn describe(admin: &Admin, group: &str) -> Result<Described, Error> {
     })
 }
 
-/// What is committed or assigned, with the ends of the partitions as far as they can be had.
+/// The committed or assigned partitions, with their end offsets if available.
 async fn partitions(
     admin: &Admin,
     group: &DescribedGroup,

@@ -33,7 +33,7 @@ fn whole_name(text: &str) -> Result<Regex, regex::Error> {
     Regex::new(&format!("^(?:{text})$"))
 }
 
-/// Explains the groups, each for itself. What is wrong with one is no failure of this command.
+/// Explains each group separately. A group's problems do not fail the command.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect_soon("cannot explain groups").await?.admin();
     let mut of_groups = Vec::new();
@@ -51,7 +51,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     context.answer(|| text(&of_groups), || lines.collect::<Vec<_>>())
 }
 
-/// What is said of a group.
+/// The explanation for one group.
 struct OfGroup {
     group: String,
     lines: Vec<Line>,

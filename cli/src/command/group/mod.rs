@@ -45,7 +45,7 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     }
 }
 
-/// Where a group stands, in a word.
+/// A group's state as one word.
 pub(crate) fn state_text(state: GroupState) -> &'static str {
     match state {
         GroupState::Empty => "empty",

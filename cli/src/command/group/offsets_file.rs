@@ -23,7 +23,7 @@ struct Item {
     partitions: Option<serde_json::Value>,
 }
 
-/// Reads `text`, which is what stands in the file of this name.
+/// Parses `text`, the content of `file`.
 pub(super) fn parse(file: &str, text: &str) -> Result<Offsets, Failure> {
     let offsets = if text.trim_start().starts_with('[') {
         parse_json(text).map_err(|why| Failure::new(format!("cannot read {file}"), why))
@@ -90,7 +90,7 @@ fn parse_json(text: &str) -> Result<Offsets, String> {
     Ok(offsets)
 }
 
-/// Takes over what an object says; a partition without a committed offset says nothing.
+/// Adds an item's offsets, skipping partitions without a committed offset.
 fn take(offsets: &mut Offsets, item: Item, place: &str) -> Result<(), String> {
     let topic = item
         .topic

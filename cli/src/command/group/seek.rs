@@ -132,7 +132,7 @@ fn by_place(offsets: Vec<CommittedOffset>) -> BTreeMap<TopicPartition, u64> {
     offsets.into_iter().filter_map(entry).collect()
 }
 
-/// What is to be set: all partitions of the topics.
+/// Plans offsets for all partitions of the topics.
 async fn plan(
     admin: &Admin,
     what: &str,
@@ -159,7 +159,7 @@ async fn plan(
     Ok(plan)
 }
 
-/// What is to be set: the partitions that the file names, of the topics if some are named.
+/// Plans offsets for the partitions that the file names, of the topics if some are named.
 async fn plan_by_file(
     admin: &Admin,
     what: &str,

@@ -1,4 +1,4 @@
-//! What became of the input of `produce`, and how the user can continue.
+//! The outcome of `produce`, and how the user can continue.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! What holds for every profile that is kept.
+//! Validation of a profile before it is saved.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use crate::login_options::LoginOptions;
 use crate::profile::Profile;
 use crate::tls_options::TlsOptions;
 
-/// The profile with its files by absolute paths, where it can be used; in order to do `what`.
+/// Validates a profile and makes its paths absolute. `what` prefixes errors.
 pub(super) fn checked(profile: Profile, what: &str) -> Result<Profile, Failure> {
     if profile.brokers.is_empty() {
         return Err(Failure::misuse(what, "no brokers are named")

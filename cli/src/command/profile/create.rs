@@ -20,7 +20,7 @@ pub(crate) struct Options {
     name: String,
 }
 
-/// Keeps what is given as a profile, and lets it be the one in use.
+/// Saves the given settings as a profile and selects it.
 pub(super) fn run(
     options: Options,
     given: &Given,

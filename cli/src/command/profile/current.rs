@@ -5,7 +5,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Given, file};
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot tell the profile";
 
 /// Prints the name of the profile that commands use.

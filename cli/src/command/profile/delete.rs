@@ -8,7 +8,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::file;
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot delete the profile";
 
 /// Options of `highwater profile delete`.

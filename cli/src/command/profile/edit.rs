@@ -12,9 +12,9 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Profile, file};
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot edit the profile";
-/// What is called where the environment names nothing.
+/// The editor to run if the environment names none.
 const DEFAULT_EDITOR: &str = "vi";
 
 /// Options of `highwater profile edit`.
@@ -26,8 +26,7 @@ pub(crate) struct Options {
     name: Option<String>,
 }
 
-/// Lets an editor change a profile. What it leaves is kept where it can be used, as a whole or not
-/// at all.
+/// Opens a profile in an editor. The result is saved atomically, if it is valid.
 pub(super) fn run(
     options: Options,
     named: Option<&str>,

@@ -82,8 +82,7 @@ fn which(
     })
 }
 
-/// That variables come before the profile for the commands to come, where that is so. Flags are for
-/// this one only.
+/// A note if variables will override the profile in later commands. Flags affect only this one.
 fn variables_before(given: &Given, name: &str, profile: &Profile) -> Option<String> {
     let later = Given {
         environment: given.environment.clone(),

@@ -7,7 +7,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{file, parse_name};
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot rename the profile";
 
 /// Options of `highwater profile rename`.

@@ -9,7 +9,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Field, Profile, file, parse_setting};
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot change the profile";
 
 /// Options of `highwater profile set`.

@@ -10,7 +10,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::{Field, file};
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot show the profile";
 
 /// Options of `highwater profile show`.

@@ -26,7 +26,7 @@ use sample::Sample;
 use screen::{Screen, quit_typed};
 use view::{View, compare};
 
-/// What fails.
+/// The error prefix.
 const WHAT: &str = "cannot watch the cluster";
 
 /// No interval is shorter.
@@ -96,7 +96,7 @@ async fn show(admin: &Admin, interval: Time) -> Result<(), Failure> {
         screen.draw(&page).map_err(failed)?;
         let looked = watch.look(admin).await;
         let room = screen::room();
-        // The failure stands below the page as it was, the last line is for how to end.
+        // Show the error below the previous page; the last line says how to quit.
         page = match looked {
             Ok((view, problem)) => {
                 let failure = problem.map(|error| explain(WHAT, &error).to_string());

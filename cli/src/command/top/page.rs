@@ -116,8 +116,7 @@ fn groups(view: &View, rows: usize) -> Table {
     table
 }
 
-/// Shares `lines` out to tables that want so many: evenly, and what one does not want to the
-/// others.
+/// Divides `lines` evenly among the tables, and passes unneeded lines to the others.
 fn shares(mut lines: usize, wanted: [usize; 3]) -> [usize; 3] {
     let mut given = [0; 3];
     while lines > 0 && given != wanted {

@@ -4,9 +4,8 @@
 //! Records of one key and partition form a queue: one of them runs at a time, the others wait
 //! behind it. A record without a key is a queue of its own. Pure.
 //!
-//! - At most `concurrency` records run. What waits behind a slow key is bounded: as many as the
-//!   [`QueueLimits`] says wait altogether, and a partition that has its part of them lets others
-//!   in.
+//! - At most `concurrency` records run. [`QueueLimits`] bounds the total queued behind slow keys,
+//!   and a partition that has used its share yields to others.
 //! - `finished` of a partition never goes back, and nothing at or above it was reported done unless
 //!   everything below was.
 //! - Abandoned records stay unfinished until their partition is forgotten, so no later offset
@@ -65,10 +64,9 @@ pub(super) struct KeyQueues {
     running: usize,
     waiting: usize,
     next_reading: u64,
-    /// What may run now, in the order in which it came.
+    /// Records that may run now, in arrival order.
     ready: VecDeque<ConsumedRecord>,
-    /// What waits behind the record of its key that is ready or runs. A queue that is here has such
-    /// a record.
+    /// Records queued after a ready or running record of their key. Every queue has such a record.
     queues: HashMap<(TopicPartition, Bytes), VecDeque<ConsumedRecord>>,
     places: HashMap<TopicPartition, Progress>,
 }
@@ -85,7 +83,7 @@ struct Progress {
     /// The first record that has failed.
     failed: Option<u64>,
     is_abandoned: bool,
-    /// Behind the last record that came.
+    /// The offset after the last record received.
     next: u64,
     /// All below are finished; as it was reported last.
     reported: u64,
@@ -113,7 +111,7 @@ impl KeyQueues {
         }
     }
 
-    /// Whether another record of the partition can be taken in.
+    /// Whether another record of the partition can be queued.
     pub(super) fn has_room(&self, topic: &Arc<str>, partition: u32) -> bool {
         let of_partition = || {
             let topic = Arc::clone(topic);
@@ -276,7 +274,7 @@ impl KeyQueues {
         places.filter_map(|place| Some((place, self.lowest_unfinished(place)?)))
     }
 
-    /// The partition is read no longer. What still comes of its records does not count.
+    /// Forgets a partition. Later results for its records are ignored.
     pub(super) fn forget(&mut self, place: &TopicPartition) {
         self.abandon(place);
         if let Some(progress) = self.places.remove(place) {

@@ -18,7 +18,7 @@ const WAITING_PER_HANDLER: usize = 64;
 /// How often a partition that is blocked by an unprocessed record is reported.
 const HELD_UP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What became of a handler that ended.
+/// The result of a finished handler.
 pub(crate) type Ended<E> = Result<(Id, Result<(), E>), JoinError>;
 
 /// A handler that runs.
@@ -63,7 +63,7 @@ impl<E> RunningHandlers<E> {
         self.running.is_empty()
     }
 
-    /// Waits until it is time for [`RunningHandlers::held_up`]; for ever where nothing has failed.
+    /// Waits until it is time for [`RunningHandlers::held_up`]; forever if nothing has failed.
     pub(crate) fn time_to_look(&self) -> impl Future<Output = ()> + use<E> {
         let look_at = self.look_at;
         async move {
@@ -107,8 +107,7 @@ impl<E> RunningHandlers<E> {
         self.queues.is_running(&place(topic, partition))
     }
 
-    /// The first record of a partition that was not processed, of those taken in; `None` when all
-    /// were.
+    /// The first received but unprocessed record of a partition, if any.
     pub(crate) fn lowest_unfinished(&self, topic: &Arc<str>, partition: u32) -> Option<Offset> {
         self.queues.lowest_unfinished(&place(topic, partition))
     }
@@ -139,7 +138,7 @@ impl<E> RunningHandlers<E> {
 }
 
 impl<E: Send + 'static> RunningHandlers<E> {
-    /// Starts handlers of what may run.
+    /// Starts handlers for the ready records.
     pub(crate) fn begin<F>(&mut self, handler: impl Fn(ConsumedRecord) -> F)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -150,8 +149,8 @@ impl<E: Send + 'static> RunningHandlers<E> {
         }
     }
 
-    /// A handler's end, to wait for; and whether another record of a partition can be taken in
-    /// meanwhile. Waits for ever where no handler runs. Dropping the future loses nothing.
+    /// A future for the next handler to finish, and a check for queue space in a partition. The
+    /// future never completes if no handler runs. Dropping it loses nothing.
     pub(crate) fn at_work(
         &mut self,
     ) -> (
@@ -169,7 +168,7 @@ impl<E: Send + 'static> RunningHandlers<E> {
         (ended, has_room)
     }
 
-    /// Takes up that a handler has ended. Says how far its partition is where that has moved.
+    /// Handles a finished handler. Returns its partition's progress if that has advanced.
     pub(crate) fn follow(
         &mut self,
         ended: Ended<E>,

@@ -1,4 +1,4 @@
-//! What brokers send of a partition becomes batches, gaps and failures for the consumer.
+//! Converts a partition's fetched data into batches, gaps and failures for the consumer.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl Core {
             match BatchHeader::parse(&bytes) {
                 Ok(header) => self.take_up_batch(place, broker, header.next_offset(), bytes),
                 Err(problem) => {
-                    // Where it ends, only what follows it can say.
+                    // Only the next batch shows where this one ends.
                     let behind = batches.find_map(|bytes| BatchHeader::parse(&bytes).ok());
                     let next = behind.map_or(fetched.next_offset, |header| header.base_offset);
                     return self.cannot_take_up(place, next, problem);

@@ -65,7 +65,7 @@ impl Core {
         }
     }
 
-    /// Tries again what a partition was at, after a wait, or gives it up.
+    /// Retries a partition's failed operation after a backoff, or stops the partition.
     pub(super) fn failed(&mut self, now: Instant, cursor: Cursor, error: ApiError, random: u64) {
         let backoff = self.rules.backoff;
         let Some(partition) = self.partition(cursor) else {
@@ -109,7 +109,7 @@ impl Core {
     }
 }
 
-/// The end of what a partition holds that is closer to an offset which the leader refused.
+/// The start or end of the log, whichever is closer to an offset that the leader refused.
 fn closest(offset: Offset, error: &ApiError) -> StartOffset {
     let log_start = error.metadata.get("log_start_offset");
     match log_start.and_then(|text| text.parse().ok()) {

@@ -5,7 +5,7 @@ use super::super::partition::{Partition, State};
 use super::super::partition_quota::PartitionQuota;
 use super::Core;
 
-/// Credit is added when this fraction of what a broker may have is missing.
+/// Credit is added when this fraction of a broker's limit is missing.
 const CREDIT_STEPS: u64 = 4;
 
 impl Core {
@@ -29,7 +29,7 @@ impl Core {
         subscription.credit_due(level.min(quota.room(fullest)), step.max(1))
     }
 
-    /// What one partition may have. It is small as long as some may be held back.
+    /// The quota of one partition. It is small while partitions may be held back.
     pub(super) fn quota(&self) -> PartitionQuota {
         let bytes = self.rules.partition_buffer_bytes;
         PartitionQuota::new(match self.prefetched.is_held_back() {

@@ -37,8 +37,7 @@ impl Core {
         plan
     }
 
-    /// What one partition wants: to be looked up, or to be read through the subscription of its
-    /// leader.
+    /// Plans one partition's next step: an offset lookup, or joining a subscription.
     fn poll_partition(&mut self, now: Instant, place: usize, metadata: &Metadata, plan: &mut Plan) {
         let cursor = self.cursor(place);
         let partition = &mut self.partitions[place];

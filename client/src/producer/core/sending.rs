@@ -1,5 +1,5 @@
-//! What a producer does next: which batches it sends on which connection, what it gives up, and
-//! when it looks again.
+//! Plans a producer's next step: the batches to send on each connection, those that expire, and the
+//! next wake-up time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -97,8 +97,8 @@ impl Core {
         }
     }
 
-    /// Gives up waiting for a broker that leads the partition no more and does not say what became
-    /// of its batches: it is frozen, or cut off.
+    /// Stops waiting for a former leader that does not answer for its batches: it is frozen or
+    /// isolated.
     fn leave_old_leader(&mut self, now: Instant, lane: Lane, metadata: &Metadata, plan: &mut Plan) {
         let Some((since, connection)) = self.pipeline(lane).oldest_attempt() else {
             return;

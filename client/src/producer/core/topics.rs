@@ -51,7 +51,7 @@ impl Core {
         resolutions
     }
 
-    /// Another topic has the name from now on, with so many partitions.
+    /// Switches to a recreated topic, with a new id and partition count.
     fn begin_anew(
         &mut self,
         place: usize,
@@ -96,9 +96,8 @@ impl Core {
         self.topics()
     }
 
-    /// Takes up the answer to the last question. Batches for a topic that was missing before and is
-    /// in this answer, too, fail: it was deleted, and must be looked up before it can be used
-    /// again.
+    /// Applies the response to the last metadata request. A topic that is missing for the second
+    /// time was deleted: its batches fail, and it must be looked up before further use.
     pub(crate) fn answered(&mut self, metadata: &Metadata) -> Resolutions {
         let mut resolutions = self.learn_all(metadata);
         let is_gone = |topic: &&Topic| {
@@ -116,7 +115,7 @@ impl Core {
         resolutions
     }
 
-    /// Takes up news of the topics in use. One that is missing there is asked for.
+    /// Applies new metadata to the topics in use. A missing topic triggers a refresh.
     pub(crate) fn learn_all(&mut self, metadata: &Metadata) -> Resolutions {
         let mut resolutions = Resolutions::default();
         self.metadata_is_stale = false;

@@ -70,7 +70,7 @@ impl Pipeline {
         self.settle()
     }
 
-    /// Gives up the oldest batch if it was opened at or before `opened_by`.
+    /// Fails the oldest batch if it was opened at or before `opened_by`.
     pub(crate) fn expire(&mut self, opened_by: Instant, waited: Duration) -> Vec<Finished> {
         let Some(oldest) = self.batches.front().filter(|b| b.opened_at <= opened_by) else {
             return Vec::new();
@@ -86,7 +86,7 @@ impl Pipeline {
         finished
     }
 
-    /// Gives up everything.
+    /// Fails all batches.
     pub(crate) fn abandon(&mut self, error: &Error) -> Vec<Finished> {
         self.gap = true;
         let mut finished = Vec::with_capacity(self.batches.len());

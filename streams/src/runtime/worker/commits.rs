@@ -11,7 +11,7 @@ use crate::runtime::commit::{Committer, StateOffsets};
 use crate::runtime::joined;
 use crate::task::{Announce, Commit, Task, TaskId};
 
-/// So much output and changed state brings a commit forward.
+/// This much output and changed state triggers an early commit.
 const COMMIT_BYTES: usize = 16 << 20;
 /// A copy announces at most one watermark to one partition in this time, on average.
 const TIME_PER_MARK: Duration = Duration::from_millis(1);

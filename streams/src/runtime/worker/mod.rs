@@ -28,7 +28,7 @@ use crate::error::{Error, Result, catch_panic};
 use crate::task::{Task, TaskId, Worked};
 use crate::time::Now;
 
-/// So much committed state in memory brings a checkpoint forward.
+/// This much committed state in memory triggers an early checkpoint.
 const CHECKPOINT_BYTES: usize = 64 << 20;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_mins(1);
 const TICK: Duration = Duration::from_millis(50);

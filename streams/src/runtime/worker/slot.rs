@@ -18,7 +18,7 @@ use crate::time::Now;
 /// How often leaders are asked for their ends where a watermark depends on it, and otherwise.
 const TIME_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const LAG_PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// The client retries by itself, so an answer that took this long stands for an outage.
+/// The client retries by itself, so an answer that took this long indicates an outage.
 const SLOW_PROBE: Duration = Duration::from_secs(1);
 /// How long state is followed without being asked for. The group ends a standby some time before it
 /// hands over the task.

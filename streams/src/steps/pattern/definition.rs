@@ -35,7 +35,7 @@ pub(super) struct Absence<V> {
 /// A sequence of events to look for among the events of one key.
 ///
 /// Events are matched in the order of their times, once the watermark has passed them. Each step
-/// takes the first event that fits it. After a match the search continues behind the match's last
+/// takes the first event that fits it. After a match the search continues after the match's last
 /// event. A key has at most 1,000 open attempts; beyond that the oldest times out.
 ///
 /// ```
