@@ -56,9 +56,9 @@ pub struct Broker {
     pub controller_replica: ReplicaId,
     /// Where it is reached.
     pub listeners: Vec<Listener>,
-    /// Where it stands, if said.
+    /// Its rack, if configured.
     pub rack: Option<String>,
-    /// Whether it stays.
+    /// Its lifecycle state.
     pub state: BrokerState,
     /// Its last start.
     pub start: Start,
@@ -67,26 +67,25 @@ pub struct Broker {
 /// A start of a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Start {
-    /// Its number: the data directory counts them, so that an old copy of it is told from the
-    /// directory. 0: not known.
+    /// The data directory's start count, used to detect a stale copy of it. 0 if unknown.
     pub number: u64,
-    /// Drawn at the start.
+    /// Chosen randomly at startup.
     pub run_id: u64,
     /// The highest feature level that the program understands. 0: not known, because a program of
     /// level 1 sent, forwarded or stored the registration.
     pub feature_level: u32,
 }
 
-/// What an operator wants to become of a broker.
+/// A broker's lifecycle state, set by an operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BrokerState {
-    /// It stays.
+    /// In normal service.
     #[default]
     Active,
     /// It is being decommissioned: it gets no replicas, those that it has go to others, and then it
     /// is removed.
     Draining,
-    /// Its data directory is lost for good: the next one that comes with its id takes its place.
+    /// Its data directory is permanently lost; the next broker with its id replaces it.
     Replaceable,
 }
 
@@ -128,7 +127,7 @@ pub struct DeletedTopic {
     pub waiting: BTreeSet<BrokerId>,
 }
 
-/// Ids that come next. They never go back.
+/// The next ids to allocate. They never decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NextIds {
     pub(super) group: GroupId,
@@ -243,7 +242,7 @@ impl ClusterImage {
         })
     }
 
-    /// The topics, by id, those that belong to the broker among them.
+    /// The topics by id, including internal ones.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         self.topics.by_id.values()
     }
@@ -253,13 +252,13 @@ impl ClusterImage {
         self.topics.by_id.get(&id)
     }
 
-    /// The topic of exactly this name, unless it belongs to the broker.
+    /// The topic with exactly this name, unless it is internal.
     pub fn topic_named(&self, name: &str) -> Option<&Arc<Topic>> {
         self.any_topic_named(name)
             .filter(|topic| !topic.is_internal())
     }
 
-    /// The topic of exactly this name, also where it belongs to the broker.
+    /// The topic with exactly this name, even if it is internal.
     pub fn any_topic_named(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topic_colliding(name)
             .filter(|topic| topic.name == name)
@@ -285,18 +284,18 @@ impl ClusterImage {
         self.partition_count
     }
 
-    /// Whether the topics of the two images are surely the same, without a look at them.
+    /// Whether both images share their topics, without comparing contents.
     pub(super) fn shares_topics(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.topics, &other.topics)
     }
 
-    /// Whether the brokers of the two images are surely the same, without a look at them.
+    /// Whether both images share their brokers, without comparing contents.
     pub(super) fn shares_brokers(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.brokers, &other.brokers)
     }
 
-    /// Applies the events of the entry at `index`. The error says why no correct controller wrote
-    /// them; the image is then good for nothing.
+    /// Applies the events of the entry at `index`. The error says why they are invalid; the image
+    /// is then unusable.
     pub(super) fn apply(&mut self, index: RaftIndex, events: &[Event]) -> Result<(), String> {
         for event in events {
             self.apply_one(event)?;

@@ -1,4 +1,4 @@
-//! The rules of the cluster.
+//! The controller's state machine.
 
 mod assignment;
 mod brokers;
@@ -33,13 +33,13 @@ use assignment::assigned_partitions;
 pub(super) use assignment::new_partitions;
 pub use recovery::AWAY_AFTER;
 
-/// Producer ids that a broker is granted at once: it gives them out one by one without asking
-/// again. What it has not given out when it stops is lost, which 2^63 ids bear.
+/// Producer ids granted to a broker at a time. Those unused when it stops are lost, which is
+/// harmless with 2^63 ids.
 pub const PRODUCER_ID_BLOCK: u32 = 1_000;
 /// Characters of a refused name that are repeated in the answer.
 const SHOWN_CHARS: usize = 64;
 
-/// What the cluster holds at most, and what topics get that do not ask.
+/// Cluster limits and topic defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// `topic.max.partitions`: partitions of one topic. All of them stand in one entry of the
@@ -48,10 +48,9 @@ pub struct Limits {
     /// `cluster.max.partitions`: partitions of all topics. Each is a Raft group with its memory and
     /// files.
     pub max_partitions: usize,
-    /// `num.partitions`: partitions of a topic that does not say.
+    /// `num.partitions`: the default partition count.
     pub default_partitions: u32,
-    /// `topics.default_replication_factor`: replicas of a partition of a topic that does not say.
-    /// 0: three, or as many as there are brokers where those are fewer.
+    /// `topics.default_replication_factor`: 0 means three, or the number of brokers if lower.
     pub default_replication_factor: u32,
 }
 
@@ -66,8 +65,7 @@ impl Default for Limits {
     }
 }
 
-/// Replicas of a partition where neither its topic nor the configuration says how many: one may
-/// then be lost at any time.
+/// The replication factor if neither topic nor configuration sets one. It tolerates one failure.
 const USUAL_REPLICATION_FACTOR: u32 = 3;
 
 /// The cluster: applied state, this term's proposals, and the rules.
@@ -107,7 +105,7 @@ impl ControllerMachine {
         Ok(())
     }
 
-    /// The applied state. While somebody holds it, the next change copies what it touches.
+    /// The applied state, copied on write while it is shared.
     pub fn image(&self) -> &Arc<ClusterImage> {
         &self.applied
     }
@@ -172,13 +170,12 @@ impl ControllerMachine {
         }
     }
 
-    /// What the next decision must count with.
+    /// The state including pending proposals.
     pub(super) fn view(&self) -> &ClusterImage {
         self.projected.as_ref().unwrap_or(&self.applied)
     }
 
-    /// The answer where nothing is to be changed. It holds once everything is applied that it was
-    /// decided on.
+    /// A response without a change. It waits until the proposals that it depends on are applied.
     pub(super) fn unchanged(&self, response: Response) -> Decision<Response> {
         let after = self.proposals.back().map(|(index, _)| *index);
         Decision::Answer { response, after }
@@ -197,8 +194,8 @@ impl ControllerMachine {
                 });
             }
         }
-        // A program that understands more does not raise it: whoever uses nothing new can go back
-        // to the old one.
+        // A newer program does not raise the level, so a downgrade stays possible until a new
+        // feature is used.
         if view.feature_level() == 0 {
             events.push(Event::FeatureLevelSet {
                 level: feature_level,
@@ -356,7 +353,7 @@ impl ControllerMachine {
         check_found(self.view().topic_named(name), name, id)
     }
 
-    /// The same, also where it belongs to the brokers.
+    /// The same, including internal topics.
     fn find_any(&self, name: &str, id: Option<TopicId>) -> Result<&Arc<Topic>, Error> {
         check_found(self.view().any_topic_named(name), name, id)
     }
@@ -475,7 +472,7 @@ pub(super) fn propose(events: &[Event], response: Response) -> Decision<Response
     }
 }
 
-/// Replicas of a partition whose topic does not say, given [`Limits::default_replication_factor`]
+/// The replication factor of a topic that sets none, given [`Limits::default_replication_factor`]
 /// and the number of active brokers.
 #[must_use]
 pub fn default_replication_factor(configured: u32, brokers: usize) -> u32 {

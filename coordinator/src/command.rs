@@ -1,4 +1,4 @@
-//! What a coordinator can be asked, and what it answers.
+//! A coordinator's commands and responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,38 +24,37 @@ use super::view::{GroupSummary, GroupView};
 pub enum Command {
     /// A member joins, stays, or leaves.
     Heartbeat(Box<Heartbeat>),
-    /// Keep offsets.
+    /// Commit offsets.
     Commit(Commit),
-    /// Keep offsets, by Kafka's rules.
+    /// Commit offsets by Kafka's rules.
     KafkaCommit(KafkaCommit),
     /// A request of the classic protocol.
     Classic(Box<classic::Request>),
     /// A request about transactions.
     Transaction(Box<transaction::Command>),
-    /// Answer committed offsets.
+    /// Fetch committed offsets.
     FetchOffsets(FetchOffsets),
-    /// Forget committed offsets.
+    /// Delete committed offsets.
     DeleteOffsets(DeleteOffsets),
-    /// Tell all of one group.
+    /// Describe one group.
     Describe {
-        /// Which.
+        /// The group.
         group: Arc<str>,
         /// The leader's clock.
         at: Duration,
         /// The topics as the broker knows them.
         catalog: Arc<Catalog>,
     },
-    /// Tell something of all groups.
+    /// List all groups.
     List,
-    /// Tell the committed offsets of all groups.
+    /// List the committed offsets of all groups.
     ListOffsets,
     /// Delete a group without members.
     DeleteGroup {
-        /// Which.
+        /// The group.
         group: Arc<str>,
     },
-    /// Time has passed: remove whose time is over. Its time comes from the leader's own clock, not
-    /// from the log.
+    /// Remove members that have timed out. The time comes from the leader's clock, not the log.
     Tick {
         /// The leader's clock.
         at: Duration,
@@ -64,7 +63,7 @@ pub enum Command {
     },
     /// Timeouts have ended. Those that do not apply any more are ignored.
     Expire {
-        /// Members whose time is over.
+        /// Members that timed out.
         members: Vec<ExpiredMember>,
         /// Classic groups that have waited long enough for joins or syncs.
         rebalances: Vec<Arc<str>>,
@@ -74,27 +73,27 @@ pub enum Command {
         /// The topics now.
         catalog: Arc<Catalog>,
     },
-    /// Forget offsets of groups that have been without members for so long.
+    /// Delete the offsets of groups that have been empty for the retention time.
     ExpireOffsets {
-        /// So long, in milliseconds.
+        /// The retention time.
         retention_ms: u64,
-        /// When the clock was found to be right.
+        /// When the clock was verified.
         trusted: Timestamp,
         /// The topics as the broker knows them.
         catalog: Arc<Catalog>,
     },
 }
 
-/// What a member wants of a heartbeat.
+/// The purpose of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeartbeatKind {
-    /// To become a member, or to begin again as one.
+    /// Join or rejoin the group.
     Join,
-    /// To stay one, knowing this epoch.
+    /// Stay in the group, at this member epoch.
     Stay(Epoch),
-    /// To be none any more.
+    /// Leave the group.
     Leave,
-    /// To be away for a while and come back under its instance id.
+    /// Leave temporarily, to return with the same instance id.
     LeaveForAWhile,
 }
 
@@ -105,11 +104,11 @@ pub struct Heartbeat {
     pub group: Arc<str>,
     /// The member.
     pub member: Arc<str>,
-    /// What it wants.
+    /// The heartbeat's purpose.
     pub presence: HeartbeatKind,
-    /// The name under which it comes back with another id.
+    /// The instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// Where it is.
+    /// Its rack.
     pub rack: Option<String>,
     /// The name of its client.
     pub client_id: String,
@@ -117,15 +116,15 @@ pub struct Heartbeat {
     pub client_host: String,
     /// The kind of its client.
     pub dialect: Dialect,
-    /// How long it may take to let partitions go.
+    /// How long it may take to revoke partitions.
     pub rebalance_timeout_ms: u32,
     /// How long to wait for its next heartbeat.
     pub session_timeout_ms: u32,
-    /// What it wants to read; `None`: the same as before.
+    /// Its subscription; `None` if unchanged.
     pub subscription: Option<Subscription>,
     /// The topics that access rules let it read; `None`: all.
     pub readable: Option<Arc<Scope>>,
-    /// How it wants partitions to be shared out.
+    /// Its preferred assignor.
     pub assignor: Option<Assignor>,
     /// Its stages; taken together with `subscription`.
     pub tasks: Tasks,
@@ -133,25 +132,24 @@ pub struct Heartbeat {
     pub task_lags: BTreeMap<TaskId, u64>,
     /// Everything that it owns.
     pub owned: BTreeSet<TopicIdPartition>,
-    /// What of it its user has paused.
+    /// The owned partitions that the application has paused.
     pub paused: BTreeSet<TopicIdPartition>,
     /// The topics as the broker knows them.
     pub catalog: Arc<Catalog>,
-    /// When it came, by the leader's own clock, which only grows: time since some moment before the
-    /// broker's start.
+    /// Arrival time on the leader's monotonic clock, whose origin precedes the broker's start.
     pub at: Duration,
 }
 
 /// An offset to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitItem {
-    /// Of which partition.
+    /// The partition.
     pub partition: TopicIdPartition,
     /// Offset of the next record to read.
     pub offset: u64,
     /// Leader epoch of the record before it, where known.
     pub leader_epoch: Option<u64>,
-    /// A text kept beside it.
+    /// Text stored with the offset.
     pub metadata: String,
 }
 
@@ -160,7 +158,7 @@ pub struct CommitItem {
 pub struct Commit {
     /// The group.
     pub group: Arc<str>,
-    /// The member that commits and the epoch that it knows; `None`: nobody's member.
+    /// The committing member and its epoch; `None` for a client outside the group.
     pub member: Option<(Arc<str>, Epoch)>,
     /// The offsets.
     pub items: Vec<CommitItem>,
@@ -189,59 +187,59 @@ pub struct KafkaCommit {
 pub struct FetchOffsets {
     /// The group.
     pub group: Arc<str>,
-    /// The member that asks and the epoch that it knows; `None`: anybody.
+    /// The requesting member and its epoch; `None` for any other client.
     pub member: Option<(Arc<str>, Epoch)>,
-    /// Of which partitions; `None`: of all that have one.
+    /// The partitions; `None` for all with a committed offset.
     pub partitions: Option<Vec<TopicIdPartition>>,
 }
 
-/// Offsets to forget.
+/// Offsets to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOffsets {
     /// The group.
     pub group: Arc<str>,
-    /// Of which partitions.
+    /// The partitions.
     pub partitions: Vec<TopicIdPartition>,
     /// The topics as the broker knows them.
     pub catalog: Arc<Catalog>,
 }
 
-/// What time a member has let pass.
+/// The timeout that a member exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Expiry {
     /// It sent no heartbeat within its session timeout.
     Session,
-    /// It has not let its partitions go within its rebalance timeout.
+    /// It did not revoke its partitions within its rebalance timeout.
     Rebalance,
 }
 
-/// A member whose time is over.
+/// A member that timed out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExpiredMember {
     /// The group.
     pub group: Arc<str>,
     /// The member.
     pub member: Arc<str>,
-    /// Which time.
+    /// Which timeout.
     pub expiry: Expiry,
 }
 
 /// The answer to a command that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// Nothing more to say.
+    /// Success, with no data.
     Done,
-    /// Done as far as one entry goes: ask again for the rest.
+    /// One entry's worth is done; repeat the command for the rest.
     More,
-    /// The member is one.
+    /// The member is in the group.
     Member {
         /// Its epoch from now on.
         epoch: Epoch,
-        /// What it is to own; `None`: exactly what it owns.
+        /// Its assignment; `None` if equal to what it owns.
         assignment: Option<Vec<TopicIdPartition>>,
         /// How long the coordinator waits for its next heartbeat.
         session_timeout_ms: u32,
-        /// How long it may take to let go what it is to let go, where there is something.
+        /// The time allowed for revoking partitions, if it must revoke any.
         revoke_within_ms: Option<u32>,
         /// Whether it has exactly its target.
         is_settled: bool,
@@ -252,9 +250,9 @@ pub enum Response {
     Classic(classic::Answer),
     /// The answer to a request about transactions.
     Transaction(transaction::Answer),
-    /// Of each item, in order, why it was not done.
+    /// The error of each item, if any, in request order.
     Items(Vec<Option<super::Error>>),
-    /// Committed offsets, in the order of the question.
+    /// Committed offsets, in request order.
     Offsets(Vec<(TopicIdPartition, Option<CommittedOffset>)>),
     /// A group.
     Group(Box<GroupView>),

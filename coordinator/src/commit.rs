@@ -1,4 +1,4 @@
-//! Committing, answering and forgetting offsets.
+//! Committing, fetching and deleting offsets.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::event::Change;
 use super::group::Group;
 use super::member::Epoch;
 
-/// Which offsets of a commit count, and why the others do not.
+/// Decides which offsets of a commit are accepted, and why the others are not.
 ///
 /// # Errors
 /// Why none of them does.
@@ -30,7 +30,7 @@ pub(super) fn decide(
     Ok((change, refusals))
 }
 
-/// Checks the offsets of a transaction, of which all count or none.
+/// Checks the offsets of a transaction; all are accepted or none.
 pub(super) fn check_all(group: Option<&Group>, commit: &Commit) -> Result<(), Error> {
     refusals(group, commit)?
         .into_iter()
@@ -143,7 +143,7 @@ fn committed(items: impl Iterator<Item = CommitItem>, at_ms: i64) -> Option<Chan
     (!offsets.is_empty()).then_some(Change::OffsetsCommitted { at_ms, offsets })
 }
 
-/// Which offsets can be forgotten.
+/// Decides which offsets can be deleted.
 ///
 /// # Errors
 /// There is no such group, or it has members whose subscriptions are opaque.

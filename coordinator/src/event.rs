@@ -1,4 +1,4 @@
-//! What the log of a coordinator says.
+//! The events in a coordinator's log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,23 +22,23 @@ pub(super) struct Event {
 /// What changes of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Another epoch, above the old one, and the topics that some member reads with their numbers
-    /// of partitions, by this version of the metadata.
+    /// Sets a higher epoch, and the subscribed topics with their partition counts at this metadata
+    /// version.
     EpochSet {
         epoch: Epoch,
         catalog_version: u64,
         topics: BTreeMap<TopicId, u32>,
     },
-    /// A new member, or what one says of itself from now on.
+    /// Adds a member or updates its metadata.
     MemberSet(Arc<Member>),
     /// A member is gone since this time.
     MemberRemoved { member: Arc<str>, at_ms: i64 },
-    /// What a member is to have in the end.
+    /// Sets a member's target assignment.
     TargetSet {
         member: Arc<str>,
         target: Arc<BTreeSet<TopicIdPartition>>,
     },
-    /// What a member has.
+    /// Sets a member's current assignment.
     HeldSet {
         member: Arc<str>,
         held: Arc<CurrentAssignment>,
@@ -48,7 +48,7 @@ pub(super) enum Change {
         at_ms: i64,
         offsets: Vec<CommitItem>,
     },
-    /// Offsets are forgotten.
+    /// Offsets are deleted.
     OffsetsRemoved(Vec<TopicIdPartition>),
     /// If the group has no members: offsets that were committed at this time or before are
     /// forgotten, and with the last of them the group.
@@ -62,7 +62,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// When somebody committed or left, where it says so.
+    /// The time of the commit or departure, if it has one.
     pub(super) fn dated_ms(&self) -> Option<i64> {
         match self {
             Self::OffsetsCommitted { at_ms, .. }
@@ -96,7 +96,7 @@ impl Change {
         }
     }
 
-    /// Whether members may be changed by it, or whether there is a group.
+    /// Whether it can change the membership, or create or delete the group.
     pub(super) fn is_of_members(&self) -> bool {
         match self {
             Self::EpochSet { .. }
@@ -113,7 +113,7 @@ impl Change {
 }
 
 impl CommitItem {
-    /// What is kept of it when it was committed at `at_ms`.
+    /// Its stored form when committed at `at_ms`.
     pub(super) fn committed(&self, at_ms: i64) -> CommittedOffset {
         CommittedOffset {
             offset: self.offset,

@@ -1,4 +1,4 @@
-//! The members of one group, and what has been decided for them.
+//! The members of one group and their assignments.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::member::{CurrentAssignment, Epoch, MemberRecord};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Group {
     pub(super) epoch: Epoch,
-    /// Version of the metadata by which the members' topics were found.
+    /// The metadata version used to resolve the subscriptions.
     pub(super) catalog_version: u64,
     /// The topics that some member reads, with their numbers of partitions.
     pub(super) topics: Arc<BTreeMap<TopicId, u32>>,
@@ -57,7 +57,7 @@ impl Group {
         self.records.values().all(MemberRecord::is_settled)
     }
 
-    /// Applies a change of members. The error says why no correct coordinator wrote it.
+    /// Applies a membership change. The error says why it is invalid.
     pub(super) fn apply(&mut self, change: &Change) -> Result<(), String> {
         match change {
             Change::EpochSet {

@@ -1,4 +1,4 @@
-//! What a coordinator's leader learns from commands and puts in no log.
+//! Updates to the leader's soft state, which is not replicated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,37 +8,37 @@ use highwater_proto::TopicIdPartition;
 
 use super::leader_notes::RemovedMember;
 
-/// What one command told, in order.
+/// The updates from one command, in order.
 #[derive(Debug, Default)]
 pub struct Heard(Vec<News>);
 
-/// One thing that a leader learnt. Times are of its own clock, which only grows.
+/// One update. Times are on the leader's monotonic clock.
 #[derive(Debug)]
 pub(super) enum News {
     /// A command came at this time.
     Time(Duration),
-    /// Every member has its whole session from now on.
+    /// All sessions restart at this time.
     ClocksRestart(Duration),
     /// Whether the time of day can be trusted.
     ClockIsTrusted(bool),
-    /// A member was heard.
+    /// A member renewed its session.
     Heard {
         group: Arc<str>,
         member: Arc<str>,
         at: Duration,
         session: Duration,
-        /// How long it may take to let partitions go, where it is to.
+        /// The time allowed for revoking partitions, if it must revoke any.
         revoke_within: Option<Duration>,
-        /// What it says to have paused.
+        /// The partitions it reports as paused.
         paused: BTreeSet<TopicIdPartition>,
     },
-    /// Those whose time is over were looked for.
+    /// Timeouts were checked at this time.
     LookedAt(Duration),
     /// The deadline of a classic group has passed.
     TimedOut(Arc<str>),
     /// There is no such member any more.
     Gone { group: Arc<str>, member: Arc<str> },
-    /// A member is being removed because its time is over.
+    /// A member is being removed after a timeout.
     Removed {
         group: Arc<str>,
         member: RemovedMember,

@@ -1,4 +1,4 @@
-//! Joining, staying and leaving: what a heartbeat, or the end of a member's time, does to a group.
+//! How heartbeats and member timeouts change a group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +16,7 @@ use super::member::{CurrentAssignment, Epoch, Member, MemberRecord};
 use super::subscription::Resolver;
 use super::tasks::Tasks;
 
-/// Decides about a heartbeat. `update` holds the events afterwards; on an error they do not
-/// count.
+/// Handles a heartbeat and adds the events to `update`, which must be discarded on error.
 ///
 /// # Errors
 /// Why the member is refused.
@@ -63,7 +62,7 @@ pub(super) fn decide(
     Ok(answer(update.group(), heartbeat, known, &before))
 }
 
-/// Removes members whose time is over, unless that is no longer so. The target follows once.
+/// Removes members whose timeout still applies, then recomputes the target once.
 pub(super) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], now_ms: i64) {
     let mut has_removed = false;
     for (member, expiry) in expired {
@@ -186,7 +185,7 @@ fn join(
     Ok(())
 }
 
-/// The member whose place a joining one with the same instance id takes.
+/// The member replaced by a joining member with the same instance id.
 fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>, Error> {
     let Some(instance) = &heartbeat.instance else {
         return Ok(None);
@@ -205,7 +204,7 @@ fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>
     }
 }
 
-/// Puts a static member that is back in the place of the one that left: nobody's target changes.
+/// Replaces a departed static member with its successor. No target changes.
 fn take_over(update: &mut GroupUpdate, old: &MemberRecord, member: Member, now_ms: i64) {
     let id = Arc::clone(&member.id);
     remove(update, &old.member.id, now_ms);
@@ -218,7 +217,7 @@ fn take_over(update: &mut GroupUpdate, old: &MemberRecord, member: Member, now_m
     }
 }
 
-/// Whether partitions are to be shared out anew because a member says another thing of itself.
+/// Whether a change in a member's metadata requires a new target assignment.
 fn wants_otherwise(before: &Member, now: &Member) -> bool {
     before.topics != now.topics
         || before.assignor != now.assignor
@@ -297,11 +296,11 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
     Ok(())
 }
 
-/// Brings a member a step nearer to its target. It knows the epoch `known`.
+/// Moves a member one step toward its target. `known` is the epoch that it reported.
 ///
-/// What it does not own counts as let go only if it knows of an epoch that is not older than the
-/// grant: it may otherwise not have heard of that yet, and take the partition up when it does.
-/// That cannot happen to Kafka's clients, whose heartbeats do not overlap.
+/// A partition that it does not own counts as revoked only if `known` is at least the epoch of the
+/// assignment. Otherwise the assignment may still be in flight, and the member would start reading
+/// on receipt. That cannot happen to Kafka's clients, whose heartbeats do not overlap.
 fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
     let (member, owned) = (&heartbeat.member, &heartbeat.owned);
     let group = update.group();

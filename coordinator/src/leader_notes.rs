@@ -1,6 +1,5 @@
-//! What the leader of a coordinator sees of members and what is in no log: which partitions they
-//! have paused, and whom it has removed lately. Only shown to people; another leader begins without
-//! it.
+//! Paused partitions and recently removed members, kept by the leader for display only. They are
+//! not replicated, so a new leader starts without them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +15,7 @@ const MAX_REMOVED: usize = 1_000;
 
 type Who = (Arc<str>, Arc<str>);
 
-/// A member that was removed because its time was over.
+/// A member that was removed after a timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovedMember {
     /// Its id.
@@ -25,25 +24,25 @@ pub struct RemovedMember {
     pub instance: Option<Arc<str>>,
     /// The name of its client.
     pub client_id: String,
-    /// Which time was over.
+    /// Which timeout expired.
     pub expiry: Expiry,
     /// When, in milliseconds since the Unix epoch.
     pub at_ms: i64,
-    /// What it had then.
+    /// The partitions it owned.
     pub had: Vec<TopicIdPartition>,
 }
 
-/// What was seen of members.
+/// The leader's observations of members.
 #[derive(Debug, Default)]
 pub(super) struct LeaderNotes {
-    /// Members that have paused something, and what, with when they first said so.
+    /// Each member's paused partitions, with the time they were first reported.
     paused: HashMap<Who, BTreeMap<TopicIdPartition, Duration>>,
-    /// With their groups, the last one last.
+    /// Removed members with their groups, oldest first.
     removed: VecDeque<(Arc<str>, RemovedMember)>,
 }
 
 impl LeaderNotes {
-    /// A member says at some time what it has paused, nothing included.
+    /// Records the partitions that a member reports as paused, possibly none.
     pub(super) fn heard(
         &mut self,
         group: &Arc<str>,
@@ -63,7 +62,7 @@ impl LeaderNotes {
         }
     }
 
-    /// Others led meanwhile: what members said before may have been taken back.
+    /// Drops all reports, which may be stale after another leader's term.
     pub(super) fn forget_paused(&mut self) {
         self.paused.clear();
     }
@@ -73,7 +72,7 @@ impl LeaderNotes {
         self.paused.remove(&(Arc::clone(group), Arc::clone(member)));
     }
 
-    /// A member is being removed because its time is over. Told again, it counts once.
+    /// Records a removal after a timeout. Repeats count once.
     pub(super) fn remove(&mut self, group: &Arc<str>, removed: RemovedMember) {
         self.forget(group, &removed.id);
         self.removed
@@ -84,7 +83,7 @@ impl LeaderNotes {
         self.removed.push_back((Arc::clone(group), removed));
     }
 
-    /// What a member has paused of what it has, as of some time.
+    /// The owned partitions that a member has paused, as of the given time.
     pub(super) fn paused(
         &self,
         group: &Arc<str>,

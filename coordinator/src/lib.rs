@@ -1,35 +1,31 @@
-//! Consumer groups: who reads which partitions, and how far each group has come.
+//! Consumer groups: membership, partition assignment and committed offsets.
 //!
 //! Groups are spread by a hash of their id over a few Raft groups, the *coordinators*.
 //! [`CoordinatorMachine`] holds the rules of one and is pure; [`CoordinatorReplica`] is the shell
 //! that a shard runs, with the clocks that only a leader has.
 //!
-//! The protocol is that of KIP-848. Each change of members, of what they subscribe to, or of the
-//! topics gives the group a new *target*: which member is to have which partition in the end. It is
-//! computed at once, by an [`Assignor`]. Members get there one by one, each with its own heartbeats
-//! and without waiting for those whom the change does not touch:
+//! The protocol is that of KIP-848. Each change of members, subscriptions or topics gives the group
+//! a new *target* assignment, computed immediately by an [`Assignor`]. Each member converges on its
+//! target through its own heartbeats, without waiting for unaffected members:
 //!
 //! - A member is told to revoke partitions that are not in its target. No other member gets them
 //!   until it confirms that, or is fenced.
 //! - Free partitions of its target are assigned to it after it has revoked the others.
-//! - The number that stands beside what a member has, its *member epoch*, is drawn from a counter
-//!   of the group that never goes back, anew each time partitions are given. So a heartbeat or
-//!   commit that is older than a grant is known to be.
-//! - A commit counts for a partition that the member has held since the epoch it names, or before.
-//!   So it is never refused only because a heartbeat passed it, and what somebody commits who was
-//!   fenced never counts.
+//! - Whenever a member is assigned partitions, it gets a new *member epoch* from a monotonic
+//!   counter of the group. This identifies heartbeats and commits that predate an assignment.
+//! - A commit is accepted for a partition that the member has owned at least since the epoch in the
+//!   commit. So it is never rejected just because a heartbeat overtook it, and a fenced member's
+//!   commits are always rejected.
 //!
-//! A member that is silent for its session timeout, or takes longer than its rebalance timeout to
-//! let partitions go, is removed by an event that the leader proposes. The clocks for that are the
-//! leader's own: they are in no log, and a new leader starts them again, so that a change of
-//! leaders costs no member its place. Nothing reads a clock in `apply`.
+//! A member whose session times out, or that does not revoke partitions within its rebalance
+//! timeout, is removed by an event that the leader proposes. These timers are not replicated. A new
+//! leader restarts them, so a leader change evicts no member. `apply` never reads a clock.
 //!
-//! Topics come in with the commands, as a [`Catalog`] of one version; what a group saw last is part
-//! of its state. A catalog that is older than that changes nothing.
+//! Commands carry the topic metadata as a versioned [`Catalog`]. The last version that a group saw
+//! is part of its state, and older catalogs are ignored.
 //!
-//! Committed offsets belong to topic ids, so a topic that is made again under its name begins
-//! without any. They outlive the members; only those of a group that has been without members for
-//! the retention time are forgotten.
+//! Committed offsets are keyed by topic id, so a recreated topic starts without any. They outlive
+//! the members, and expire once the group has been empty for the retention time.
 //!
 //! Kafka's clients speak the same protocol in another [`Dialect`], or the older [`classic`] one.
 //!

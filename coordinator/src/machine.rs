@@ -1,4 +1,4 @@
-//! The rules of a coordinator.
+//! The coordinator's state machine.
 
 mod kafka;
 mod proposals;
@@ -30,23 +30,22 @@ use super::transaction::table::Table;
 use super::transaction::{Owner, Transaction};
 use super::{commit, dialect, heartbeat, subscription, view, wire};
 
-/// Groups whose change one entry holds at most, where all groups are looked at: entries stay small
+/// Maximum groups changed by one entry during a scan of all groups, so that entries stay small
 /// enough to replicate fast.
 const GROUPS_PER_ENTRY: usize = 256;
 
-/// The version that stands in a snapshot beside the groups, with its tag.
+/// Size of a snapshot's version field, including its tag.
 const VERSION_BYTES: usize = 8;
 
-/// What a coordinator holds and waits at most.
+/// A coordinator's size limits and delays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// `groups.max_groups`: groups of one coordinator.
     pub max_groups: usize,
     /// `groups.max_members`: members of one group.
     pub max_members: usize,
-    /// Bytes of the snapshot, beyond which nobody joins and no offset is kept that is not already.
-    /// Less than what the Raft layer carries: what members are given, and what follows from changes
-    /// of topics, cannot be refused and still finds room.
+    /// Snapshot size above which joins and new offsets are rejected. It is below the Raft layer's
+    /// limit, to leave space for assignments and topic changes, which cannot be rejected.
     pub max_bytes: usize,
     /// `groups.initial_rebalance_delay_ms`: how long a new classic group waits for more members.
     pub initial_rebalance_delay_ms: u32,
@@ -78,12 +77,12 @@ struct Projected {
     last: RaftIndex,
 }
 
-/// What was proposed and is not applied yet.
+/// A proposal that is not applied yet.
 #[derive(Debug)]
 struct Proposal {
     index: RaftIndex,
     events: Vec<Event>,
-    /// What it adds to a snapshot at most.
+    /// Upper bound on the bytes it adds to a snapshot.
     growth_bytes: usize,
 }
 
@@ -98,7 +97,7 @@ pub struct CoordinatorMachine {
     projected: HashMap<Arc<str>, Projected>,
     /// The transactions that proposals change or remove, each with the last such proposal.
     projected_transactions: BTreeMap<Owner, (Option<Arc<Transaction>>, RaftIndex)>,
-    /// The latest time of a commit or a departure that was met here. Not part of the state.
+    /// The latest commit or departure time seen by this replica. Not part of the state.
     latest_ms: i64,
     limits: Limits,
 }
@@ -179,7 +178,7 @@ impl CoordinatorMachine {
         self.applied.groups.keys()
     }
 
-    /// Whether a group is there, as far as applied.
+    /// Whether the group exists in the applied state.
     pub(super) fn has_applied(&self, group: &str) -> bool {
         self.applied.groups.contains_key(group)
     }
@@ -236,7 +235,7 @@ impl CoordinatorMachine {
                 rebalances,
             } => Ok(self.expire(members, &rebalances, now)),
             Command::Refresh { catalog } => Ok(self.refresh(&catalog)),
-            // The clock was set since it was trusted: nothing is known to be old.
+            // The clock jumped after it was checked, so ages are unreliable.
             Command::ExpireOffsets { trusted, .. } if !now.is_soon_after(trusted) => {
                 Ok(answer_now(Response::More))
             }
@@ -245,7 +244,7 @@ impl CoordinatorMachine {
                 catalog,
                 ..
             } => Ok(self.expire_offsets(retention_ms, &catalog, now)),
-            // Only the leader's clocks know what a tick means; without them nobody's time is over.
+            // Ticks need the leader's timers; without them nothing expires.
             Command::Tick { .. } => Ok(answer_now(Response::Done)),
         }
     }
@@ -295,10 +294,9 @@ impl CoordinatorMachine {
             .filter_map(|id| Some((id, self.shared(id)?)))
     }
 
-    /// Whether there may be one more group.
+    /// Checks that the limit allows one more group.
     fn check_room(&self) -> Result<(), Error> {
-        // Groups that are only proposed yet count as well: nobody notices that a few deleted ones
-        // do, too.
+        // Proposed groups count too. This may include a few deleted ones, which is harmless.
         if self.applied.groups.len() + self.projected.len() < self.limits.max_groups {
             return Ok(());
         }
@@ -333,7 +331,7 @@ impl CoordinatorMachine {
         Ok(decision)
     }
 
-    /// Whether a commit takes more room than what it replaces.
+    /// Whether a commit is larger than the offsets it replaces.
     fn grows_with(&self, group: &str, items: &[CommitItem]) -> bool {
         let Some(entry) = self.applied.get(group) else {
             return true;
@@ -342,7 +340,7 @@ impl CoordinatorMachine {
         items.any(|item| entry.offsets.grow_with(item.partition, &item.metadata))
     }
 
-    /// Whether there is room for a decision that enlarges or creates a group.
+    /// Checks the limits for a decision that enlarges or creates a group.
     fn check_growth(&self, group: &str, decision: &Decision<Response>) -> Result<(), Error> {
         if self.view(group).is_none() {
             self.check_room()?;
@@ -350,7 +348,7 @@ impl CoordinatorMachine {
         self.check_bytes(decision)
     }
 
-    /// Whether there is room in a snapshot for what was decided.
+    /// Checks that the decision fits within the snapshot size limit.
     fn check_bytes(&self, decision: &Decision<Response>) -> Result<(), Error> {
         let Decision::Propose { entries, .. } = decision else {
             return Ok(());
@@ -407,7 +405,7 @@ impl CoordinatorMachine {
         self.propose(self.with_aborts(events, now.0), Response::Done)
     }
 
-    /// Has groups follow the topics, so many at a time.
+    /// Updates a limited number of groups to match the current topics.
     fn refresh(&self, catalog: &Catalog) -> Decision<Response> {
         let mut events = Vec::new();
         let mut changed = 0;
@@ -442,8 +440,8 @@ impl CoordinatorMachine {
         self.propose(change.map(event).into_iter().collect(), response)
     }
 
-    /// Proposes the events; where there are none, the answer holds once everything is applied that
-    /// it was decided on.
+    /// Proposes the events. If there are none, the response waits until the proposals that it
+    /// depends on are applied.
     fn propose(&self, events: Vec<Event>, response: Response) -> Decision<Response> {
         if events.is_empty() {
             let after = self.proposals.back().map(|proposal| proposal.index);

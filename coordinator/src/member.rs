@@ -1,4 +1,4 @@
-//! A member of a group, and what it has.
+//! A group member and its assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,13 +10,13 @@ use super::assignor::Assignor;
 use super::subscription::Subscription;
 use super::tasks::Tasks;
 
-/// A count of a group's changes. A member's epoch is that of the last change which gave it
-/// anything; 0 is before the first.
+/// A counter of a group's changes, starting at 0. A member's epoch is that of the last change that
+/// assigned it anything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// The one after it.
+    /// The next epoch.
     pub(super) fn next(self) -> Self {
         Self(self.0 + 1)
     }
@@ -28,12 +28,12 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// What a member says of itself.
+/// The metadata that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
-    /// Its id, drawn by itself.
+    /// Its self-generated id.
     pub(super) id: Arc<str>,
-    /// The name under which it comes back with another id.
+    /// The instance id of a static member.
     pub(super) instance: Option<Arc<str>>,
     pub(super) rack: Option<String>,
     pub(super) client_id: String,
@@ -42,31 +42,31 @@ pub(super) struct Member {
     pub(super) session_timeout_ms: u32,
     pub(super) subscription: Subscription,
     pub(super) assignor: Option<Assignor>,
-    /// The topics that the subscription means, by the group's catalog version.
+    /// The topics that the subscription matches at the group's catalog version.
     pub(super) topics: BTreeSet<TopicId>,
     pub(super) tasks: Tasks,
 }
 
-/// What a member has.
+/// A member's current assignment.
 ///
 /// Invariant: `assigned` and `revoking` have no partition in common, and no other member of the
 /// group has any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CurrentAssignment {
-    /// The epoch with which it was told last.
+    /// The epoch last sent to the member.
     pub(super) epoch: Epoch,
-    /// The epoch that it is known to know: an answer with a newer one may have been lost.
+    /// The epoch that it has confirmed; a response with a newer one may have been lost.
     pub(super) known_epoch: Epoch,
     /// It is a static member that left and may be back.
     pub(super) is_away: bool,
-    /// What it may read, each with the epoch that it was given with.
+    /// The partitions it may read, each with the epoch of its assignment.
     pub(super) assigned: BTreeMap<TopicIdPartition, Epoch>,
-    /// What it is to let go and has not said to have, likewise.
+    /// The partitions whose revocation it has yet to confirm, with the same epochs.
     pub(super) revoking: BTreeMap<TopicIdPartition, Epoch>,
 }
 
 impl CurrentAssignment {
-    /// The epoch since which it has the partition, if it has.
+    /// The epoch since which it owns the partition, if it does.
     pub(super) fn since(&self, partition: TopicIdPartition) -> Option<Epoch> {
         let since = self
             .assigned
@@ -75,13 +75,13 @@ impl CurrentAssignment {
         since.copied()
     }
 
-    /// Everything that nobody else may be given.
+    /// The partitions that cannot be assigned to another member.
     pub(super) fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
         self.assigned.keys().chain(self.revoking.keys()).copied()
     }
 }
 
-/// A member, what it has, and what it is to have in the end.
+/// A member with its current and target assignments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberRecord {
     pub(super) member: Arc<Member>,
@@ -90,7 +90,7 @@ pub(super) struct MemberRecord {
 }
 
 impl MemberRecord {
-    /// Whether the member has what it is to have.
+    /// Whether the member has reached its target.
     pub(super) fn is_settled(&self) -> bool {
         self.held.revoking.is_empty()
             && self.held.assigned.len() == self.target.len()

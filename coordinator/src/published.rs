@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::transaction::PublishedTransactions;
 
-/// Who waits for which group, each under a number of its own.
+/// The watchers of each group, each with a unique id.
 type Watchers = HashMap<Arc<str>, Vec<(u64, Arc<Notify>)>>;
 
 /// What others see of a coordinator's replica without asking its shard.
@@ -20,7 +20,7 @@ pub struct CoordinatorView {
     members: AtomicUsize,
     next_watch: AtomicU64,
     watchers: Mutex<Watchers>,
-    /// The groups, for who asks while nobody leads.
+    /// The group ids, for requests made while there is no leader.
     ids: Mutex<BTreeSet<Arc<str>>>,
 }
 
@@ -35,8 +35,7 @@ impl CoordinatorView {
         self.members.load(Ordering::Relaxed)
     }
 
-    /// The groups that are known here, also while nobody leads: what was decided last may be
-    /// missing.
+    /// The groups known locally, even without a leader. The latest changes may be missing.
     pub fn ids(&self) -> Vec<String> {
         let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
         ids.iter().map(ToString::to_string).collect()
@@ -51,7 +50,7 @@ impl CoordinatorView {
         *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = ids;
     }
 
-    /// Takes over whether each of these groups is there.
+    /// Publishes whether each of these groups exists.
     pub(super) fn show_groups<'a>(&self, groups: impl Iterator<Item = (&'a Arc<str>, bool)>) {
         let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
         for (group, is_there) in groups {
@@ -63,8 +62,7 @@ impl CoordinatorView {
         }
     }
 
-    /// Wakes who waits on the answer after each change of the group or of who coordinates it. What
-    /// changed before the call does not wake.
+    /// Returns a watch that wakes on each later change of the group or its coordinator.
     pub fn watch(self: &Arc<Self>, group: &Arc<str>) -> GroupWatch {
         let id = self.next_watch.fetch_add(1, Ordering::Relaxed);
         let changed = Arc::new(Notify::new());
@@ -80,7 +78,7 @@ impl CoordinatorView {
         }
     }
 
-    /// Wakes who [watches](Self::watch) one of these groups or keys.
+    /// Wakes every task that [watches](Self::watch) one of these groups or keys.
     pub fn wake(&self, groups: &[Arc<str>]) {
         let watchers = self.watchers();
         for group in groups {
@@ -102,7 +100,7 @@ impl CoordinatorView {
     }
 }
 
-/// Somebody who waits for a change of a group.
+/// A subscription to the changes of a group.
 #[derive(Debug)]
 pub struct GroupWatch {
     id: u64,

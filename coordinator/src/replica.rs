@@ -1,5 +1,5 @@
-//! The shell around a coordinator's rules that a shard runs: the clocks that a leader has, and
-//! waking who waits for a group.
+//! Runs a coordinator's state machine on a shard, keeps the leader's timers and wakes requests that
+//! wait for a group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,22 +29,22 @@ use super::sessions::Sessions;
 use super::snapshot::BadSnapshot;
 use super::view::MemberState;
 
-/// Removed members that a description of their group holds.
+/// Maximum removed members listed in a group description.
 const MAX_REMOVED_SHOWN: usize = 20;
 
 /// A coordinator's machine, the clocks of its leader, and the view that it publishes.
 #[derive(Debug)]
 pub struct CoordinatorReplica {
     machine: CoordinatorMachine,
-    /// Soft state of a leader: whatever happens to it, no more than a member's time is at stake.
+    /// The leader's soft state; losing it affects only member timeouts.
     sessions: Sessions,
     /// Likewise, for the rebalances of classic groups.
     deadlines: Deadlines,
     /// The latest time that a command brought.
     time: Duration,
-    /// Likewise; nothing at all is at stake here.
+    /// Soft state that is only displayed.
     notes: LeaderNotes,
-    /// The clocks begin again with the next command that brings a time.
+    /// Whether the next command that carries a time restarts the timers.
     must_restart: bool,
     /// Whether the time of day can be trusted, as the last tick said.
     trusts_clock: bool,
@@ -81,7 +81,7 @@ impl CoordinatorReplica {
         Ok(replica)
     }
 
-    /// Shows what a snapshot holds.
+    /// Publishes the state loaded from a snapshot.
     fn show_all(&self) {
         self.view
             .transactions
@@ -98,7 +98,7 @@ impl CoordinatorReplica {
         }
     }
 
-    /// Clocks by which every member has its whole session from `at` on.
+    /// Timers that give every member a full session starting at `at`.
     fn new_clocks(&self, at: Duration) -> Sessions {
         let mut sessions = Sessions::default();
         for (group, member, session_timeout_ms) in self.machine.sessions() {
@@ -119,7 +119,7 @@ impl CoordinatorReplica {
         }
     }
 
-    /// Notes when a command came. The clocks begin again with it, if that is due.
+    /// Records a command's arrival time, and restarts the timers if needed.
     fn note_time(&self, at: Duration, heard: &mut Heard) {
         heard.note(News::Time(at));
         if self.must_restart {
@@ -212,9 +212,8 @@ impl CoordinatorReplica {
         ))
     }
 
-    /// The time by which commits and departures are dated. What a clock in doubt dates is not older
-    /// than what is dated already: a clock that is behind for a while must not have it expire once
-    /// it is set right.
+    /// The timestamp for commits and departures. With an untrusted clock it is never earlier than
+    /// the existing ones, so that correcting a slow clock does not expire them.
     fn dating(&self, now: Timestamp, trusts_clock: bool) -> Timestamp {
         if trusts_clock {
             return now;
@@ -255,7 +254,7 @@ impl CoordinatorReplica {
         )
     }
 
-    /// Notes that a member's time is over. Returns whether its group still has it.
+    /// Records that a member timed out. Returns whether it is still in its group.
     fn note_expiry(&self, expired: &ExpiredMember, now: Timestamp, heard: &mut Heard) -> bool {
         let (group, id) = (Arc::clone(&expired.group), &expired.member);
         let member = match self.machine.classic_group(&group) {
@@ -280,7 +279,7 @@ impl CoordinatorReplica {
         is_known
     }
 
-    /// A group with what only its coordinator's leader knows.
+    /// Describes a group, including the leader's soft state.
     fn describe(
         &self,
         group: Arc<str>,

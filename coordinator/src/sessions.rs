@@ -1,8 +1,7 @@
-//! The clocks of a coordinator's leader: when each member was heard last, and by when it is to have
-//! let partitions go.
+//! The leader's timers: each member's session and revocation deadlines.
 //!
-//! They are in no log. A new leader gives every member its whole session again, so that a change of
-//! leaders costs nobody its place; whoever is gone is then noticed that much later.
+//! They are not replicated. A new leader restarts every session, so a leader change evicts no
+//! member, but delays the detection of dead ones.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,20 +10,19 @@ use std::time::Duration;
 use super::command::{ExpiredMember, Expiry};
 use super::view::MemberClock;
 
-/// Members removed at once, so that the entry that says so stays small; the rest follows with the
-/// next tick.
+/// Maximum members removed per tick, to keep the log entry small.
 const EXPIRED_AT_ONCE: usize = 512;
-/// When a member whose time is over is looked at again, should its removal not have been written.
+/// Delay before an expired member is checked again, in case its removal was not written.
 const RETRY: Duration = Duration::from_secs(1);
 
 type Who = (Arc<str>, Arc<str>);
 
-/// The clocks of all members. Times are of the leader's own clock, which only grows.
+/// The timers of all members, on the leader's monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     members: HashMap<Who, Times>,
-    /// When to look at which member: its earlier deadline or a moment before that. Invariant: each
-    /// member stands here once, at its `looked_at`.
+    /// When to check each member: at or before its earliest deadline. Invariant: each member
+    /// appears once, at its `looked_at`.
     queue: BTreeSet<(Duration, Arc<str>, Arc<str>)>,
 }
 
@@ -33,7 +31,7 @@ struct Times {
     looked_at: Duration,
     session_ends: Duration,
     revoke_by: Option<Duration>,
-    /// Its session was told to be over, and is looked at again then.
+    /// When to recheck a member that was reported as expired.
     retry_at: Option<Duration>,
 }
 
@@ -45,7 +43,7 @@ impl Times {
         self.revoke_by.map_or(ends, |by| by.min(ends))
     }
 
-    /// Which time is over.
+    /// The timeout that has expired, if any.
     fn expiry(&self, now: Duration) -> Option<Expiry> {
         if self.session_ends <= now {
             return Some(Expiry::Session);
@@ -56,8 +54,8 @@ impl Times {
 }
 
 impl Sessions {
-    /// A member was heard at `at`. `revoke_within` is how long it may take to let partitions go,
-    /// where it is to.
+    /// Records a heartbeat at `at`. `revoke_within` is the time allowed for revoking partitions, if
+    /// the member must revoke any.
     pub(super) fn heard(
         &mut self,
         group: &Arc<str>,
@@ -99,7 +97,7 @@ impl Sessions {
         self.members.insert(who, times);
     }
 
-    /// Where a member stands at `now`.
+    /// A member's timers at `now`.
     pub(super) fn clock(
         &self,
         group: &Arc<str>,
@@ -113,7 +111,7 @@ impl Sessions {
         })
     }
 
-    /// A member is gone.
+    /// Drops a member's timers.
     pub(super) fn forget(&mut self, group: &Arc<str>, member: &Arc<str>) {
         let who = (Arc::clone(group), Arc::clone(member));
         if let Some(times) = self.members.remove(&who) {
@@ -121,7 +119,7 @@ impl Sessions {
         }
     }
 
-    /// The members whose time is over at `now`, without those that are left for the next time.
+    /// The members that have timed out at `now`, up to the limit per tick.
     pub(super) fn expired(&self, now: Duration) -> Vec<ExpiredMember> {
         let due = self.queue.iter().take_while(|(due, _, _)| *due <= now);
         let expired = due.filter_map(|(_, group, member)| {
@@ -135,8 +133,7 @@ impl Sessions {
         expired.take(EXPIRED_AT_ONCE).collect()
     }
 
-    /// Those members are being removed. They come again after a while, until they are heard or
-    /// forgotten.
+    /// Reschedules the expired members. They are reported again until renewed or dropped.
     pub(super) fn look_later(&mut self, now: Duration) {
         let mut expired = 0;
         while expired < EXPIRED_AT_ONCE {

@@ -9,8 +9,7 @@ use super::offsets::Offsets;
 use super::size;
 use super::transaction::table::Table;
 
-/// A group and its offsets. The members can be looked at and changed apart from the offsets, which
-/// are many.
+/// A group and its offsets, kept apart so that membership changes need not touch the many offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) group: Arc<Group>,
@@ -18,7 +17,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// What it takes in a snapshot at most.
+    /// Upper bound on its size in a snapshot.
     pub(super) fn bytes(&self, id: &str) -> usize {
         let records = self.group.records.values().map(size::of_record);
         let classic = self.group.classic.as_ref().map_or(0, size::of_classic);
@@ -26,13 +25,13 @@ impl Entry {
     }
 }
 
-/// What the log of a coordinator says up to some index.
+/// A coordinator's state at some log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) groups: BTreeMap<Arc<str>, Entry>,
     /// Members of all groups.
     pub(super) members: usize,
-    /// What all groups take in a snapshot at most.
+    /// Upper bound on the snapshot size of all groups.
     pub(super) bytes: usize,
     pub(super) transactions: Table,
 }
@@ -55,7 +54,7 @@ impl State {
         latest.unwrap_or_default()
     }
 
-    /// Applies an event. The error says why no correct coordinator wrote it.
+    /// Applies an event. The error says why it is invalid.
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), String> {
         self.transactions.supersede(event);
         self.apply_change(event)
@@ -138,7 +137,7 @@ impl State {
     }
 }
 
-/// What the part of a group that an event changes takes in a snapshot at most.
+/// Upper bound on the snapshot size of the part of a group that an event changes.
 fn touched(event: &Event, group: &Group) -> usize {
     let of_record = |member: &str| group.record(member).map_or(0, size::of_record);
     let classic = group.classic.as_ref();

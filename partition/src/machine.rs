@@ -1,4 +1,4 @@
-//! The rules of a partition.
+//! The partition's state machine.
 
 mod topic_limits;
 mod transactions;
@@ -19,7 +19,7 @@ use super::producers::{ProducerSummary, Progress, SequenceCheck};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 use super::transactions::{OpenTransaction, ProposedStatuses};
 
-/// What a partition remembers at most.
+/// Limits on a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// `partition.max.producers`: idempotent producers remembered at once. Each takes some 300
@@ -80,19 +80,19 @@ pub enum Command {
     },
     /// Note the time where that is needed, and forget producers that were silent for too long.
     ExpireProducers {
-        /// When the clock was found to be right.
+        /// When the clock was verified.
         trusted: Timestamp,
     },
     /// Note the time, if there are records since the last note: their age counts from there.
     NoteTime {
-        /// When the clock was found to be right.
+        /// When the clock was verified.
         trusted: Timestamp,
     },
     /// Advance the delete horizon, and let the tombstones expire that are due.
     NoteCleaned {
         /// Every member has durably cleaned its log below this offset.
         clean_offset: Offset,
-        /// When the clock was found to be right.
+        /// When the clock was verified.
         trusted: Timestamp,
     },
     /// List the producers that are remembered.
@@ -113,7 +113,7 @@ pub enum FirstSequence {
 pub enum TrimTo {
     /// This offset becomes the first one held.
     Offset(Offset),
-    /// Everything that is committed goes.
+    /// Drop all committed records.
     HighWatermark,
 }
 
@@ -243,8 +243,8 @@ impl PartitionMachine {
         }
     }
 
-    /// Repeated batches are found before size and time are judged: what is stored stays
-    /// acknowledged, whatever the configuration says by now.
+    /// Duplicates are detected before size and timestamps are checked, so a retry of a stored batch
+    /// succeeds even if the configuration has changed.
     fn decide_produce(
         &self,
         config: &TopicConfig,
@@ -327,7 +327,7 @@ impl PartitionMachine {
         self.pending.progress(stamp.id).unwrap_or_else(applied)
     }
 
-    /// Lets a producer in that is not remembered.
+    /// Checks whether an unknown producer may start writing.
     fn admit(&self, stamp: &ProducerStamp, first: FirstSequence) -> Result<(), Error> {
         if first == FirstSequence::Zero && stamp.sequence != highwater_proto::Sequence(0) {
             return Err(Error::UnknownProducerId {
@@ -337,7 +337,7 @@ impl PartitionMachine {
         }
         let producers = &self.state.producers;
         if producers.contains(stamp.id) {
-            // About to be forgotten: it takes its own place again.
+            // Its expiry is pending, so it reuses its own slot.
             return Ok(());
         }
         let arriving = self.pending.new_producers(|id| producers.contains(id));
@@ -577,8 +577,7 @@ fn propose_events(events: &Events, response: Response) -> Decision<Response> {
     }
 }
 
-/// The one rewrite of a batch on its way to the log. Copies it only when somebody else still holds
-/// its bytes.
+/// The only rewrite of a batch before the log. Copies it only if its bytes are shared.
 fn stamp_with_append_time(batch: Bytes, now: Timestamp) -> Result<Bytes, Error> {
     let mut copy = BytesMut::from(batch);
     batch::set_log_append_time(&mut copy, now.0).map_err(|error| Error::Malformed {

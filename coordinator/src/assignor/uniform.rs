@@ -1,12 +1,11 @@
-//! Each member as many as any other, moving as few as possible.
+//! Balances partitions evenly across members, moving as few as possible.
 //!
-//! Where all members want the same topics, numbers differ by at most one and no assignment that
-//! balanced moves less: those who have most keep the larger shares. Where they want different
-//! topics, no single partition could go to another member that wants it and make the numbers more
-//! even.
+//! With identical subscriptions, partition counts differ by at most one, and no equally balanced
+//! assignment moves fewer: the members with the most keep the larger shares. With different
+//! subscriptions, moving a single partition to another subscriber cannot improve the balance.
 //!
-//! Which partitions move is decided by racks: a member gives away first what has no replica in its
-//! rack, and free partitions go to members in a rack of theirs as far as those may have more.
+//! Racks decide which partitions move: a member first gives up those with no replica in its rack,
+//! and free partitions go to members in a replica's rack that are below their share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +29,7 @@ pub(super) fn assign(input: &AssignmentInput<'_>) -> Targets {
     }
 }
 
-/// What members can keep of what they had, and what is free.
+/// The partitions that members can keep, and the unassigned ones.
 struct Kept {
     targets: Targets,
     free: BTreeSet<TopicIdPartition>,
@@ -59,7 +58,7 @@ impl Kept {
     }
 }
 
-/// All members want the same.
+/// Assigns when all subscriptions are identical.
 fn assign_alike(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     let Kept {
         mut targets,
@@ -99,8 +98,7 @@ fn assign_alike(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     targets
 }
 
-/// What a member gives away of what it has to have no more than its share: first what is far from
-/// it.
+/// The partitions that a member gives up to fit its share, those in other racks first.
 fn surplus(
     input: &AssignmentInput<'_>,
     subscription: &MemberSubscription<'_>,
@@ -115,7 +113,7 @@ fn surplus(
         .iter()
         .map(|partition| (input.is_near(subscription, *partition), *partition))
         .collect();
-    // Of equals the last go, so that who was there first keeps the first.
+    // On a tie, the member keeps its lowest partitions.
     ranked.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| b.1.cmp(&a.1)));
     ranked
         .into_iter()
@@ -124,7 +122,7 @@ fn surplus(
         .collect()
 }
 
-/// Gives free partitions to members near them that have room.
+/// Assigns free partitions to members in the same rack that are below their share.
 fn give_near(
     input: &AssignmentInput<'_>,
     targets: &mut Targets,
@@ -150,7 +148,7 @@ fn give_near(
     }
 }
 
-/// Members want different topics.
+/// Assigns when subscriptions differ.
 fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     let Kept { mut targets, free } = kept;
     let mut takers: BTreeMap<TopicId, Vec<&Arc<str>>> = BTreeMap::new();
@@ -159,7 +157,7 @@ fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
             takers.entry(*topic).or_default().push(id);
         }
     }
-    // Topics that few want go first: their takers have no choice.
+    // Topics with the fewest subscribers go first: they have the fewest options.
     let mut free: Vec<_> = free.into_iter().collect();
     free.sort_by_key(|partition| (takers.get(&partition.topic).map_or(0, Vec::len), *partition));
     for partition in free {
@@ -183,8 +181,8 @@ fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     targets
 }
 
-/// Moves single partitions from who has more to who has less by two or more, until none can. Ends,
-/// because each move lowers the sum of the squares of the numbers.
+/// Moves single partitions between members whose counts differ by two or more, while possible. It
+/// terminates because each move lowers the sum of the squared counts.
 fn even_out(
     input: &AssignmentInput<'_>,
     targets: &mut Targets,
