@@ -4,9 +4,11 @@
 //! the clone; maps and topics are copied only when they change while an older image still holds
 //! them.
 
+mod broker;
 mod moves;
 mod new_cluster_id;
 mod recovery;
+mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +17,7 @@ use highwater_access::Policy;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
-use highwater_topic::TopicConfig;
-use highwater_topic::config_keys::{self, Overrides};
+use highwater_topic::config_keys;
 use uuid::Uuid;
 
 use super::event::Event;
@@ -24,7 +25,9 @@ use super::feature::Feature;
 use super::name::folded;
 use super::partition::{Partition, RemovedReplica, ReplicaAssignment};
 
+pub use broker::{Broker, BrokerState, Listener, Start};
 pub(super) use moves::is_to_begin_anew;
+pub use topic::{DeletedTopic, Topic};
 
 /// The controller's group.
 pub const CONTROLLER_GROUP: GroupId = GroupId(0);
@@ -33,99 +36,6 @@ pub const CONTROLLER_GROUP: GroupId = GroupId(0);
 pub const FIRST_PARTITION_GROUP: GroupId = GroupId(100);
 /// The controller group's first replica, on the broker that founds the cluster.
 pub const FOUNDING_REPLICA: ReplicaId = ReplicaId(1);
-
-/// An address of a broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listener {
-    /// Name of the listener.
-    pub name: String,
-    /// Host that it is reached at.
-    pub host: String,
-    /// Port.
-    pub port: u16,
-}
-
-/// A broker of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broker {
-    /// Its number, given by its operator.
-    pub id: BrokerId,
-    /// UUID of its data directory.
-    pub incarnation_id: Uuid,
-    /// Its replica of the controller group, never used again.
-    pub controller_replica: ReplicaId,
-    /// Where it is reached.
-    pub listeners: Vec<Listener>,
-    /// Its rack, if configured.
-    pub rack: Option<String>,
-    /// Its lifecycle state.
-    pub state: BrokerState,
-    /// Its last start.
-    pub start: Start,
-}
-
-/// A start of a broker.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Start {
-    /// The data directory's start count, used to detect a stale copy of it. 0 if unknown.
-    pub number: u64,
-    /// Chosen randomly at startup.
-    pub run_id: u64,
-    /// The highest feature level that the program understands. 0: not known, because a program of
-    /// level 1 sent, forwarded or stored the registration.
-    pub feature_level: u32,
-}
-
-/// A broker's lifecycle state, set by an operator.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum BrokerState {
-    /// In normal service.
-    #[default]
-    Active,
-    /// It is being decommissioned: it gets no replicas, those that it has go to others, and then it
-    /// is removed.
-    Draining,
-    /// Its data directory is permanently lost; the next broker with its id replaces it.
-    Replaceable,
-}
-
-/// A topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Topic {
-    /// Its identity.
-    pub id: TopicId,
-    /// Its name.
-    pub name: String,
-    /// Replicas of each partition.
-    pub replication_factor: u32,
-    /// Its partitions, by number.
-    pub partitions: Vec<Partition>,
-    /// The configs that it sets itself.
-    pub overrides: Overrides,
-    /// The configuration in force.
-    pub config: Arc<TopicConfig>,
-}
-
-impl Topic {
-    /// The partition of this number.
-    pub fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
-        self.partitions.get(usize::try_from(index.0).ok()?)
-    }
-
-    /// The partitions with their numbers.
-    pub fn numbered(&self) -> impl Iterator<Item = (PartitionIndex, &Partition)> {
-        (0..).map(PartitionIndex).zip(&self.partitions)
-    }
-}
-
-/// A topic that is deleted while some broker may still hold records of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeletedTopic {
-    /// The topic as it was.
-    pub topic: Arc<Topic>,
-    /// Brokers that have not reported the deletion of their replicas yet.
-    pub waiting: BTreeSet<BrokerId>,
-}
 
 /// The next ids to allocate. They never decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

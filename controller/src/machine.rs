@@ -4,6 +4,7 @@ mod assignment;
 mod brokers;
 mod cancelling;
 mod features;
+mod limits;
 mod moves;
 mod policy;
 mod recovery;
@@ -31,6 +32,7 @@ use super::snapshot::{self, BadSnapshot};
 
 use assignment::assigned_partitions;
 pub(super) use assignment::new_partitions;
+pub use limits::{Limits, default_replication_factor};
 pub use recovery::AWAY_AFTER;
 
 /// Producer ids granted to a broker at a time. Those unused when it stops are lost, which is
@@ -38,35 +40,6 @@ pub use recovery::AWAY_AFTER;
 pub const PRODUCER_ID_BLOCK: u32 = 1_000;
 /// Characters of a refused name that are repeated in the answer.
 const SHOWN_CHARS: usize = 64;
-
-/// Cluster limits and topic defaults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// `topic.max.partitions`: partitions of one topic. All of them stand in one entry of the
-    /// controller's log.
-    pub max_partitions_per_topic: u32,
-    /// `cluster.max.partitions`: partitions of all topics. Each is a Raft group with its memory and
-    /// files.
-    pub max_partitions: usize,
-    /// `num.partitions`: the default partition count.
-    pub default_partitions: u32,
-    /// `topics.default_replication_factor`: 0 means three, or the number of brokers if lower.
-    pub default_replication_factor: u32,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            max_partitions_per_topic: 5_000,
-            max_partitions: 20_000,
-            default_partitions: 1,
-            default_replication_factor: 0,
-        }
-    }
-}
-
-/// The replication factor if neither topic nor configuration sets one. It tolerates one failure.
-const USUAL_REPLICATION_FACTOR: u32 = 3;
 
 /// The cluster: applied state, this term's proposals, and the rules.
 ///
@@ -469,16 +442,6 @@ pub(super) fn propose(events: &[Event], response: Response) -> Decision<Response
     Decision::Propose {
         entries: vec![entry],
         response,
-    }
-}
-
-/// The replication factor of a topic that sets none, given [`Limits::default_replication_factor`]
-/// and the number of active brokers.
-#[must_use]
-pub fn default_replication_factor(configured: u32, brokers: usize) -> u32 {
-    match configured {
-        0 => USUAL_REPLICATION_FACTOR.min(u32::try_from(brokers).unwrap_or(u32::MAX)),
-        configured => configured,
     }
 }
 

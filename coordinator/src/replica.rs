@@ -1,6 +1,8 @@
 //! Runs a coordinator's state machine on a shard, keeps the leader's timers and wakes requests that
 //! wait for a group.
 
+mod description;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,26 +13,19 @@ use highwater_consensus::machine::{
 };
 use highwater_storage::RaftIndex;
 
-use super::catalog::Catalog;
+use self::description::removed_classic;
 use super::classic::deadlines::Deadlines;
 use super::classic::group::{Change as ClassicChange, ClassicGroup};
-use super::classic::{self, Action, Profile};
-use super::command::{
-    Command, ExpiredMember, Expiry, Heartbeat, HeartbeatKind, KafkaCommit, Response,
-};
+use super::classic::{self, Action};
+use super::command::{Command, Expiry, Heartbeat, HeartbeatKind, KafkaCommit, Response};
 use super::error::Error;
 use super::event::{Change, Event};
 use super::heard::{Heard, News};
-use super::leader_notes::{LeaderNotes, RemovedMember};
+use super::leader_notes::LeaderNotes;
 use super::machine::{CoordinatorMachine, Limits};
-use super::member::MemberRecord;
 use super::published::CoordinatorView;
 use super::sessions::Sessions;
 use super::snapshot::BadSnapshot;
-use super::view::MemberState;
-
-/// Maximum removed members listed in a group description.
-const MAX_REMOVED_SHOWN: usize = 20;
 
 /// A coordinator's machine, the clocks of its leader, and the view that it publishes.
 #[derive(Debug)]
@@ -252,93 +247,6 @@ impl CoordinatorReplica {
             },
             now,
         )
-    }
-
-    /// Records that a member timed out. Returns whether it is still in its group.
-    fn note_expiry(&self, expired: &ExpiredMember, now: Timestamp, heard: &mut Heard) -> bool {
-        let (group, id) = (Arc::clone(&expired.group), &expired.member);
-        let member = match self.machine.classic_group(&group) {
-            Some(classic) if classic.pending.contains_key(id) => return true,
-            Some(classic) => {
-                let member = classic.members.get(id);
-                member.map(|member| removed_classic(&member.profile, expired.expiry, now))
-            }
-            None => {
-                let record = self.machine.record(&group, id);
-                record.map(|record| removed(expired, record, now))
-            }
-        };
-        let is_known = member.is_some();
-        heard.note(match member {
-            Some(member) => News::Removed { group, member },
-            None => News::Gone {
-                group,
-                member: Arc::clone(id),
-            },
-        });
-        is_known
-    }
-
-    /// Describes a group, including the leader's soft state.
-    fn describe(
-        &self,
-        group: Arc<str>,
-        at: Duration,
-        catalog: Arc<Catalog>,
-        now: Timestamp,
-        heard: &mut Heard,
-    ) -> Result<Decision<Response>, Error> {
-        self.note_time(at, heard);
-        let mut decision = self
-            .machine
-            .decide(Command::Describe { group, at, catalog }, now)?;
-        let (Decision::Answer { response, .. } | Decision::Propose { response, .. }) =
-            &mut decision;
-        if let Response::Group(group) = response {
-            let begun = self.must_restart.then(|| self.new_clocks(at));
-            let sessions = begun.as_ref().unwrap_or(&self.sessions);
-            for member in &mut group.members {
-                member.clock = sessions.clock(&group.id, &member.id, at);
-                if let Some(clock) = &mut member.clock
-                    && member.state == MemberState::Revoking
-                {
-                    let left = self.deadlines.left(&group.id, at);
-                    clock.revoke_ends_in = clock.revoke_ends_in.or(left);
-                }
-                if !self.must_restart {
-                    let assigned = &member.assigned;
-                    member.paused = self.notes.paused(&group.id, &member.id, at, assigned);
-                }
-            }
-            let is_member = |id: &Arc<str>| group.members.iter().any(|member| member.id == *id);
-            let removed = self.notes.removed(&group.id);
-            let gone = removed.filter(|removed| !is_member(&removed.id));
-            group.removed = gone.take(MAX_REMOVED_SHOWN).cloned().collect();
-        }
-        Ok(decision)
-    }
-}
-
-/// A member that is about to be removed, as it is remembered.
-fn removed(expired: &ExpiredMember, record: &MemberRecord, now: Timestamp) -> RemovedMember {
-    RemovedMember {
-        id: Arc::clone(&record.member.id),
-        instance: record.member.instance.clone(),
-        client_id: record.member.client_id.clone(),
-        expiry: expired.expiry,
-        at_ms: now.0,
-        had: record.held.partitions().collect(),
-    }
-}
-
-fn removed_classic(profile: &Profile, expiry: Expiry, now: Timestamp) -> RemovedMember {
-    RemovedMember {
-        id: Arc::clone(&profile.id),
-        instance: profile.instance.clone(),
-        client_id: profile.client_id.clone(),
-        expiry,
-        at_ms: now.0,
-        had: Vec::new(),
     }
 }
 

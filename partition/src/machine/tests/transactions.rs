@@ -3,10 +3,12 @@
 
 use std::path::Path;
 
+use highwater_proto::transaction::Marker;
 use highwater_proto::transaction::{Outcome, Producer};
 use highwater_testscript as script;
 
 use super::*;
+use crate::transactions::OpenTransaction;
 
 #[test]
 fn every_script_ends_as_written() {

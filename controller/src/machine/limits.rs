@@ -1,0 +1,40 @@
+//! The configured limits and defaults that the controller applies to topics.
+
+/// Cluster limits and topic defaults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// `topic.max.partitions`: partitions of one topic. All of them stand in one entry of the
+    /// controller's log.
+    pub max_partitions_per_topic: u32,
+    /// `cluster.max.partitions`: partitions of all topics. Each is a Raft group with its memory and
+    /// files.
+    pub max_partitions: usize,
+    /// `num.partitions`: the default partition count.
+    pub default_partitions: u32,
+    /// `topics.default_replication_factor`: 0 means three, or the number of brokers if lower.
+    pub default_replication_factor: u32,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            max_partitions_per_topic: 5_000,
+            max_partitions: 20_000,
+            default_partitions: 1,
+            default_replication_factor: 0,
+        }
+    }
+}
+
+/// The replication factor if neither topic nor configuration sets one. It tolerates one failure.
+const USUAL_REPLICATION_FACTOR: u32 = 3;
+
+/// The replication factor of a topic that sets none, given [`Limits::default_replication_factor`]
+/// and the number of active brokers.
+#[must_use]
+pub fn default_replication_factor(configured: u32, brokers: usize) -> u32 {
+    match configured {
+        0 => USUAL_REPLICATION_FACTOR.min(u32::try_from(brokers).unwrap_or(u32::MAX)),
+        configured => configured,
+    }
+}

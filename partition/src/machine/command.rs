@@ -1,0 +1,115 @@
+//! A partition's commands and responses.
+
+use bytes::Bytes;
+use highwater_consensus::machine::Timestamp;
+use highwater_proto::batch::BatchHeader;
+use highwater_proto::transaction::Marker;
+use highwater_storage::Offset;
+
+use crate::producers::ProducerSummary;
+use crate::transactions::OpenTransaction;
+
+/// A request to a partition's leader.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Command {
+    /// Append a batch.
+    Produce {
+        /// The batch, checked: its bytes and records are what its header says.
+        batch: Bytes,
+        /// Its header.
+        header: BatchHeader,
+        /// Where its producer may begin if the partition does not know it.
+        first_sequence: FirstSequence,
+        /// The number that the coordinator gave for the batch's transaction. Without one, a
+        /// transactional batch can only continue a transaction that is open here.
+        transaction: Option<u64>,
+    },
+    /// End a transaction, unless it has ended.
+    EndTransaction(Marker),
+    /// Find out whether the last batch of a parallel commit is stored. If it is not, abort the
+    /// transaction, so that it never will be.
+    Probe {
+        /// The abort.
+        abort: Marker,
+        /// The sequence after the batch.
+        next_sequence: highwater_proto::Sequence,
+    },
+    /// Abort a transaction that no coordinator is going to end, if it is still open.
+    AbortOrphan(OpenTransaction),
+    /// Drop records.
+    Trim {
+        /// Up to where.
+        to: TrimTo,
+    },
+    /// Note the time where that is needed, and forget producers that were silent for too long.
+    ExpireProducers {
+        /// When the clock was verified.
+        trusted: Timestamp,
+    },
+    /// Note the time, if there are records since the last note: their age counts from there.
+    NoteTime {
+        /// When the clock was verified.
+        trusted: Timestamp,
+    },
+    /// Advance the delete horizon, and let the tombstones expire that are due.
+    NoteCleaned {
+        /// Every member has durably cleaned its log below this offset.
+        clean_offset: Offset,
+        /// When the clock was verified.
+        trusted: Timestamp,
+    },
+    /// List the producers that are remembered.
+    ListProducers,
+}
+
+/// The sequence with which a producer may begin in a partition that does not remember it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FirstSequence {
+    /// Only 0: any other batch might overtake an earlier one.
+    Zero,
+    /// Any: the sender knows of no earlier batch that is still to come.
+    Any,
+}
+
+/// The log start that a trim asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrimTo {
+    /// This offset becomes the first one held.
+    Offset(Offset),
+    /// Drop all committed records.
+    HighWatermark,
+}
+
+/// The answer to a command that was carried out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// The batch is stored.
+    Produced {
+        /// Offset of its first record.
+        base_offset: Offset,
+        /// The time that the leader gave it, where the topic is configured so.
+        log_append_time: Option<Timestamp>,
+        /// First offset held when it was decided.
+        log_start: Offset,
+    },
+    /// The transaction has ended, now or earlier.
+    TransactionEnded,
+    /// The batch that a probe asks about is stored.
+    BatchStored,
+    /// The orphan was still open.
+    OrphanAborted,
+    /// Records below `log_start` are gone.
+    Trimmed {
+        /// First offset held.
+        log_start: Offset,
+    },
+    /// Silent producers are forgotten.
+    ProducersExpired {
+        /// How many.
+        count: usize,
+    },
+    /// The time is noted, or need not be.
+    TimeNoted,
+    /// The producers of committed batches, by id.
+    Producers(Vec<ProducerSummary>),
+}
