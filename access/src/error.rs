@@ -49,7 +49,7 @@ impl Error {
         Self::Invalid(problem.into())
     }
 
-    /// The reason that clients are told.
+    /// The reason returned to clients.
     pub fn reason(&self) -> Reason {
         match self {
             Self::Invalid(_) => Reason::InvalidRequest,

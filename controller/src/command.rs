@@ -1,4 +1,4 @@
-//! What can be asked of the controller, and what it answers.
+//! The controller's commands and responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub enum Command {
         /// founding, so that nobody else is taken for it.
         founder: Registration,
     },
-    /// The controller's majority is lost for good: go on as another cluster. Only by the broker
-    /// that the controller begins again with.
+    /// Continue under a new cluster id after the controller's majority is permanently lost. Only
+    /// the broker that recovers the controller sends it.
     ChangeClusterId {
         /// UUID of the cluster from now on.
         cluster_id: Uuid,
@@ -50,9 +50,9 @@ pub enum Command {
     AddPartitions(AddPartitions),
     /// Delete a topic.
     DeleteTopic(DeleteTopic),
-    /// Make the coordinators of consumer groups, unless they are there.
+    /// Create the group coordinators, unless they exist.
     CreateCoordinators {
-        /// Identity of the topic that they are, random.
+        /// The random id of their internal topic.
         topic_id: TopicId,
         /// How many.
         count: u32,
@@ -80,22 +80,22 @@ pub enum Command {
         /// Random bytes, which become the mask key if this creates the first user.
         mask_key: Bytes,
     },
-    /// Give partitions other replicas.
+    /// Reassign partitions.
     MoveReplicas(MoveReplicas),
     /// Give the partitions of a topic more replicas, or fewer.
     SetReplicationFactor(SetReplicationFactor),
-    /// Give a partition a new replica in place of one that is of no use, on the same broker.
+    /// Replace an unusable replica with a new one on the same broker.
     ReplaceReplica {
         /// The topic.
         topic_id: TopicId,
         /// The partition.
         partition: PartitionIndex,
-        /// The replica that is of no use.
+        /// The unusable replica.
         replica: ReplicaId,
     },
-    /// Undo changes of replicas that are under way.
+    /// Cancel reassignments in progress.
     CancelMoves(CancelMoves),
-    /// What a leader's group consists of, by a leader that surely led when it looked.
+    /// A Raft group's membership, reported by a confirmed leader.
     ReportMembers(MembersReport),
     /// A broker holds nothing of a removed replica any more.
     ReportRemoval {
@@ -104,14 +104,13 @@ pub enum Command {
         /// The broker.
         broker: BrokerId,
     },
-    /// The majority of a partition's replicas is gone for good: let it begin again with one that is
-    /// left.
+    /// Recover a partition from one remaining replica after its majority is permanently lost.
     RecoverPartition(RecoverPartition),
-    /// A partition has begun again, durably.
+    /// A partition's recovery is durable.
     ReportRecovery(RecoveryReport),
     /// Move everything off a broker, so that it can be removed.
     Decommission(Decommission),
-    /// Let a broker stay that is being decommissioned.
+    /// Cancel the decommissioning of a broker.
     CancelDecommission {
         /// The broker.
         broker: BrokerId,
@@ -126,8 +125,7 @@ pub enum Command {
         /// Check only.
         validate_only: bool,
     },
-    /// Start the changes of replicas that draining brokers and lost replicas call for, as many as
-    /// may be under way at once.
+    /// Start reassignments for draining brokers and lost replicas, up to the concurrency limit.
     ContinueMoves {
         /// As [`CreateTopic::avoid`].
         avoid: BTreeSet<BrokerId>,
@@ -140,7 +138,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The broker that alone may say this; `None`: any of the cluster may.
+    /// The only broker allowed to send this command; `None` if any may.
     #[must_use]
     pub fn speaker(&self) -> Option<BrokerId> {
         match self {
@@ -153,7 +151,7 @@ impl Command {
     }
 }
 
-/// What a broker says of itself when it starts.
+/// The metadata that a broker registers at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
     /// Its number, given by its operator.
@@ -162,14 +160,14 @@ pub struct Registration {
     pub incarnation_id: Uuid,
     /// Where it is reached.
     pub listeners: Vec<Listener>,
-    /// Where it stands, if said.
+    /// Its rack, if configured.
     pub rack: Option<String>,
     /// This start of it.
     pub start: Start,
     /// The replica of the controller group that it has lost and needs another one for; 0: it does
     /// not know which.
     pub lost_controller_replica: Option<ReplicaId>,
-    /// Whether its data directory was set back to an old copy.
+    /// Whether its data directory is a stale copy.
     pub is_set_back: bool,
 }
 
@@ -204,8 +202,8 @@ pub struct CreateTopic {
     pub assignments: Vec<Vec<BrokerId>>,
     /// Configs to set.
     pub configs: Overrides,
-    /// Brokers that are down as far as the active controller knows: they get replicas only where
-    /// there are not enough others. Whoever asks it leaves this empty.
+    /// Brokers that the active controller considers down. They get replicas only if there are not
+    /// enough others. Callers leave this empty.
     pub avoid: BTreeSet<BrokerId>,
     /// Check only.
     pub validate_only: bool,
@@ -243,7 +241,7 @@ pub struct AddPartitions {
     pub validate_only: bool,
 }
 
-/// The end of a topic.
+/// A topic to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteTopic {
     /// Its name.
@@ -252,7 +250,7 @@ pub struct DeleteTopic {
     pub topic_id: Option<TopicId>,
 }
 
-/// Other replicas for partitions; all of it or nothing.
+/// Reassignments, accepted all or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveReplicas {
     /// Each partition once.
@@ -264,7 +262,7 @@ pub struct MoveReplicas {
     pub validate_only: bool,
 }
 
-/// Other replicas for a partition.
+/// The reassignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMove {
     /// Name of the topic.
@@ -277,7 +275,7 @@ pub struct PartitionMove {
     pub brokers: Vec<BrokerId>,
 }
 
-/// Another number of replicas for a topic.
+/// A topic's new replication factor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetReplicationFactor {
     /// Its name.
@@ -292,27 +290,26 @@ pub struct SetReplicationFactor {
     pub validate_only: bool,
 }
 
-/// Changes of replicas to be undone.
+/// Reassignments to cancel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CancelMoves {
     /// Of this topic; `None`: of all.
     pub topic: Option<String>,
     /// Of this partition of it; `None`: of all.
     pub partition: Option<PartitionIndex>,
-    /// Brokers that are away: nobody has heard them for [`AWAY_AFTER`](super::AWAY_AFTER). What is
-    /// rebuilt on them does not come to an end. Whoever asks the active controller leaves this
-    /// empty.
+    /// Brokers that have been unreachable for [`AWAY_AFTER`](super::AWAY_AFTER). Rebuilds on them
+    /// cannot finish. Callers leave this empty.
     pub down: BTreeSet<BrokerId>,
 }
 
-/// What the group of a partition consists of.
+/// The membership of a partition's Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembersReport {
     /// The topic.
     pub topic_id: TopicId,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The partition's epoch that the leader knew when it looked.
+    /// The partition epoch that the report is based on.
     pub epoch: u64,
     /// The voters, out of any joint configuration, which each of them knows.
     pub voters: BTreeSet<ReplicaId>,
@@ -320,7 +317,7 @@ pub struct MembersReport {
     pub learners: BTreeSet<ReplicaId>,
 }
 
-/// A partition that is to begin again with one of its replicas.
+/// A partition to recover from one of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoverPartition {
     /// Name of the topic.
@@ -329,31 +326,30 @@ pub struct RecoverPartition {
     pub topic_id: Option<TopicId>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The partition's epoch when it was looked at.
+    /// The partition's epoch when it was inspected.
     pub epoch: u64,
-    /// The replica that it begins again with.
+    /// The replica to recover from.
     pub survivor: ReplicaId,
     /// The brokers whose replicas are given up.
     pub lost: BTreeSet<BrokerId>,
-    /// Where the survivor's log ended when it was looked at.
+    /// The survivor's log end when it was inspected.
     pub log_end_offset: u64,
-    /// What is left of `lost`, as the one that decides found out. Whoever asks it leaves this
-    /// empty.
+    /// The status of the replicas in `lost`, filled in by the controller. Callers leave this empty.
     pub traces: BTreeMap<BrokerId, Trace>,
 }
 
-/// What is left of a replica that is to be given up.
+/// The status of a replica that would be abandoned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trace {
-    /// Nobody has heard its broker for so long.
+    /// Its broker has been unreachable for this long.
     Silent(Duration),
-    /// Its broker is there and says that it is of no use.
+    /// Its broker is up and reports it as unusable.
     Useless,
-    /// Its broker is there and may hold it.
+    /// Its broker is up and may hold it.
     Held,
 }
 
-/// A partition that has begun again.
+/// A recovered partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The topic.
@@ -384,23 +380,22 @@ pub struct PlannedMove {
     pub partition: PartitionIndex,
     /// The brokers that hold its replicas, the preferred leader first.
     pub from: Vec<BrokerId>,
-    /// Those that will, or that would have where it is undone.
+    /// The target brokers, even if the move is cancelled.
     pub to: Vec<BrokerId>,
 }
 
 /// The answer to a command that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// Nothing more to say.
+    /// Success, with no data.
     Done,
     /// The broker is registered.
     BrokerRegistered {
         /// Its replica of the controller group.
         controller_replica: ReplicaId,
     },
-    /// The broker is not registered: its data directory has begun fewer starts than are known of
-    /// it. Either a later start is registered already, or the directory was set back to an old
-    /// copy.
+    /// The registration is rejected because its start count is below the recorded one. Either a
+    /// later start is already registered, or the data directory is a stale copy.
     Superseded {
         /// Number of the last start that is known.
         start_number: u64,
@@ -426,7 +421,7 @@ pub enum Response {
         /// How many.
         count: u32,
     },
-    /// These changes of replicas begin, or are undone, or would be where that was only checked.
+    /// The reassignments that were started or cancelled, or would be in a dry run.
     Moves(Vec<PlannedMove>),
     /// Users, access rules and quotas are as requested.
     PolicyAltered {

@@ -1,8 +1,7 @@
 //! The cluster as one immutable value.
 //!
-//! A new image is made by cloning the old one, which copies a few pointers, and applying events to
-//! the clone; maps and topics are copied only when they change while an older image still holds
-//! them.
+//! A new image is a cheap clone of the old one with events applied. Maps and topics are copied only
+//! when they change while an older image still holds them.
 
 mod broker;
 mod moves;

@@ -1,4 +1,4 @@
-//! A partition: its replicas, and their change to others.
+//! A partition's replicas and their reassignment.
 
 use std::collections::BTreeSet;
 
@@ -25,18 +25,16 @@ pub struct Partition {
     pub group: GroupId,
     /// Its replicas, the preferred leader first.
     pub replicas: Vec<ReplicaAssignment>,
-    /// The voters that its group began with. Whoever begins with the first entry of the log begins
-    /// with them. None where the log is older than the group: then nobody can.
+    /// The group's initial voters, used by a replica that starts from the first log entry. Empty if
+    /// the log predates the group; no replica can start that way then.
     pub founders: Vec<ReplicaId>,
-    /// Counts the changes of its replicas and of their reassignment: who reports says which of them
-    /// it saw.
+    /// Incremented when its replicas or reassignment change. Reports name the epoch they saw.
     pub epoch: u64,
-    /// Those of its replicas whose data is lost for good. They are never started again.
+    /// Replicas whose data is permanently lost. They are never started again.
     pub lost: BTreeSet<ReplicaId>,
-    /// What its replicas are changed to.
+    /// The reassignment in progress.
     pub reassignment: Option<Reassignment>,
-    /// What was given up when it began again with one replica, until it has all of its replicas
-    /// again.
+    /// The unclean recovery, kept until the partition is fully replicated again.
     pub recovery: Option<Recovery>,
 }
 
@@ -46,21 +44,19 @@ pub struct Reassignment {
     /// The replicas at its end, the preferred leader first. Those that are not replicas of the
     /// partition yet have new ids.
     pub target: Vec<ReplicaAssignment>,
-    /// Whether it is to be undone. It still ends with `target` where the group's voters are that
-    /// already.
+    /// Whether it is cancelled. It still completes if the voters already equal `target`.
     pub is_cancelled: bool,
 }
 
-/// The majority of a partition's replicas was gone for good, and it began again with the one that
-/// held most.
+/// An unclean recovery from the most complete replica, after the majority was permanently lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
-    /// The brokers whose replicas were given up. The one that it begins with is among them where
-    /// nothing was left: that begins without a log.
+    /// The brokers whose replicas were abandoned. If no data survived, this includes the recovering
+    /// broker, which starts with an empty log.
     pub lost: BTreeSet<BrokerId>,
-    /// Where the log ended that is left: what was acknowledged behind it is lost.
+    /// The end of the surviving log. Records acknowledged after it are lost.
     pub log_end_offset: u64,
-    /// Whether the replica has durably begun again. Its members are not changed before.
+    /// Whether the recovery is durable. Membership does not change until then.
     pub has_begun: bool,
 }
 
@@ -134,8 +130,7 @@ impl Partition {
         is_meant && self.adding().any(|new| self.lost.contains(&new.id))
     }
 
-    /// Whether a reassignment leaves the brokers as they are: a replica takes the place of one that
-    /// is of no use.
+    /// Whether a reassignment only replaces an unusable replica on the same broker.
     pub fn is_rebuilding(&self) -> bool {
         let brokers = |replicas: &[ReplicaAssignment]| -> BTreeSet<_> {
             replicas.iter().map(|at| at.broker).collect()
@@ -147,7 +142,7 @@ impl Partition {
         target.is_some_and(|target| target == brokers(&self.replicas))
     }
 
-    /// Whether its replicas are being changed, or it has not yet begun again.
+    /// Whether a reassignment or unclean recovery is in progress.
     pub fn is_changing(&self) -> bool {
         self.reassignment.is_some() || self.is_in_unclean_recovery()
     }

@@ -1,13 +1,11 @@
-//! Where new replicas go: to brokers that stay and are up, on different racks, that hold the
-//! fewest.
+//! Replica placement: prefers live, active brokers in different racks with the fewest replicas.
 //!
-//! Each replica of a partition goes to the broker that is best by these, in this order: it is up;
-//! no replica of the partition is on its rack yet; it holds the fewest replicas. Of equals, the
-//! first replica takes the broker that is the preferred leader of the fewest and the others those
-//! that are of the most: the partition's preferred leader is then the one of them that leads the
-//! fewest, and there is one. So both numbers differ by at most one between any two brokers where
-//! all partitions have as many replicas and neither racks nor brokers that are down stand in the
-//! way.
+//! Each replica goes to the best broker by these criteria, in order: it is up; its rack has no
+//! replica of the partition; it holds the fewest replicas. On a tie, the first replica goes to the
+//! broker with the fewest preferred leaderships, and the others to those with the most. The chosen
+//! broker with the fewest becomes the preferred leader. So replica and leader counts differ by at
+//! most one between brokers, if all partitions have the same replication factor and neither racks
+//! nor failed brokers constrain the choice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +29,7 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// A placement that counts with everything in `image`. The brokers in `avoid` are down: they
-    /// get only what the others cannot take.
+    /// Starts from the replicas in `image`. The brokers in `avoid` are down and are a last resort.
     pub(super) fn new(image: &ClusterImage, avoid: &BTreeSet<BrokerId>) -> Self {
         let place = |broker: &super::Broker| BrokerLoad {
             is_down: avoid.contains(&broker.id),
@@ -72,7 +69,7 @@ impl Placement {
             (place.is_down, place.preferred_leaders, **id)
         });
         if let Some((rank, _)) = leader {
-            // The others stay in order, so that what follows a leader's loss is spread, too.
+            // The others keep their order, which also spreads leaders after a failover.
             chosen[..=rank].rotate_right(1);
         }
         for (rank, id) in chosen.iter().enumerate() {
@@ -93,9 +90,8 @@ impl Placement {
         Some(id)
     }
 
-    /// The broker of `held` that a partition does without first: one that takes no replicas any
-    /// more or is down, one whose rack holds several of its replicas, the one that holds the most.
-    /// Of equals the last.
+    /// The broker of `held` to drop first: one that is down or takes no replicas, then one whose
+    /// rack holds several of the replicas, then the most loaded. On a tie, the last.
     pub(super) fn shrink(&mut self, held: &[BrokerId]) -> Option<BrokerId> {
         let on_rack = |rack: &Option<String>| {
             let same = |id: &&BrokerId| {
@@ -107,7 +103,7 @@ impl Placement {
         let ranked = held.iter().enumerate();
         let worst = ranked.max_by_key(|(rank, id)| match self.places.get(*id) {
             None => (true, 0, 0, *rank),
-            // Who leads stays where that is as good.
+            // On a tie, keep the leader.
             Some(place) => (
                 place.is_down,
                 on_rack(&place.rack),

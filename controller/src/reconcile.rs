@@ -1,4 +1,4 @@
-//! What a broker must do so that its replicas are those that the cluster's image says.
+//! Plans the actions that make a broker's replicas match the cluster image.
 //!
 //! Data is deleted only when a committed deletion names the topic's UUID and the image says that
 //! this broker holds a replica of it, or when a committed decision names the replica: it is a
@@ -28,7 +28,7 @@ pub struct Location {
     pub replica: ReplicaId,
 }
 
-/// How a replica that is on this broker fares.
+/// The state of a local replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// Its group runs.
@@ -44,8 +44,7 @@ pub enum Presence {
 pub enum Action {
     /// Start a replica; create its log when it is not there.
     StartReplica(StartReplica),
-    /// Let a replica that was detached take its place again: the one that was to take it did not
-    /// come to be.
+    /// Reattach a detached replica whose replacement did not complete.
     Reattach(StartReplica),
     /// Start a replica as the only one of a new group, whether it runs in another one or was only
     /// found, and report when that is durable.
@@ -102,7 +101,7 @@ pub struct StartReplica {
     pub config: Arc<TopicConfig>,
 }
 
-/// What to do, and what to show.
+/// The actions to take and the replicas to report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// What to do, in this order.
@@ -195,8 +194,8 @@ impl Plan {
         }
     }
 
-    /// A replica that was given up when its partition began again elsewhere: whoever still runs it
-    /// must not elect with others like it. What it holds is kept.
+    /// Handles a replica abandoned by an unclean recovery elsewhere. It must not elect a leader
+    /// with other abandoned replicas. Its data is kept.
     fn leave_given_up(
         &mut self,
         new: &ClusterImage,

@@ -1,8 +1,7 @@
-//! What a log of the controller says of the starts of brokers, without the replica that it belongs
-//! to.
+//! Reads broker starts from a controller log, without running its replica.
 //!
-//! A broker counts a start in its data directory before it tells anybody. So an entry that names a
-//! start proves that it happened, whether the entry is committed or not.
+//! A broker records a start in its data directory before announcing it, so even an uncommitted
+//! entry proves that the start happened.
 
 use std::collections::BTreeMap;
 
@@ -35,8 +34,7 @@ struct Directory {
 }
 
 impl Registrations {
-    /// Those of the applied state that the log begins with. What no known version wrote names
-    /// nobody.
+    /// The registrations in the log's snapshot; empty if it cannot be decoded.
     pub fn of_snapshot(snapshot: &[u8]) -> Self {
         let image = snapshot::decode(snapshot).unwrap_or_default();
         let mut read = Self::default();

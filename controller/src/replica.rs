@@ -1,5 +1,4 @@
-//! The shell around the cluster's rules that a shard runs, and where everybody else sees the
-//! cluster.
+//! Runs the controller's state machine on a shard and publishes the cluster image.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -52,12 +51,12 @@ impl ClusterView {
         read(self.image.load().policy())
     }
 
-    /// The images from now on; who is slow sees only the newest.
+    /// Watches for new images; a slow receiver sees only the newest.
     pub fn watch(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.changed.subscribe()
     }
 
-    /// Where this broker's replica of the controller group stands; `None` before it started.
+    /// The role of this broker's controller replica; `None` before it starts.
     pub fn role(&self) -> Option<Role> {
         *self.role.borrow()
     }
@@ -155,8 +154,7 @@ impl Machine for ControllerReplica {
     }
 
     fn role_changed(&mut self, role: Role) {
-        // Whoever hears that the leader serves looks at the image next: it must be the one that the
-        // leader applied.
+        // Publish first: a reader that sees the leader serving must also see its image.
         self.publish();
         self.view.set_role(role);
     }

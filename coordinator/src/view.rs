@@ -16,14 +16,14 @@ use super::member::{Epoch, MemberRecord};
 use super::state::Entry;
 use super::subscription::Subscription;
 
-/// Where a group stands.
+/// A group's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
     /// It has no members.
     Empty,
-    /// Members are on their way to the target.
+    /// Members are converging on the target.
     Reconciling,
-    /// Every member has what it is to have.
+    /// Every member has reached its target.
     Stable,
 }
 
@@ -47,12 +47,12 @@ pub struct ClassicBytes {
     pub assignment: Bytes,
 }
 
-/// Where a member stands.
+/// A member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// It has what it is to have.
+    /// It has reached its target.
     Stable,
-    /// It is to let partitions go.
+    /// It must revoke partitions.
     Revoking,
     /// It waits for partitions that others hold, or for its next heartbeat to be given them.
     Waiting,
@@ -75,25 +75,25 @@ pub struct MemberView {
     pub rack: Option<String>,
     /// Its epoch.
     pub epoch: Epoch,
-    /// Where it stands.
+    /// Its state.
     pub state: MemberState,
-    /// What it wants to read.
+    /// Its subscription.
     pub subscription: Subscription,
-    /// What it has.
+    /// Its assigned partitions.
     pub assigned: Vec<TopicIdPartition>,
-    /// What it is to let go.
+    /// The partitions it must revoke.
     pub revoking: Vec<TopicIdPartition>,
-    /// What it is to have in the end.
+    /// Its target assignment.
     pub target: Vec<TopicIdPartition>,
     /// Its session timeout.
     pub session_timeout_ms: u32,
     /// The assignor that it wants.
     pub assignor: Option<Assignor>,
-    /// How long it may take to let partitions go.
+    /// How long it may take to revoke partitions.
     pub rebalance_timeout_ms: u32,
-    /// What the leader's clocks say of it; the rules know nothing of that.
+    /// Its timers on the leader; not part of the replicated state.
     pub clock: Option<MemberClock>,
-    /// Of what it has, what it told the leader to have paused.
+    /// The assigned partitions that it reported as paused.
     pub paused: Vec<PausedPartition>,
     /// Present in a stable classic group.
     pub classic: Option<ClassicBytes>,
@@ -102,18 +102,18 @@ pub struct MemberView {
 /// A partition that a member has paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PausedPartition {
-    /// Which.
+    /// The partition.
     pub partition: TopicIdPartition,
-    /// Since the member first told the leader so.
+    /// Time since the member first reported it.
     pub told_ago: Duration,
 }
 
-/// Where a member stands in time.
+/// A member's remaining timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberClock {
     /// Until its session ends.
     pub session_ends_in: Duration,
-    /// Until it is to have let partitions go, where it is to.
+    /// Time left to revoke partitions, if it must.
     pub revoke_ends_in: Option<Duration>,
 }
 
@@ -122,20 +122,19 @@ pub struct MemberClock {
 pub struct GroupView {
     /// Its id.
     pub id: Arc<str>,
-    /// Where it stands.
+    /// Its state.
     pub state: GroupState,
     /// Its protocol.
     pub kind: GroupKind,
     /// Its epoch.
     pub epoch: Epoch,
-    /// How partitions are shared out.
+    /// The assignor's name.
     pub assignor: String,
     /// Its members, by id.
     pub members: Vec<MemberView>,
     /// Since when it has none, in milliseconds since the Unix epoch.
     pub empty_since_ms: Option<i64>,
-    /// Whom the leader has removed lately and who is not back, the last one first; the rules know
-    /// nothing of that.
+    /// Recently removed members that have not rejoined, newest first. Not replicated.
     pub removed: Vec<RemovedMember>,
 }
 
@@ -144,7 +143,7 @@ pub struct GroupView {
 pub struct GroupSummary {
     /// Its id.
     pub id: Arc<str>,
-    /// Where it stands.
+    /// Its state.
     pub state: GroupState,
     /// Its protocol.
     pub kind: GroupKind,

@@ -70,7 +70,7 @@ pub struct Writer {
     is_flexible: bool,
     /// Whether the field that is being written may be null in this version.
     may_be_null: bool,
-    /// The size of a tagged field stands before it, so that it is written into a buffer of its own.
+    /// A tagged field is prefixed with its size, so it is written to a separate buffer.
     is_in_tagged_field: bool,
     field: &'static str,
     /// The first one. What is written after it is lost.

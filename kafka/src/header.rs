@@ -1,4 +1,4 @@
-//! What stands before requests and responses.
+//! Request and response headers.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::decode::{DecodeError, Problem, Reader};
 use crate::encode::{Encode, EncodeError, TaggedFields, Writer};
 use crate::schema::Field;
 
-/// The size of a frame, which stands before it and does not count itself.
+/// A frame's size prefix, which does not count itself.
 ///
 /// # Errors
 /// If it is negative or above `limit`.
@@ -19,7 +19,7 @@ pub fn frame_size(prefix: [u8; 4], limit: usize) -> Result<usize, DecodeError> {
         .ok_or_else(|| Problem::FrameSize { claimed, limit }.into())
 }
 
-/// What stands before each request: what it is and which response belongs to it.
+/// A request header: identifies the request and correlates its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
     /// What the client asks for.

@@ -1,17 +1,14 @@
-//! When records were in the log, at the latest.
+//! Upper bounds on the append times of records.
 //!
-//! Records carry times that their producers chose: a reading of last month may have been appended a
-//! minute ago. So the age of a segment is not counted by them. Leaders note the time in the log
-//! ([`Events::noted`](super::state::Events)), and a partition remembers up to which offset its log
-//! went at some of these notes: whatever lies below was appended by then. Marks are part of the
-//! replicated state, so the age goes on over restarts, copies and new leaders.
+//! Producers choose record timestamps, so these do not give a segment's age. Instead, leaders write
+//! the time to the log ([`Events::noted`](super::state::Events)), and the partition keeps the log
+//! end at some of these times: all records below it were appended by then. Marks are replicated
+//! state, so ages survive restarts, log copies and leader changes.
 //!
-//! There are [`MAX_MARKS`] of them at most, spread evenly over the time that the log covers. A
-//! record's age is so taken for less than it is, by a twentieth of that time at most, and never for
-//! more.
+//! There are at most [`MAX_MARKS`], spread evenly over the time that the log covers. A record's age
+//! is underestimated by at most a twentieth of that time, and never overestimated.
 //!
-//! Records from before a partition had marks are *undated*: for them the times that they carry must
-//! do.
+//! Records from before a partition had marks are *undated*; their own timestamps are used.
 
 use std::collections::VecDeque;
 
@@ -22,7 +19,7 @@ use highwater_storage::Offset;
 /// Marks of one partition. Each takes 16 bytes of memory, and some more in every snapshot.
 const MAX_MARKS: usize = 48;
 
-/// Up to where the log went at a time.
+/// The log end at a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     next_offset: Offset,

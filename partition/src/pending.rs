@@ -1,7 +1,7 @@
 //! What this term's leader has proposed beyond the applied state.
 //!
-//! Proposals get their offsets before they are committed, so the next decision must count with
-//! them. They leave at the front as they are applied, and at the back when they are taken back.
+//! Proposals get their offsets before they are committed, so later decisions must include them.
+//! They are removed from the front when applied, and from the back when retracted.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -159,7 +159,7 @@ impl Pending {
         }
     }
 
-    /// Proposals at `from` and above are off.
+    /// Retracts the proposals at `from` and above.
     pub(super) fn retract(&mut self, from: RaftIndex) {
         while let Some(last) = self.proposals.pop_back_if(|last| last.index >= from) {
             for id in last.producers.into_iter().rev() {

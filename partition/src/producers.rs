@@ -1,5 +1,4 @@
-//! What is remembered of idempotent producers, so that each batch is stored once however often it
-//! is sent.
+//! The state of idempotent producers, used to store each batch once despite retries.
 //!
 //! A producer numbers its records per partition: 0, 1, ... [`i32::MAX`], 0 (KIP-98). The partition
 //! remembers per producer its newest epoch, how far that epoch's unbroken sequence goes, and where
@@ -28,8 +27,7 @@ use highwater_storage::Offset;
 
 use super::transactions::TransactionView;
 
-/// A sequence at least this far behind the last one is taken for one that lies ahead: half of the
-/// circle.
+/// Sequences wrap around: one at least this far behind the last counts as ahead of it.
 const HALF_CIRCLE: u64 = 1 << 30;
 const CIRCLE: u64 = 1 << 31;
 
@@ -44,10 +42,10 @@ pub(super) struct Progress {
     pub(super) records: u64,
 }
 
-/// Where a batch lies, seen from its producer's progress.
+/// A batch's position relative to its producer's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SequenceCheck {
-    /// Right behind the last one, or first of a newer epoch: append it.
+    /// Directly after the last batch, or first of a newer epoch: append it.
     Next,
     /// All of its records are stored.
     Stored,
@@ -68,8 +66,8 @@ impl Progress {
         }
     }
 
-    /// The progress after this batch. A batch that does not follow begins anew: that happens with a
-    /// new epoch and behind a hole whose loss an operator accepted.
+    /// The progress after this batch. A non-consecutive batch resets it, which happens in a new
+    /// epoch and after a data loss that an operator accepted.
     pub(super) fn after(self, stamp: &ProducerStamp, record_count: u32) -> Self {
         if stamp.epoch != self.epoch || stamp.sequence != self.next {
             return Self::begin(stamp, record_count);
@@ -107,13 +105,13 @@ impl Progress {
     }
 }
 
-/// Steps from `from` up to `to` on the circle of sequences.
+/// The distance from `from` to `to`, with wraparound.
 fn distance(from: Sequence, to: Sequence) -> u64 {
     let steps = i64::from(to.0) - i64::from(from.0);
     steps.rem_euclid(CIRCLE.cast_signed()).unsigned_abs()
 }
 
-/// Where a batch of a producer stands.
+/// A producer's batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StoredBatch {
     /// Sequence of its first record.
@@ -218,9 +216,8 @@ impl ProducerTable {
         producer.batches.iter().find(found).copied()
     }
 
-    /// Remembers a batch that is in the log. One that does not follow its producer's last one,
-    /// which happens with a new epoch and behind a hole whose loss an operator accepted, is where
-    /// the producer begins anew.
+    /// Records a batch that is in the log. A non-consecutive batch resets the producer's state,
+    /// which happens in a new epoch and after a data loss that an operator accepted.
     pub(super) fn store(&mut self, stamp: &ProducerStamp, batch: StoredBatch) {
         let count = batch.record_count;
         let producer = self.producers.entry(stamp.id).or_insert_with(|| Producer {
@@ -294,7 +291,7 @@ impl ProducerTable {
         states
     }
 
-    /// The table of a snapshot; the error says which producer makes no sense.
+    /// Decodes the table from a snapshot; the error names the invalid producer.
     pub(super) fn decode(states: Vec<wire::ProducerState>) -> Result<Self, String> {
         let mut producers = HashMap::with_capacity(states.len());
         for state in states {

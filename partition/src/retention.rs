@@ -1,14 +1,12 @@
-//! Which segments may leave, and when the active one ends. Pure: segments, configuration and times
-//! in, a decision out.
+//! Pure rules for which segments to delete and when to roll the active one.
 //!
-//! The age of a record counts from its append, whatever time it carries: history that is loaded
-//! stays as long as anything else, and records dated in the future do not keep a segment for ever.
-//! A segment is as old as its newest record. That was appended by the first [mark](TimeMarks)
-//! behind it, and by the time at which this broker first saw the segment closed; the earlier of the
-//! two counts. Neither is too early, so nothing leaves before its time.
+//! A record's age counts from its append, not its timestamp, so imported history gets the full
+//! retention and future timestamps do not keep a segment forever. A segment is as old as its newest
+//! record. Its append time is taken as the earlier of the first [mark](TimeMarks) after it and the
+//! time this broker first saw the segment sealed. Both are upper bounds, so nothing is deleted
+//! early.
 //!
-//! Undated segments, which a program wrote that kept no marks, are judged by the times that their
-//! records carry.
+//! Undated segments, written by a version without marks, use their records' timestamps.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +16,10 @@ use highwater_topic::TopicConfig;
 
 use super::marks::TimeMarks;
 
-/// The time between two notes is this part of the time for which records are kept: they stay longer
-/// by so much at most.
+/// Time marks per retention period. Records outlive their retention by at most one interval.
 const NOTE_PART: u64 = 48;
-/// The time between two notes where records are kept for ever, for the day on which that is
-/// changed: as for those kept for a week.
+/// The interval between marks under unlimited retention, in case a limit is set later. It equals
+/// that for a week's retention.
 const NOTE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000 / NOTE_PART;
 
 /// When this broker first saw the segments of one log.
@@ -40,7 +37,7 @@ struct Seen {
 }
 
 impl SegmentAges {
-    /// Looks at the segments now; forgets those that left.
+    /// Records the current segments and drops the deleted ones.
     pub fn observe(&mut self, segments: &[SegmentInfo], now: Timestamp) {
         let mut seen = BTreeMap::new();
         for segment in segments.iter().filter(|segment| has_records(segment)) {
@@ -97,9 +94,8 @@ impl Appended<'_> {
     }
 }
 
-/// The log start that retention asks for: the end of the last segment of the longest run, from the
-/// oldest on, in which each is sealed, below the last stable offset, and too old or too much.
-/// `None` when nothing may leave.
+/// The new log start: the end of the longest prefix of segments that are sealed, below the last
+/// stable offset, and over the age or size limit. `None` if nothing can be deleted.
 ///
 /// `segments` are those of one log from oldest to newest. Without a time that can be trusted
 /// nothing is too old.
@@ -164,8 +160,8 @@ pub fn should_roll(
         || is_older(newest, config.age_limit_ms())
 }
 
-/// Whether the leader should note the time: there are records since the last note, and that is some
-/// time ago. A log without new records is left in peace.
+/// Whether the leader should write a time mark: the last one is old enough, and records were
+/// appended after it.
 pub fn wants_note(
     marks: &TimeMarks,
     config: &TopicConfig,

@@ -18,7 +18,7 @@ use super::readable_end::Searches;
 use super::state::State;
 use super::transactions::TransactionView;
 
-/// Where the replica stands, for readers.
+/// The replica's role, as readers see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionRole {
     /// Leads `term` and serves. Fetches, produces and offset queries are answered.
@@ -70,17 +70,15 @@ const NO_LEADER: u64 = 0;
 
 /// What readers see of a partition.
 ///
-/// Only the shard writes, at the end of a turn; readers take the standing first and the offsets
-/// after it. High watermark and log start never go back, and `log_start <= high_watermark` holds
-/// for a reader that loads the log start first.
+/// Only the shard writes, at the end of a turn; readers load the role before the offsets. High
+/// watermark and log start never decrease, and `log_start <= high_watermark` holds for a reader
+/// that loads the log start first.
 #[derive(Debug)]
 pub struct PartitionShared {
-    /// Kind of standing in the low bits, term above: one word, so that a reader never pairs one's
-    /// term with the other.
+    /// The role in the low bits and the term above, so that readers load both atomically.
     role: AtomicU64,
     leader: AtomicU64,
-    /// Since when no leader is known, while none is. Taken where that changes, and where somebody
-    /// asks.
+    /// Since when no leader is known. Locked only when that changes or is queried.
     leaderless_since: Mutex<Option<Instant>>,
     high_watermark: AtomicU64,
     last_stable_offset: AtomicU64,
@@ -120,7 +118,7 @@ impl PartitionShared {
         }
     }
 
-    /// Where the replica stands. The leader may already be that of a newer term: it is a hint.
+    /// The replica's role. The leader is only a hint: it may belong to a newer term.
     pub fn role(&self) -> PartitionRole {
         let word = self.role.load(Ordering::SeqCst);
         let term = Term(word >> KIND_BITS);
@@ -187,7 +185,7 @@ impl PartitionShared {
         self.compaction.load_full()
     }
 
-    /// Says how compaction stands; `None` if the replica is not compacted.
+    /// Publishes the compaction status; `None` if the replica is not compacted.
     pub fn set_compaction(&self, status: Option<compaction::Status>) {
         self.compaction.store(status.map(Arc::new));
     }
@@ -202,21 +200,21 @@ impl PartitionShared {
         self.config.store(config);
     }
 
-    /// Wakes `notify` after each change of standing or of a published offset, until the answer
-    /// is dropped. One `notify` may watch many partitions. Look at the partition *after*
-    /// registering: what changed before does not wake.
+    /// Wakes `notify` after each change of role or of a published offset, until the watch is
+    /// dropped. One `notify` may watch many partitions. Check the partition *after* registering:
+    /// earlier changes do not wake it.
     pub fn watch(&self, notify: Arc<Notify>) -> Watch {
         self.watchers.add(notify)
     }
 
-    /// Waits until the replica stands as wanted, and says how; `None` where it does not by then.
+    /// Waits for a matching role and returns it; `None` at the deadline.
     pub async fn wait_until(
         &self,
         by: tokio::time::Instant,
         is_wanted: impl Fn(PartitionRole) -> bool,
     ) -> Option<PartitionRole> {
         let wanted = || Some(self.role()).filter(|role| is_wanted(*role));
-        // Most need not wait, and this is on the way of each fetch.
+        // Fast path: every fetch gets here, and most need not wait.
         if let Some(role) = wanted() {
             return Some(role);
         }
@@ -231,7 +229,7 @@ impl PartitionShared {
         }
     }
 
-    /// Shows readers where the replica stands.
+    /// Publishes the replica's role.
     pub fn set_role(&self, role: Role) {
         let (kind, term, leader) = match role {
             Role::Leader {
@@ -256,7 +254,7 @@ impl PartitionShared {
         }
     }
 
-    /// Terms may pass while nobody is elected: the time goes on.
+    /// The timer keeps running across terms that elect no leader.
     fn note_leaderless(&self, is_leaderless: bool) {
         let since = self.leaderless_since.lock();
         let mut since = since.unwrap_or_else(PoisonError::into_inner);
@@ -297,7 +295,7 @@ impl PartitionShared {
     }
 }
 
-/// Who waits for a change. Waking nobody costs one atomic load.
+/// Tasks waiting for a change. With none, waking costs one atomic load.
 #[derive(Debug, Default)]
 struct Watchers {
     /// Length of `list`. A watcher counts itself before it looks at the partition, and the shard

@@ -22,7 +22,7 @@ pub(super) const VERSION: u32 = 1;
 /// Version of a snapshot with state of feature level 3, which older brokers would silently drop.
 const LEVEL_3_VERSION: u32 = 2;
 
-/// What the log says.
+/// The replicated state.
 ///
 /// Invariants: `log_start <= next_offset`; neither ever goes back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl State {
         stable.max(self.log_start)
     }
 
-    /// Applies a batch that stands at `base_offset`. The error says why no correct leader wrote it.
+    /// Applies the batch at `base_offset`. The error says why it is invalid.
     pub(super) fn apply_batch(
         &mut self,
         base_offset: Offset,
@@ -74,11 +74,10 @@ impl State {
         Ok(())
     }
 
-    /// Applies what stands where records were lost: the offsets are taken.
+    /// Applies a range of lost records, whose offsets stay used.
     ///
-    /// What else was lost with them (a batch's sequence, producers that expired) is not known any
-    /// more, so a producer that does not go on where it was begins anew, see
-    /// [`ProducerTable::store`].
+    /// Sequences and producer expiries in that range are lost too, so a producer's state is reset
+    /// if its next batch is not consecutive; see [`ProducerTable::store`].
     pub(super) fn apply_lost(
         &mut self,
         base_offset: Offset,
@@ -151,7 +150,7 @@ impl State {
         snapshot.encode_to_vec().into()
     }
 
-    /// The state that was encoded; no bytes mean a partition that begins.
+    /// Decodes a snapshot; an empty one means a new partition.
     pub(super) fn decode(snapshot: &[u8]) -> Result<Self, BadSnapshot> {
         if snapshot.is_empty() {
             return Ok(Self::default());

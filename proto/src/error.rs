@@ -1,4 +1,4 @@
-//! Failed requests: what stands in a gRPC status and how a client reads it back.
+//! Request errors and their conversion to and from a gRPC status.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -111,8 +111,8 @@ impl ApiError {
         }
     }
 
-    /// Whether the request surely had no effect. See [`Reason::is_definite`]. What no broker wrote
-    /// is never sure of it.
+    /// Whether the request certainly had no effect. See [`Reason::is_definite`]. Never true if it
+    /// was sent and the status is not from a broker.
     #[must_use]
     pub fn is_definite(&self) -> bool {
         match &self.newer {
@@ -121,10 +121,9 @@ impl ApiError {
         }
     }
 
-    /// Whether somebody answered who is no broker, that there is no such method or that it is not
-    /// allowed: another program that has the address by now, or a proxy while its routes change.
-    /// HTTP's 404, 403 and 401 are read as these as well. It says nothing of what a broker thinks
-    /// of the request, and passes.
+    /// Whether something other than a broker rejected the method as unknown or forbidden: another
+    /// program at the same address, or a proxy whose routes are changing. This includes HTTP 404,
+    /// 403 and 401. The error is transient and says nothing about the request's validity.
     #[must_use]
     pub fn is_foreign(&self) -> bool {
         let refuses = matches!(
@@ -192,13 +191,12 @@ pub fn is_unsent(status: &Status) -> bool {
         .any(hyper::Error::is_canceled)
 }
 
-/// What a status came from, and what that came from.
+/// The chain of errors that caused a status.
 fn source_chain(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
     std::iter::successors(std::error::Error::source(status), |error| error.source())
 }
 
-/// What a status means that no broker of ours wrote. One with a source was made on this side, by
-/// the transport.
+/// The reason for a status that is not from a broker. One with a source is a local transport error.
 fn reason_of_plain(status: &Status) -> Reason {
     let made_here = std::error::Error::source(status).is_some();
     match status.code() {

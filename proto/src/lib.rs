@@ -36,8 +36,8 @@ pub mod internal {
     }
 }
 
-/// What a listener that takes TLS only says to those who begin without, as the debug data of an
-/// HTTP/2 GOAWAY or in an HTTP/1 answer.
+/// A TLS-only listener's reply to plaintext clients, as the debug data of an HTTP/2 GOAWAY or in an
+/// HTTP/1 response.
 pub const TLS_ONLY: &str = "connections are taken with TLS only";
 
 /// The request header that names a client for quotas and listings. Without it, the user agent does.

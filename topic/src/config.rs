@@ -10,14 +10,14 @@ pub use highwater_proto::batch::TimestampType;
 /// What a topic is configured to, with defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// How old records leave.
+    /// How old records are removed.
     pub cleanup: CleanupPolicy,
     /// When records are compacted, if `cleanup` says that they are.
     pub compaction: Compaction,
-    /// Sealed segments older than this leave, in milliseconds; `None`: never for their age.
+    /// Sealed segments older than this many milliseconds are deleted; `None`: no age limit.
     pub retention_ms: Option<u64>,
-    /// The oldest sealed segments leave while the rest holds this many bytes; `None`: never for
-    /// their size.
+    /// The oldest sealed segments are deleted while the rest holds this many bytes; `None`: no size
+    /// limit.
     pub retention_bytes: Option<u64>,
     /// Largest size of a segment in bytes.
     pub segment_bytes: u64,
@@ -25,7 +25,7 @@ pub struct TopicConfig {
     pub segment_ms: u64,
     /// Largest batch, in bytes as sent.
     pub max_message_bytes: u64,
-    /// Who dates records.
+    /// The source of record timestamps.
     pub timestamp_type: TimestampType,
     /// How far in the past a producer may date a record, in milliseconds.
     pub timestamp_before_max_ms: u64,
@@ -80,7 +80,7 @@ impl Default for TopicConfig {
 pub struct CleanupPolicy {
     /// Only the last record of each key is kept.
     pub compact: bool,
-    /// Segments leave by age and size.
+    /// Segments are deleted by age and size.
     pub delete: bool,
 }
 

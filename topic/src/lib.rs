@@ -1,4 +1,4 @@
-//! What a topic is configured to: the names that people set, and the values that partitions go by.
+//! Topic configuration: the keys that users set and the values that partitions use.
 //!
 //! The controller checks and keeps what was set; partitions and their upkeep read [`TopicConfig`].
 

@@ -1,7 +1,7 @@
-//! How changes of replicas are undone.
+//! Cancelling reassignments.
 //!
-//! A change that is cancelled ends with the replicas that the partition had, or as it was meant
-//! where its group has the new voters already. What would only begin again is not cancelled.
+//! A cancelled reassignment rolls back to the original replicas, or completes if the group already
+//! has the new voters. One that would restart automatically is not cancelled.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +79,7 @@ pub(super) fn cancellation(
     (event, plan(topic, index, partition, &brokers_of(target)))
 }
 
-/// Why a change that is cancelled would only begin again; `None` where it would not.
+/// Why a cancelled reassignment would restart; `None` if it would not.
 fn would_begin_again(
     view: &ClusterImage,
     topic: &Topic,
@@ -102,8 +102,7 @@ fn would_begin_again(
     if set(&moving.target) != set(&partition.replicas) {
         return None;
     }
-    // Where its broker is down, a new replica that takes the place of a damaged one may never come
-    // to be.
+    // The replacement of a damaged replica may never finish while its broker is down.
     let is_called_for =
         |old: &&ReplicaAssignment| partition.lost.contains(&old.id) || !down.contains(&old.broker);
     let rebuilt = partition.removing().find(is_called_for)?;

@@ -1,9 +1,8 @@
-//! How the replicas of partitions are changed.
+//! Partition reassignment.
 //!
-//! A change begins with the replicas that a partition is to have. Its leader carries it out in the
-//! partition's group and reports what the group consists of; that decides whether the change ended
-//! as it was meant or was undone. The replicas that are members no more are then deleted where they
-//! are, and not before.
+//! A reassignment starts with the target replicas. The partition's leader changes the Raft group
+//! and reports its membership, which decides whether the reassignment completed or was rolled back.
+//! Only then are the removed replicas deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,12 +26,11 @@ use crate::image::{ClusterImage, Topic, is_to_begin_anew};
 use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
-/// Changes of replicas that are under way at once where nobody named the partitions: those that
-/// draining brokers and lost replicas call for. The next ones start as these end, with what is
-/// known then of who is up.
+/// Maximum concurrent automatic reassignments, for draining brokers and lost replicas. More start
+/// as these finish, based on which brokers are up then.
 const UNDER_WAY: usize = 256;
 
-/// A change of a partition's replicas that is called for.
+/// A reassignment that is needed.
 pub(super) struct Due {
     pub(super) planned: PlannedMove,
     topic_id: TopicId,
@@ -47,8 +45,7 @@ impl NewIds {
         Self(view.next.replica)
     }
 
-    /// The replicas of a partition on `brokers`: those that are there and of use, and new ones.
-    /// `without` is of no use.
+    /// A partition's replicas on `brokers`, reusing the usable ones other than `without`.
     fn target(
         &mut self,
         partition: &Partition,
@@ -168,8 +165,8 @@ impl ControllerMachine {
         Ok(self.begin(&events, planned, false))
     }
 
-    /// What a leader reports ends the change that it is about, or says nothing new. A report of an
-    /// earlier epoch of the partition is about something else.
+    /// A leader's report either ends its reassignment or changes nothing. Reports for an earlier
+    /// partition epoch are ignored.
     pub(super) fn report_members(&self, report: &MembersReport) -> Decision<Response> {
         let (topic_id, index) = (report.topic_id, report.partition);
         let partition = self.view().partition(topic_id, index);
@@ -196,7 +193,7 @@ impl ControllerMachine {
             partition: index,
             is_done,
         }];
-        // One that was cancelled may have ended as it was meant.
+        // A cancelled reassignment may still have completed.
         let ended = partition.and_then(|partition| partition.reassignment.as_ref());
         if let Some(cancelled) = ended.filter(|moving| moving.is_cancelled) {
             let settled =
@@ -250,8 +247,7 @@ impl ControllerMachine {
         self.begin(&events, planned, false)
     }
 
-    /// Begins to replicate coordinators as they should be, where there were too few brokers when
-    /// they were made.
+    /// Adds replicas to coordinators that were created when there were too few brokers.
     fn grow_coordinators(
         &self,
         avoid: &BTreeSet<BrokerId>,
@@ -308,8 +304,7 @@ impl ControllerMachine {
                 if topic.is_internal() && brokers.iter().any(|id| !draining.contains(id)) {
                     brokers.retain(|id| !draining.contains(id));
                 }
-                // Without a majority nothing can be changed: that needs somebody who gives up what
-                // is lost.
+                // Without a majority, only an unclean recovery can change the replicas.
                 let lost = partition.lost.len();
                 let is_repairable = lost > 0 && lost * 2 < partition.replicas.len();
                 if brokers != brokers_of(&partition.replicas) || is_repairable {
@@ -324,7 +319,7 @@ impl ControllerMachine {
         due
     }
 
-    /// Starts or undoes changes of replicas, unless that is only to be checked.
+    /// Starts or cancels reassignments, except in a dry run.
     pub(super) fn begin(
         &self,
         events: &[Event],
@@ -349,7 +344,7 @@ impl ControllerMachine {
     }
 }
 
-/// Whether the partition may go where it is wanted.
+/// Validates a partition's target brokers.
 fn check_move(
     view: &ClusterImage,
     topic: &Topic,

@@ -1,9 +1,9 @@
-//! Whether a partition may begin again with one of its replicas.
+//! Validates the unclean recovery of a partition from one replica.
 //!
-//! A person decided that the others are gone for good; here is checked that this is about the
-//! partition as it is now, that it cannot go on without, and that the others are indeed gone. A
-//! broker that was silent for a moment is not: it may hold what nobody else does, and be back
-//! before the answer is read.
+//! An operator has declared the other replicas permanently lost. The controller checks that the
+//! request matches the current partition, that the partition needs recovery, and that the replicas
+//! really are lost. A briefly unreachable broker is not lost: it may hold the only copy of some
+//! records, and return at any moment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,15 +19,13 @@ use crate::event::Event;
 use crate::image::{Broker, BrokerState, ClusterImage};
 use crate::partition::{Partition, Recovery, ReplicaAssignment};
 
-/// A broker that nobody has heard for so long counts as lost: longer than a restart takes, or a
-/// machine that is moved.
+/// A broker unreachable for this long counts as lost. Longer than a restart or a machine migration.
 const LOST_AFTER: Duration = Duration::from_secs(60);
-/// The same where its operator has said that it goes: `replace` and `decommission` name it. Longer
-/// than a machine stands still.
+/// The same for a broker named in `replace` or `decommission`. Longer than a machine stalls.
 pub const AWAY_AFTER: Duration = Duration::from_secs(5);
 
 impl ClusterImage {
-    /// How long nobody may have heard a broker before what it holds counts as lost.
+    /// How long a broker must be unreachable before its replicas count as lost.
     pub fn lost_after(&self, broker: BrokerId) -> Duration {
         let is_named = |broker: &Arc<Broker>| broker.state != BrokerState::Active;
         match self.broker(broker).is_some_and(is_named) {
@@ -36,8 +34,8 @@ impl ClusterImage {
         }
     }
 
-    /// Whether what is to be given up is lost: each replica was lost with its data directory, is of
-    /// no use, or is on a broker that has been silent for long.
+    /// Checks that each abandoned replica is lost: its data directory is gone, it is unusable, or
+    /// its broker has been unreachable long enough.
     ///
     /// # Errors
     /// The first broker that may hold it, and what to do.
@@ -144,7 +142,7 @@ impl ControllerMachine {
         Ok(propose(&[recovered], Response::Done))
     }
 
-    /// A report may come twice, or when the partition is another one.
+    /// A report may be repeated or stale.
     pub(super) fn report_recovery(&self, report: &RecoveryReport) -> Decision<Response> {
         let partition = self.view().partition(report.topic_id, report.partition);
         let recovery = partition

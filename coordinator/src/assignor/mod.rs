@@ -1,8 +1,7 @@
-//! Sharing the partitions of a group out among its members.
+//! Assigns a group's partitions to its members.
 //!
-//! Pure: who wants what, who has what, and what there is go in; the target comes out. Every
-//! partition that somebody wants has exactly one member that wants it, and the same question has
-//! the same answer.
+//! Assignors are pure and deterministic: they compute the target from subscriptions, previous
+//! targets and topics. Each partition of a subscribed topic goes to exactly one subscriber.
 
 mod range;
 mod task;
@@ -18,13 +17,13 @@ use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use super::catalog::Catalog;
 use super::tasks::{TaskId, Tasks};
 
-/// How partitions are shared out.
+/// An assignment strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assignor {
     /// Each member has as many as any other, and as few as possible move.
     #[default]
     Uniform,
-    /// Neighbours together: the first members have the first partitions of each topic.
+    /// Contiguous ranges: the first members get the first partitions of each topic.
     Range,
     /// For programs with state: whole tasks, which move when their next owner has caught up.
     Task,
@@ -40,7 +39,7 @@ impl Assignor {
         }
     }
 
-    /// What each member is to have.
+    /// Computes each member's target.
     pub(super) fn assign(self, input: &AssignmentInput<'_>) -> (Targets, Standbys) {
         match self {
             Self::Uniform => (uniform::assign(input), Standbys::new()),
@@ -67,7 +66,7 @@ impl FromStr for Assignor {
     }
 }
 
-/// What each member is to have.
+/// Each member's target assignment.
 pub(super) type Targets = BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>;
 
 /// The tasks whose state each member is to keep without running them.
@@ -78,15 +77,15 @@ pub(super) type Standbys = BTreeMap<Arc<str>, BTreeSet<TaskId>>;
 pub(super) struct MemberSubscription<'a> {
     /// The topics that it wants.
     pub(super) topics: &'a BTreeSet<TopicId>,
-    /// What it was to have so far.
+    /// Its previous target.
     pub(super) target: &'a BTreeSet<TopicIdPartition>,
-    /// Its name among those that come back under another id.
+    /// The instance id of a static member.
     pub(super) instance: Option<&'a str>,
     pub(super) rack: Option<&'a str>,
     pub(super) tasks: &'a Tasks,
 }
 
-/// What an assignor is asked.
+/// An assignor's input.
 pub(super) struct AssignmentInput<'a> {
     pub(super) subscriptions: BTreeMap<Arc<str>, MemberSubscription<'a>>,
     /// The topics that there are, with their numbers of partitions.
@@ -105,7 +104,7 @@ impl AssignmentInput<'_> {
         })
     }
 
-    /// Whether a replica of the partition is where the member is.
+    /// Whether the partition has a replica in the member's rack.
     fn is_near(&self, subscription: &MemberSubscription<'_>, partition: TopicIdPartition) -> bool {
         let (Some(catalog), Some(rack)) = (self.catalog, subscription.rack) else {
             return false;

@@ -58,7 +58,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// Who sent a batch, and where it stands among the batches of that producer in the partition.
+/// A batch's producer and its position in that producer's sequence for the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerStamp {
     /// The producer.
