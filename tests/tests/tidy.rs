@@ -284,6 +284,7 @@ const PURE: &[&str] = &[
     "consensus/src/machine.rs",
     "partition/src/compaction/",
     "partition/src/machine.rs",
+    "partition/src/machine/command.rs",
     "partition/src/marks.rs",
     "partition/src/aborted.rs",
     "partition/src/transactions.rs",
