@@ -1,26 +1,24 @@
-//! The driver of one replica's Raft state: events in, effects out. It writes, sends and waits for
-//! nothing.
+//! The driver of one replica's Raft state: events in, effects out. It never writes, sends or waits.
 //!
-//! [`Group::handle`] takes an event; [`Group::poll`] answers what has to be done about all that was
-//! handled, until there is nothing more. The caller carries the effects out in this order: write,
-//! send, apply; it reports [`Event::Applied`] when it has applied and [`Event::Synced`] when the
-//! write is durable. Rules:
+//! [`Group::handle`] takes an event; [`Group::poll`] returns the resulting effects until none
+//! remain. The caller executes them in this order: write, send, apply. It reports
+//! [`Event::Applied`] after applying and [`Event::Synced`] once the write is durable. Rules:
 //!
-//! - A follower's messages leave when what they speak of is durable. A leader's leave at once, so
-//!   that followers write while it does, but not in a term whose hard state is not durable: a
-//!   one-voter group wins its election within one step, and two different entries could otherwise
-//!   carry one index and term.
+//! - A follower sends a message once the state it reports is durable. A leader sends immediately,
+//!   so that followers write in parallel, but only once the term's hard state is durable: a
+//!   one-voter group wins its election in one step, so two different entries could otherwise share
+//!   an index and term.
 //! - A leader counts itself only after its own sync ([`Event::Synced`] reaches Raft before the
-//!   messages that waited).
-//! - Several unsynced writes may be on their way. A write that truncated makes the completions of
-//!   those before it stale: they count only together with it.
-//! - The journaled commit index is the smaller of commit and what is durable here, so it never
-//!   points above the log.
-//! - A membership change takes effect where it is applied. A joint configuration that does not
-//!   leave by itself is pushed.
-//! - An idle group is quiescent: time does not matter to it until something comes.
-//! - A leader whose disk is stuck steps down, and nobody with a stuck disk campaigns.
-//! - The crate's own election jitter is off; ours is drawn from a seed, so a run can be repeated.
+//!   deferred messages are sent).
+//! - Several unsynced writes may be in flight. After a write that truncates, earlier writes count
+//!   as complete only together with it.
+//! - The journaled commit index is capped at the last locally durable index, so it never points
+//!   beyond the log.
+//! - A membership change takes effect when applied. If Raft does not leave a joint configuration
+//!   automatically, the leader proposes to leave it.
+//! - An idle group is quiescent: it needs no ticks until an event wakes it.
+//! - A replica with a stalled disk steps down and does not campaign.
+//! - The `raft` crate's election jitter is off; ours is seeded, so runs are reproducible.
 //!
 //! Left out: priorities.
 
@@ -80,14 +78,14 @@ pub(super) struct Group {
     quiescence: quiescence::Quiescence,
     /// Whether the disk has not finished a sync for too long.
     is_disk_stalled: bool,
-    /// Messages whose time to leave has come.
+    /// Messages that are ready to send.
     outbox: Vec<Message>,
     /// Whether a snapshot is all that a replica of the group needs; the others need the entries
     /// before it, too.
     takes_snapshots: bool,
-    /// The write that a snapshot was taken with, until it is durable.
+    /// The write that installs a snapshot, until it is durable.
     restoring: Option<WriteNumber>,
-    /// A snapshot that came and needs entries that are not here.
+    /// A received snapshot that requires entries this replica lacks.
     offer: Option<Box<Message>>,
     log_copy: log_copy::LogCopy,
 }
@@ -99,7 +97,7 @@ struct Unsynced {
     messages: Vec<Message>,
 }
 
-/// What a replica is in its group.
+/// A replica's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ElectionState {
     Leader,
@@ -108,8 +106,8 @@ pub(super) enum ElectionState {
 }
 
 impl Group {
-    /// Takes up a replica where its log was left. On failure the log comes back with the reason.
-    /// `takes_snapshots` says whether a snapshot of its machine is all that a replica needs.
+    /// Restores a replica from its log. On failure, returns the log with the error.
+    /// `takes_snapshots` is true if a snapshot of the machine is enough to restore a replica.
     pub(super) fn open(
         group: GroupId,
         replica: ReplicaId,
@@ -129,8 +127,8 @@ impl Group {
             Err(error) => return Err(Box::new((storage.into_log(), error.into()))),
         };
         let raft_config = config.of_replica(replica.0, applied.index.0);
-        // The configuration is validated and the log checked: what is left to fail is a bug, which
-        // ends the replica.
+        // The configuration and the log were validated, so a failure is a bug and stops the
+        // replica.
         let node = RawNode::new(&raft_config, storage, &logger::of_group(group))
             .expect("the configuration and the log were checked");
         let mut members = Members::from_raft(&conf_state);
@@ -161,7 +159,7 @@ impl Group {
         })
     }
 
-    /// Takes an event. What follows from it comes out of [`Group::poll`].
+    /// Handles an event. [`Group::poll`] returns its effects.
     pub(super) fn handle(&mut self, event: Event) -> Result<(), Ignored> {
         if event.wakes() {
             self.wake();
@@ -202,8 +200,8 @@ impl Group {
     /// The next thing to do, if there is one.
     ///
     /// # Errors
-    /// [`Error::Damaged`] for an entry that is none of ours, [`Error::Storage`] for one that cannot
-    /// be read: the replica must not go on.
+    /// [`Error::Damaged`] for an invalid entry, [`Error::Storage`] for an unreadable one. The
+    /// replica must stop.
     pub(super) fn poll(&mut self) -> Result<Option<Effects>, Error> {
         self.check_reads()?;
         let mut effects = Effects {
@@ -222,16 +220,16 @@ impl Group {
         Ok((!effects.is_empty()).then_some(effects))
     }
 
-    /// An error where Raft wanted entries that could not be read since the last call.
+    /// Fails if a read requested by Raft has failed since the last call.
     fn check_reads(&mut self) -> Result<(), Error> {
         let failure = self.node.mut_store().take_failure();
         failure.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Whether time matters to this replica: not while it is quiescent, nor where there is nobody
-    /// to hear from and nothing left to tell those who could never lead. To one of these it matters
-    /// until it has not heard its leader for an election timeout: for so long it votes for nobody
-    /// else, and others may know of a change that makes it a voter.
+    /// Whether this replica needs ticks. A quiescent replica does not, nor does a sole voter with
+    /// nothing to send to learners. A learner needs them until its leader has been silent for an
+    /// election timeout: until then it refuses to vote, and others may know of a change that makes
+    /// it a voter.
     pub(super) fn wants_ticks(&self) -> bool {
         let raft = &self.node.raft;
         if self.is_quiescent() {
@@ -247,7 +245,7 @@ impl Group {
         }
     }
 
-    /// Whether a leader has nothing left to tell or to learn.
+    /// Whether a leader has settled and all members have committed its whole log.
     fn is_idle(&self) -> bool {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
@@ -258,8 +256,8 @@ impl Group {
                 .all(|(_, progress)| progress.matched == last && progress.committed_index == last)
     }
 
-    /// Whether a leader has committed and applied all it has, and neither hands over nor changes
-    /// its members.
+    /// Whether a leader has committed and applied its whole log, with no leadership transfer or
+    /// membership change in progress.
     fn has_settled(&self) -> bool {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
@@ -295,8 +293,8 @@ impl Group {
         RaftIndex(self.node.raft.raft_log.committed)
     }
 
-    /// The last index in the log, with what Raft holds but did not hand out yet. The next proposal
-    /// stands after it.
+    /// The last index, including entries that Raft has not yet handed out for writing. The next
+    /// proposal follows it.
     pub(super) fn last_index(&self) -> RaftIndex {
         RaftIndex(self.node.raft.raft_log.last_index())
     }
@@ -315,7 +313,7 @@ impl Group {
         self.members_since
     }
 
-    /// Whether a change of the members may be on its way: none may begin before it is over.
+    /// Whether a membership change may be in progress. Only one is allowed at a time.
     pub(super) fn is_changing(&self) -> bool {
         self.node.raft.has_pending_conf() || !self.conf_state.voters_outgoing.is_empty()
     }
@@ -471,8 +469,8 @@ impl Group {
         let pending = self.node.raft.pending_conf_index;
         let proposed = self.propose(vec![entry]);
         if proposed.is_err() {
-            // Raft notes where the change is to stand before it finds no room for it, and takes no
-            // other until that index is applied.
+            // Raft records the change's index before rejecting it for size, and would accept no
+            // other change until that index is applied.
             self.node.raft.pending_conf_index = pending;
         }
         proposed
@@ -483,7 +481,7 @@ impl Group {
         let last = self.node.raft.raft_log.last_index();
         self.node.mut_store().trim(applied);
         self.node.advance_apply_to(applied);
-        // Raft writes the end of a joint configuration without telling anybody before the next
+        // Raft appends the end of a joint configuration but does not send it until the next
         // heartbeat.
         if self.node.raft.raft_log.last_index() > last {
             self.node.raft.bcast_append();
@@ -494,7 +492,7 @@ impl Group {
         if number < self.truncated_by {
             return;
         }
-        // Raft learns of it before the messages that waited leave.
+        // Notify Raft before releasing the deferred messages.
         self.node.on_persist_ready(number.0);
         self.snapshot_synced(number);
         while self
@@ -518,7 +516,7 @@ impl Group {
         self.node.mut_store().set_fetched(Vec::new());
     }
 
-    /// What has to be seen to after any event.
+    /// Housekeeping that runs after every event.
     fn settle(&mut self) {
         self.clock.observe(&mut self.node.raft);
         let raft = &self.node.raft;
@@ -528,8 +526,8 @@ impl Group {
         }
         let is_joint = !self.conf_state.voters_outgoing.is_empty();
         if is_joint && self.conf_state.auto_leave && !raft.has_pending_conf() {
-            // Raft leaves by itself only when it led while the change was applied. Refused, it is
-            // tried again later.
+            // Raft leaves automatically only if it was leader when the change was applied. A
+            // rejected proposal is retried later.
             if self.propose_change(&ConfChangeV2::default()).is_ok() {
                 tracing::debug!(
                     replica = self.replica.0,

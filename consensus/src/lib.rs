@@ -1,30 +1,26 @@
 //! Consensus: many Raft groups, each with one machine, driven by few threads.
 //!
-//! From the inside out, each knowing only what stands before it:
+//! The layers, from the inside out. Each depends only on those listed before it:
 //!
-//! - [`machine`]: the rules of one group, without time, chance or disk.
-//! - `group`: the driver of one replica's Raft state. Events in, effects out; it writes and sends
-//!   nothing.
-//! - `replica`: a driver, its machine, and the callers who wait. It carries the effects out against
-//!   the log.
-//! - [`Shard`]: many replicas, one turn at a time. All they write in a turn becomes one piece of
-//!   the journal.
-//! - [`Shards`]: the threads: one per shard, one that syncs the journal, one that makes
-//!   checkpoints.
+//! - [`machine`]: the state machine of one group, with no clock, randomness or I/O.
+//! - `group`: the driver of one replica's Raft state. Events in, effects out; no I/O.
+//! - `replica`: a driver, its machine and the waiting callers. It executes effects on the log.
+//! - [`Shard`]: many replicas, driven in turns (iterations of an event loop). All writes of a turn
+//!   are submitted to the journal together.
+//! - [`Shards`]: the threads: one per shard, one for journal syncs, one for checkpoints.
 //!
-//! A command's way: [`Shards::send`] puts it into the mailbox of its group's shard. The next turn
-//! has the machine decide it, together with all others of the group, against the indexes that their
-//! entries will get; the entries go into the log (page cache) and into Raft as one proposal, and to
-//! the followers. When a majority has synced them they are committed; the machine applies them, its
-//! readers see it, and then the caller is answered.
+//! [`Shards::send`] puts a command into the mailbox of its group's shard. In the next turn, the
+//! machine decides all queued commands of the group, given the indexes their entries will get. The
+//! entries are appended to the log (page cache), passed to Raft as one proposal and sent to the
+//! followers. They commit once a majority has synced them. The machine then applies them, publishes
+//! them to readers, and the caller gets its response.
 //!
-//! What holds whatever happens: an answer is given once, and with success only for what is applied
-//! in the term in which it was proposed. Nothing is said to a peer that could be forgotten in a
-//! crash. What fails in one replica, a panic too, ends that replica and no other; a failed sync
-//! ends all, for good.
+//! Invariants: a command gets one response, and succeeds only if it is applied in the term in which
+//! it was proposed. No message to a peer promises state that a crash could lose. An error or panic
+//! in a replica stops only that replica; a failed sync stops all replicas permanently.
 //!
-//! A replica that lacks what no log has any more takes a snapshot; where the log is the data,
-//! `log_copy` says how. The network between brokers stands behind [`PeerTransport`].
+//! A replica that needs entries no longer in any log installs a snapshot; if the log is the data,
+//! see `log_copy`. [`PeerTransport`] abstracts the network between brokers.
 
 mod catch_up_scheduler;
 mod checkpoint;

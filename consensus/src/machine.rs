@@ -1,4 +1,4 @@
-//! What a replicated state machine is to the Raft layer.
+//! The interface between a replicated state machine and the Raft layer.
 //!
 //! A machine holds rules only. It has two verbs: [`Machine::decide`] checks a command against the
 //! applied state plus this term's proposals and changes nothing; [`Machine::apply`] is the only
@@ -19,13 +19,12 @@ use highwater_storage::{Offset, RaftIndex, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(pub i64);
 
-/// For how long it counts that a clock was found to be right. A command waits for its shard
-/// meanwhile; in that time the clock may be set.
+/// How long a successful clock check stays valid. The clock may be changed while a command waits
+/// for its shard.
 const TRUSTED_FOR_MS: u64 = 60_000;
 
 impl Timestamp {
-    /// Whether a clock that was right when it said `trusted` has not been set since, as far as one
-    /// can see.
+    /// Whether a clock that was correct at `trusted` appears not to have jumped since.
     pub fn is_soon_after(self, trusted: Self) -> bool {
         self.0.abs_diff(trusted.0) <= TRUSTED_FOR_MS
     }
@@ -90,7 +89,7 @@ pub struct NewEntry {
     pub data: Bytes,
 }
 
-/// An entry that a majority holds durably, on its way into the applied state.
+/// An entry that is durable on a majority and ready to be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedEntry {
     /// Its place in the Raft log.
@@ -114,20 +113,20 @@ pub enum Decision<R> {
     Propose {
         /// In log order. The first gets the index that [`Machine::decide`] was given.
         entries: Vec<NewEntry>,
-        /// The answer, complete already: it must hold if exactly these entries commit.
+        /// The final response. It must be correct if exactly these entries commit.
         response: R,
     },
     /// Nothing to write.
     Answer {
         /// The answer.
         response: R,
-        /// Answer only when this index is applied: a duplicate of a batch that is still on its way
-        /// joins its waiter. `None`: at once.
+        /// Delays the response until this index is applied, as for a duplicate of a batch that is
+        /// still in flight. `None` responds immediately.
         after: Option<RaftIndex>,
     },
 }
 
-/// Why the Raft layer, not the machine, turned a command away.
+/// Why the Raft layer, not the machine, rejected a command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// This replica does not lead the group, or leads it but has not applied its own no-op yet.
@@ -153,35 +152,33 @@ pub enum Refusal {
     /// The disk is full or below its floor. Nothing was written; clears by itself. Definite.
     #[error("the disk has no room for more records")]
     DiskFull,
-    /// Fewer voters keep up with the leader than the caller wants to have the entries. Definite
-    /// unless `appended`.
+    /// Fewer voters are in sync than the caller requires. Definite unless `appended`.
     #[error("{in_sync} replicas are in sync, {needed} are needed")]
     NotEnoughReplicas {
-        /// How many the caller wants.
+        /// The number of voters required.
         needed: usize,
-        /// How many there are, the leader among them.
+        /// The number in sync, including the leader.
         in_sync: usize,
-        /// Whether the entries are in the log: they may be committed, or be so yet.
+        /// Whether the entries are in the log. If so, they may have committed or may commit later.
         appended: bool,
     },
     /// The log or its data directory had an I/O error; this replica writes no more. Definite for
     /// what was not yet proposed.
     #[error("the log failed and takes no more writes: {reason}")]
     Failed {
-        /// What happened, for a person.
+        /// A human-readable cause.
         reason: String,
     },
 }
 
 impl Refusal {
-    /// The reason that clients are told, where `not_leader` and `unknown_group` say the first two
-    /// in the words of what they asked.
+    /// The reason reported to clients. `not_leader` and `unknown_group` are the request-specific
+    /// reasons for the first two variants.
     pub fn reason(&self, not_leader: Reason, unknown_group: Reason) -> Reason {
         match self {
             Self::NotLeader { .. } => not_leader,
             Self::UnknownGroup => unknown_group,
-            // Proposed, and not known to have failed: the client must take it for a request without
-            // an answer.
+            // The outcome is unknown, so the client must treat it as a timeout.
             Self::Indefinite => Reason::RequestTimedOut,
             Self::Busy { .. } => Reason::Throttled,
             Self::NotEnoughReplicas {
@@ -194,7 +191,7 @@ impl Refusal {
     }
 }
 
-/// Where a replica stands in its group.
+/// A replica's role in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Leads `term`. `serving` turns true when the leader's own no-op of this term is applied;
@@ -224,14 +221,14 @@ pub trait Machine: Send + 'static {
     type Response: Send + 'static;
     /// The machine's own reasons to refuse, plus the Raft layer's.
     type Error: From<Refusal> + Send + 'static;
-    /// What a leader learns from commands and puts in no log, such as when somebody was heard.
-    /// Another leader begins without it.
+    /// Unreplicated state that a leader collects from commands, such as heartbeat times. A new
+    /// leader starts without it.
     type Heard: Default;
 
-    /// Checks `command` against applied state plus this term's proposals, and changes nothing: the
-    /// same command would be decided in the same way again. Called on a serving leader only. Every
-    /// error is definite: nothing was written. `next_index` is where the first proposed entry will
-    /// stand. What the command tells is noted in `heard`.
+    /// Checks `command` against the applied state plus this term's proposals. It is deterministic
+    /// and does not change the machine. Called on a serving leader only. Every error is definite:
+    /// nothing was written. `next_index` is the index of the first proposed entry. Unreplicated
+    /// observations are recorded in `heard`.
     fn decide(
         &self,
         command: Self::Command,
@@ -240,15 +237,15 @@ pub trait Machine: Send + 'static {
         heard: &mut Self::Heard,
     ) -> Result<Decision<Self::Response>, Self::Error>;
 
-    /// Takes in what [`Machine::decide`] has noted, before the next command is decided.
+    /// Stores the observations of [`Machine::decide`] before the next command is decided.
     fn heard(&mut self, _heard: Self::Heard) {}
 
-    /// `entry` was proposed at `index` in this term: from now on [`Machine::decide`] must count
-    /// with it.
+    /// Reports that `entry` was proposed at `index` in this term. Later calls of
+    /// [`Machine::decide`] must take it into account.
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry);
 
-    /// Proposals at `from` and above are off: dropped before they reached the log, or leadership
-    /// ended (`from` is then the first index that is not applied).
+    /// Retracts the proposals at `from` and above: they were dropped before reaching the log, or
+    /// leadership ended (`from` is then the first unapplied index).
     fn retract(&mut self, from: RaftIndex);
 
     /// Applies a committed entry; entries come in index order, each once. An error means that the
@@ -256,9 +253,8 @@ pub trait Machine: Send + 'static {
     /// from the others).
     fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry>;
 
-    /// Applies what stands where records were lost and a repair gave up on them: the offsets are
-    /// taken, the records are gone. A machine whose state is made of its entries cannot go on,
-    /// which is what happens unless it says otherwise.
+    /// Applies the placeholder that a repair wrote for lost records; their offsets stay allocated.
+    /// The default fails, because a machine whose state is built from its entries cannot continue.
     fn apply_lost(
         &mut self,
         index: RaftIndex,
@@ -274,14 +270,14 @@ pub trait Machine: Send + 'static {
     /// The whole applied state; feeding it to the machine's constructor gives an equal machine.
     fn snapshot(&self) -> Bytes;
 
-    /// Takes a snapshot that another replica's machine made for the whole applied state. Nothing is
-    /// proposed then. Called only where [`Machine::snapshot_replaces_log`] holds. An error says why
-    /// the snapshot is of no use, and ends the replica.
+    /// Replaces the applied state with another replica's snapshot. No proposals are pending. Called
+    /// only if [`Machine::snapshot_replaces_log`] is true. An error explains why the snapshot is
+    /// unusable and stops the replica.
     fn restore(&mut self, _snapshot: &[u8]) -> Result<(), String> {
         Err("its log is needed, too".to_owned())
     }
 
-    /// First offset that must be kept; whole segments below it may leave. Machines without records
+    /// The first offset to retain; whole segments below it may be deleted. Machines without records
     /// return 0.
     fn log_start(&self) -> Offset {
         Offset(0)
@@ -303,8 +299,8 @@ pub trait Machine: Send + 'static {
     /// applies.
     fn role_changed(&mut self, _role: Role) {}
 
-    /// Called after anything was applied or the role changed, and before those who waited for it
-    /// are answered: the place to publish what readers may see now.
+    /// Publishes new state to readers. Called after entries were applied or the role changed, and
+    /// before waiting callers get their responses.
     fn publish(&mut self) {}
 }
 
@@ -312,7 +308,7 @@ pub trait Machine: Send + 'static {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {index:?} cannot be applied: {reason}")]
 pub struct InvalidEntry {
-    /// Where it stands.
+    /// The entry's index.
     pub index: RaftIndex,
     /// What is wrong with it.
     pub reason: String,

@@ -1,9 +1,9 @@
-//! One replica: its Raft state, its machine, and the callers in between.
+//! One replica: its Raft state, its machine and its waiting callers.
 //!
-//! A shard gives it events ([`GroupReplica::message`], [`GroupReplica::command`] ...), then lets it
-//! [`drive`](GroupReplica::drive) until it has nothing more to do in this turn. What it writes
-//! gathers in the shard's one journal turn; the shard says with [`GroupReplica::submitted`] which
-//! ticket that became and with [`GroupReplica::synced`] when it is done.
+//! A shard passes it events ([`GroupReplica::message`], [`GroupReplica::command`] ...), then calls
+//! [`drive`](GroupReplica::drive) to do this turn's work. Writes accumulate in the shard's journal
+//! turn. The shard reports their ticket with [`GroupReplica::submitted`], and that they are durable
+//! with [`GroupReplica::synced`].
 //!
 //! A replica whose log or machine failed is quarantined: it keeps its log and its applied state for
 //! readers, takes no part in its group, and refuses every command.
@@ -57,27 +57,26 @@ pub(super) struct GroupReplica<M: Machine> {
     serving_from: RaftIndex,
     /// Commands that wait to be decided.
     queue: VecDeque<Request<M>>,
-    /// Callers whose entries are on the way.
+    /// Callers whose entries are in flight.
     waiters: Waiters<M>,
-    /// Callers who read.
+    /// Pending read index requests.
     reads: read::Reads,
     change: Option<change::PendingChange>,
     /// Entries for followers that are being read.
     disk_reads: fetch::DiskReads,
-    /// What it needs to begin anew, where it has to.
+    /// The log copy in progress, if any.
     log_copy: Option<log_copy::LogCopy>,
     /// The last index of proposals that are in the log before Raft hands them out.
     written_ahead: Option<RaftIndex>,
-    /// Effects whose write waits for room on the disk, or for a file handle. Raft is not asked for
-    /// more meanwhile.
+    /// Effects whose write waits for disk space or a file handle. Raft is not polled meanwhile.
     blocked: Option<Box<Effects>>,
-    /// Whether the last write had to wait so.
+    /// Whether the last write was blocked.
     is_held_up: bool,
     /// The newest write of this turn, whose ticket is not known yet.
     unsubmitted: Option<WriteNumber>,
     /// Writes whose ticket is not done, in order.
     unsynced: VecDeque<(Ticket, WriteNumber)>,
-    /// The log start that the log was last told.
+    /// The start offset last passed to the log.
     log_start: Offset,
     /// The applied state as of the last checkpoint or compaction.
     captured: AppliedState,
@@ -91,7 +90,7 @@ pub(super) struct GroupReplica<M: Machine> {
     pub(super) is_active: bool,
 }
 
-/// The part of a replica that failing takes away.
+/// The Raft state, or what remains after a failure.
 enum Consensus {
     Running(Box<Group>),
     Quarantined {
@@ -102,19 +101,19 @@ enum Consensus {
     },
 }
 
-/// What a turn lends to the replicas it drives.
+/// State shared by the replicas during a turn.
 pub(super) struct TurnContext<'a> {
     /// What the turn writes.
     pub(super) turn: Turn,
     /// The wall clock when the turn began.
     pub(super) now: Timestamp,
-    /// Whether the disk has no room for more records.
+    /// Whether the disk is too full to accept records.
     pub(super) is_disk_full: bool,
     /// Messages to peers, in order.
     pub(super) outbox: Vec<PeerMessage>,
     /// Leaderships that began to serve.
     pub(super) leaderships: Vec<Leadership>,
-    /// Which groups' followers are sent what they lack.
+    /// Schedules disk reads for lagging followers.
     pub(super) catch_up_scheduler: CatchUpScheduler<DiskRead>,
     /// Entries that have to be read elsewhere.
     pub(super) disk_reads: Vec<DiskRead>,
@@ -125,7 +124,7 @@ pub(super) struct TurnContext<'a> {
     pub(super) counters: &'a ShardCounters,
 }
 
-/// Room that a mailbox gets back.
+/// Capacity returned to a mailbox.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Released {
     pub(super) messages: usize,
@@ -145,7 +144,7 @@ impl Released {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// A peer's message. What is not for this replica or from no honest peer is dropped.
+    /// Handles a peer's message. Misaddressed and invalid messages are dropped.
     pub(super) fn message(&mut self, message: PeerMessage) -> Result<(), Error> {
         let from = message.from();
         self.handle(Event::Message(message.message), |ignored| {
@@ -153,7 +152,7 @@ impl<M: Machine> GroupReplica<M> {
         })
     }
 
-    /// A command for the machine. It is answered, whatever happens.
+    /// Queues a command for the machine. It always gets a response.
     pub(super) fn command(&mut self, request: Request<M>) {
         self.queue.push_back(request);
     }
@@ -201,7 +200,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Hands leadership over, where this replica has it.
+    /// Transfers leadership if this replica is the leader.
     pub(super) fn transfer_leader(&mut self, to: ReplicaId) -> Result<(), Error> {
         if matches!(self.role, Role::Leader { .. }) {
             self.handle(Event::TransferLeader(to), |_| {})?;
@@ -209,8 +208,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// Hands leadership over to whoever is best prepared. True while it leads and somebody else
-    /// could.
+    /// Transfers leadership to the best successor. Returns true while it leads and has a successor.
     pub(super) fn transfer_away(&mut self) -> Result<bool, Error> {
         let Consensus::Running(group) = &self.consensus else {
             return Ok(false);
@@ -227,7 +225,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// The disk is stuck, or goes on again.
+    /// Reports that the disk has stalled or recovered.
     pub(super) fn disk_stalled(&mut self, is_stalled: bool) -> Result<(), Error> {
         self.handle(Event::DiskStalled(is_stalled), |_| {})
     }
@@ -251,10 +249,10 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Does what there is to do.
+    /// Executes pending effects, commands and reads.
     ///
     /// # Errors
-    /// What ends this replica: it is to be quarantined.
+    /// Any error is fatal: the caller must quarantine the replica.
     pub(super) fn drive(&mut self, context: &mut TurnContext<'_>) -> Result<(), Error> {
         self.check_readers()?;
         self.take_copied()?;
@@ -318,8 +316,8 @@ impl<M: Machine> GroupReplica<M> {
         matches!(self.role, Role::Leader { .. })
     }
 
-    /// Whether no other member that is not gone lacks the entry at `index`, as far as this leader
-    /// knows; true where it does not lead.
+    /// Whether all other live members are known to have the entry at `index`. Always true on a
+    /// non-leader.
     pub(super) fn has_everywhere(&self, index: RaftIndex) -> bool {
         match &self.consensus {
             Consensus::Running(group) => !self.leads() || group.has_everywhere(index),
@@ -327,7 +325,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Whether it follows, but knows of nobody who leads.
+    /// Whether it is a follower with no known leader.
     pub(super) fn is_leaderless(&self) -> bool {
         matches!(self.role, Role::Follower { leader: None, .. })
     }
@@ -340,8 +338,8 @@ impl<M: Machine> GroupReplica<M> {
         self.group_id
     }
 
-    /// Ends the replica and gives its log away. What was proposed may commit yet; what was not is
-    /// refused.
+    /// Stops the replica and returns its log. Proposed commands may still commit; queued commands
+    /// are refused.
     pub(super) fn stop(mut self) -> (Option<Log>, Released) {
         let mut released = Released::default();
         for request in self.queue.drain(..) {
@@ -365,7 +363,7 @@ impl<M: Machine> GroupReplica<M> {
         &self.captured
     }
 
-    /// Its log, for changes that are no entries.
+    /// Its log, for changes other than appends.
     pub(super) fn log_mut(&mut self) -> Option<&mut Log> {
         match &mut self.consensus {
             Consensus::Running(group) => Some(group.log_mut()),
@@ -373,8 +371,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Ends a replica whose readers met damage: what was committed is not there any more, so
-    /// nothing may follow it.
+    /// Fails if a reader found damage: committed data is missing, so nothing more may be appended.
     fn check_readers(&self) -> Result<(), Error> {
         let met = match &self.consensus {
             Consensus::Running(group) => group.log().damage_met(),
@@ -398,7 +395,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Gives Raft an event and sees to what it did to the role.
+    /// Passes an event to Raft and handles any role change.
     fn handle(&mut self, event: Event, ignored: impl FnOnce(Ignored)) -> Result<(), Error> {
         let Consensus::Running(group) = &mut self.consensus else {
             return Ok(());
@@ -418,8 +415,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// False when the write cannot be done for the moment: the effects wait, and with them
-    /// everything Raft wants.
+    /// Returns false if the write is temporarily blocked. These and all later effects then wait.
     fn carry_out(
         &mut self,
         mut effects: Effects,
@@ -470,7 +466,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(true)
     }
 
-    /// Writes, and takes out of `write` what is done.
+    /// Performs `write`, clearing the truncation from it once that is done.
     fn write(
         &mut self,
         write: &mut Write,

@@ -1,4 +1,4 @@
-//! What can be asked of a shard.
+//! The requests and operations that a shard accepts.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -19,11 +19,10 @@ use super::membership::{MemberChange, Members};
 use super::reply::Reply;
 use super::{Error, GroupId, ReplicaId, RewriteStep, SenderId};
 
-/// When the caller of a command that writes is told that it is done. What stands in the log and how
-/// it is replicated is the same for all.
+/// When a write is acknowledged. This affects neither the log contents nor replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// At once. Nobody hears when the entries are lost, not even that the disk was full.
+    /// Immediately. Lost entries are not reported, even if the disk was full.
     None,
     /// When the leader has the entries on its own disk: another leader may never have seen them.
     Leader,
@@ -49,17 +48,17 @@ impl Default for Acks {
 
 /// A command for the leader of a group.
 pub struct Request<M: Machine> {
-    /// Whose machine decides.
+    /// The target group.
     pub group: GroupId,
-    /// What it decides about.
+    /// The command for the group's machine.
     pub command: M::Command,
     /// Memory the command holds, counted against the mailbox until it is decided.
     pub bytes: usize,
     /// Whose share of the journal it uses. A request without a sender is never held back.
     pub sender: Option<SenderId>,
-    /// When it counts as done, where it writes.
+    /// When to acknowledge the command, if it writes.
     pub acks: Acks,
-    /// Who waits for the answer.
+    /// Receives the response.
     pub reply: Reply<M>,
 }
 
@@ -81,13 +80,13 @@ pub type Answer<T> = oneshot::Sender<T>;
 /// error says what is wrong with the snapshot.
 pub type BuildMachine<M> = Box<dyn FnOnce(LogReader, &AppliedState) -> Result<M, String> + Send>;
 
-/// A log that was found at start. The replica that starts takes it; a start that fails leaves it
-/// for the next try.
+/// A log recovered at startup. The starting replica takes it; a failed start leaves it for the next
+/// attempt.
 #[derive(Clone, Debug)]
 pub struct FoundLog(Arc<Mutex<Option<Box<RecoveredLog>>>>);
 
 impl FoundLog {
-    /// Puts it where a start finds it.
+    /// Wraps a recovered log.
     pub fn new(log: RecoveredLog) -> Self {
         Self(Arc::new(Mutex::new(Some(Box::new(log)))))
     }
@@ -111,28 +110,27 @@ impl FoundLog {
 /// Where a replica's log comes from.
 #[derive(Debug)]
 pub enum LogSource {
-    /// Found at start.
+    /// Recovered at startup.
     Recovered(FoundLog),
-    /// Found at start, or given away by another start. The majority of its group is lost for good,
-    /// and it begins again as the only member of another group.
+    /// Recovered at startup or unloaded from a replica. Its group has permanently lost its
+    /// majority, so the replica restarts as the only member of a new group.
     UncleanRecovery(FoundLog),
     /// Created now.
     New {
-        /// How the log is kept.
+        /// The log's configuration.
         spec: LogSpec,
-        /// The group's first members, the same on each replica that begins with the group. Nobody
-        /// for a replica that joins later: it is told the members of one index with everything
-        /// else, by a snapshot, and takes no entries before.
+        /// The initial members, identical on all initial replicas. Empty for a replica that joins
+        /// later: it learns the members from a snapshot and accepts no entries until then.
         members: Members,
         /// The machine's state before the first entry.
         snapshot: Bytes,
     },
 }
 
-/// Something done to a replica, or asked of it, that is no command of its machine.
+/// An operation or query on a replica, other than a command for its machine.
 pub enum ShardOperation<M: Machine> {
-    /// Starts a replica: applies what is known to be committed, then takes part in its group. A
-    /// one-voter group stays unstarted until somebody needs it.
+    /// Starts a replica: applies the entries known to be committed, then joins its group. A
+    /// one-voter group stays unstarted until first use.
     Start {
         /// The group.
         group: GroupId,
@@ -142,59 +140,57 @@ pub enum ShardOperation<M: Machine> {
         origin: LogSource,
         /// Makes its machine.
         build: BuildMachine<M>,
-        /// Answered when it runs. The start of a damaged replica succeeds: its role says what it
-        /// is.
+        /// Answered once it runs. Starting a damaged replica succeeds; its role shows the damage.
         answer: Answer<Result<Started, Error>>,
     },
-    /// Ends a replica's part in its group and keeps its log. It starts again with the process.
+    /// Stops a replica and keeps its log. It starts again when the process restarts.
     Stop {
         /// The group.
         group: GroupId,
         /// Answered when it is stopped.
         answer: Answer<Result<(), Error>>,
     },
-    /// Ends a replica's part in its group and keeps its log, so that another replica of the group
-    /// can start here.
+    /// Stops a replica and keeps its log, so that another replica of the group can start here.
     Detach {
         /// The group.
         group: GroupId,
         /// The replica.
         replica: ReplicaId,
-        /// Answered when it is detached, also where it was not here.
+        /// Answered once it is detached, or if it was not here.
         answer: Answer<()>,
     },
-    /// Undoes [`Detach`](Self::Detach): the replica is the one of its group again, as it
-    /// failed.
+    /// Undoes [`Detach`](Self::Detach): the replica is its group's local replica again, still in
+    /// its failed state.
     Reattach {
         /// The group.
         group: GroupId,
         /// The replica.
         replica: ReplicaId,
-        /// Answered with the log of one that had not failed, which is to be started anew.
+        /// Returns the log if the replica had not failed; the caller must restart it.
         answer: Answer<Result<Option<FoundLog>, Error>>,
     },
-    /// Stops a replica and gives its log away, to be started again in this process.
+    /// Stops a replica and returns its log, for a restart within this process.
     Unload {
         /// The group.
         group: GroupId,
         /// The replica.
         replica: ReplicaId,
-        /// Answered with the log. What the shard wrote to it is on its way to the journal once the
-        /// shard has answered another operation after this.
+        /// Returns the log. The shard's writes to it have been submitted to the journal once the
+        /// shard has answered a subsequent operation.
         answer: Answer<Result<FoundLog, Error>>,
     },
-    /// Stops a replica, where it runs, and deletes its log.
+    /// Stops a replica if it is running, and deletes its log.
     Delete {
         /// The group.
         group: GroupId,
         /// The replica.
         replica: ReplicaId,
-        /// Its log, where it was found at start and no replica has it.
+        /// Its log, if it was recovered at startup and no replica owns it.
         found: Option<FoundLog>,
         /// Answered when the deletion is durable.
         answer: Answer<Result<(), Error>>,
     },
-    /// Changes how a log is kept.
+    /// Changes a log's configuration.
     SetLogConfig {
         /// The group.
         group: GroupId,
@@ -216,13 +212,13 @@ pub enum ShardOperation<M: Machine> {
         /// The group.
         group: GroupId,
     },
-    /// Makes a replica start an election where it knows of no leader. Does nothing to others.
+    /// Starts an election if the replica knows of no leader.
     Campaign {
         /// The group.
         group: GroupId,
     },
-    /// Asks a leader up to where a read that begins now must see: at least everything that was
-    /// acknowledged before. The leader makes sure that it still leads by hearing from a majority.
+    /// Asks a leader for a read index, which covers every write acknowledged so far. The leader
+    /// confirms its leadership with a majority.
     ReadIndex {
         /// The group.
         group: GroupId,
@@ -232,12 +228,12 @@ pub enum ShardOperation<M: Machine> {
         /// definite as any refused read.
         answer: Answer<Result<RaftIndex, Error>>,
     },
-    /// Asks a leader to change its group's members, all at once. Answered when the change is in
-    /// force and, where it went through a joint configuration, that is left.
+    /// Asks a leader to change the membership atomically. Answered once the change is in effect and
+    /// any joint configuration has ended.
     ChangeMembers {
         /// The group.
         group: GroupId,
-        /// The term that it must lead in, for who decided by what it saw then; `None`: any.
+        /// The expected leader term, which guards against stale decisions. `None` accepts any.
         term: Option<Term>,
         /// What changes.
         changes: Vec<MemberChange>,
@@ -245,17 +241,16 @@ pub enum ShardOperation<M: Machine> {
         /// leadership was lost first.
         answer: Answer<Result<Members, Error>>,
     },
-    /// Asks a leader to hand over to another voter. Requests wait meanwhile: for the end of its
-    /// leadership, which turns them away, or for the end of the attempt, after the election
-    /// timeout.
+    /// Asks a leader to transfer leadership to another voter. Requests wait until it steps down,
+    /// which rejects them, or until the attempt is abandoned after an election timeout.
     TransferLeader {
         /// The group.
         group: GroupId,
         /// The voter to lead next.
         to: ReplicaId,
     },
-    /// Has leaders hand over, each to the voter that is most caught up, as before a shutdown. Tries
-    /// again for two election timeouts.
+    /// Transfers each leadership to the most up-to-date voter, for example before a shutdown.
+    /// Retries for two election timeouts.
     TransferAway {
         /// The group; `None` means all groups of the shard.
         group: Option<GroupId>,
@@ -268,27 +263,27 @@ pub enum ShardOperation<M: Machine> {
         /// The group.
         group: GroupId,
     },
-    /// The same for every group of the shard that follows one of these replicas. Those that these
-    /// replicas are members of note that they are gone: they are not in sync, and a leader that
-    /// is quiescent wakes when too few voters are left.
+    /// The same for every group of the shard that follows one of these replicas. Groups that have
+    /// them as members mark them out of sync, and a quiescent leader wakes if too few voters
+    /// remain.
     LeadersLost {
         /// The replicas of a broker that is gone.
         replicas: Arc<HashSet<ReplicaId>>,
     },
-    /// The broker of these replicas, of which it was said that they are gone, is back. Leaders say
-    /// hello to those of them that are members of their groups.
+    /// The broker of these replicas, reported as lost earlier, is back. Leaders contact those that
+    /// are members of their groups.
     MembersBack {
         /// The replicas of the broker.
         replicas: Arc<HashSet<ReplicaId>>,
     },
-    /// Captures those of these logs that are here, for a checkpoint.
+    /// Captures the listed logs that this shard owns, for a checkpoint.
     Capture {
         /// The logs that changed since the last checkpoint.
         logs: Arc<HashSet<LogId>>,
         /// Answered with what was captured.
         answer: Answer<Vec<CapturedLog>>,
     },
-    /// A log failed outside the shard's own turns: its replica does nothing any more.
+    /// Quarantines a replica whose log failed outside a turn of the shard.
     Fail {
         /// The replica.
         replica: ReplicaId,
@@ -297,13 +292,13 @@ pub enum ShardOperation<M: Machine> {
     },
     /// Entries that a follower needs were read from the disk.
     Fetched(FinishedRead),
-    /// Begins to take over frames, for a [`Pull`](super::Pull).
+    /// Starts staging frames for a [`Pull`](super::Pull).
     Stage {
         /// The group.
         group: GroupId,
         /// The replica that copies the log.
         replica: ReplicaId,
-        /// Where the log begins that they come from.
+        /// The start of the source log.
         from: StagedFrom,
         /// Answered with where to write them.
         answer: Answer<Result<Staging, Error>>,
@@ -315,9 +310,9 @@ pub enum ShardOperation<M: Machine> {
         /// What to do.
         step: RewriteStep,
     },
-    /// All frames of a pull are there.
+    /// All frames of a pull have arrived.
     LogCopied(Pulled),
-    /// Asks a replica for what another one pulls.
+    /// Asks a replica to be the source of a log copy.
     Source {
         /// The group.
         group: GroupId,
@@ -327,7 +322,7 @@ pub enum ShardOperation<M: Machine> {
         to: ReplicaId,
         /// The last index that it needs.
         upto: RaftIndex,
-        /// Answered with what reads it.
+        /// Returns a reader for the frames.
         answer: Answer<Result<Source, SourceRefusal>>,
     },
     /// Tells a leader that a follower is copying the log.
@@ -336,7 +331,7 @@ pub enum ShardOperation<M: Machine> {
         group: GroupId,
         /// The follower.
         to: ReplicaId,
-        /// How far it is.
+        /// The progress of the copy.
         progress: LogCopyProgress,
     },
     /// Tells a leader that a follower cannot copy the log by the snapshot that it was sent.
@@ -346,7 +341,7 @@ pub enum ShardOperation<M: Machine> {
         /// The follower.
         to: ReplicaId,
     },
-    /// Reads how a replica stands.
+    /// Reads a replica's status.
     Status {
         /// The group.
         group: GroupId,
@@ -362,7 +357,7 @@ pub struct Started {
     pub reader: LogReader,
 }
 
-/// How a replica stands.
+/// The status of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
     /// Which replica.
@@ -389,13 +384,13 @@ pub struct ReplicaStatus {
     pub members: Members,
     /// The entry that made them members, or a later one; 0 where that was before the last start.
     pub members_since: RaftIndex,
-    /// Whether a change of the members is on its way: proposed or joint.
+    /// Whether a membership change is in progress: proposed or joint.
     pub is_changing: bool,
     /// Whether it is quiescent: it is idle, and counts no ticks.
     pub is_quiescent: bool,
     /// The other members as a leader sees them, in order; empty where this replica does not lead.
     pub followers: Vec<FollowerStatus>,
-    /// How far it is, where it is copying the log.
+    /// The progress of its log copy, if one is running.
     pub log_copy: Option<LogCopyProgress>,
 }
 
@@ -404,11 +399,11 @@ pub struct ReplicaStatus {
 pub struct Failure {
     /// What is wrong with it.
     pub failure_kind: FailureKind,
-    /// The same for people.
+    /// A human-readable cause.
     pub reason: String,
 }
 
-/// How a member stands, as the leader of its group sees it.
+/// The status of a member, as seen by its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerStatus {
     /// Which replica.
@@ -421,7 +416,7 @@ pub struct FollowerStatus {
     pub committed: RaftIndex,
     /// Whether it has no vote.
     pub is_learner: bool,
-    /// How far it is, where it is copying the log.
+    /// The progress of its log copy, if one is running.
     pub log_copy: Option<LogCopyProgress>,
 }
 

@@ -1,10 +1,10 @@
 //! Many groups, one turn at a time.
 //!
-//! A turn takes what has come (operations, messages, commands, finished syncs), lets every replica
-//! that has something to do do it, and submits what all of them wrote as one piece to the journal.
-//! It waits for nothing: it neither syncs nor sleeps nor looks at a clock. Who calls it (a thread,
-//! a test, the simulator) passes the time in, sends the messages that come out, and sees that
-//! [`Store::sync`] runs while [`TurnReport::needs_sync`].
+//! A turn is one iteration of the event loop. It takes the pending input (operations, messages,
+//! commands, finished syncs), drives every replica that has work, and submits their writes to the
+//! journal together. It never syncs, sleeps or reads a clock. The caller (a thread, a test, the
+//! simulator) supplies the time, sends the resulting messages, and runs [`Store::sync`] while
+//! [`TurnReport::needs_sync`].
 
 mod leaving;
 mod operate;
@@ -46,11 +46,11 @@ pub struct Shard<M: Machine> {
     deleted: VecDeque<(Ticket, Answer<Result<(), Error>>)>,
     /// Deletions of this turn, whose ticket is not known yet.
     deleting: Vec<Answer<Result<(), Error>>>,
-    /// What leaders that failed since the last report have to say to their successors.
+    /// Messages to the successors of leaders that failed since the last report.
     step_down_notices: Vec<PeerMessage>,
-    /// Leaderships that are to go elsewhere.
+    /// Pending leadership transfers.
     leaving: Vec<Leaving>,
-    /// Whose followers are sent what they lack.
+    /// Schedules disk reads for lagging followers.
     catch_up_scheduler: CatchUpScheduler<DiskRead>,
     stall: StallClock,
     /// Whether the disk counts as stuck.
@@ -64,16 +64,16 @@ pub struct Shard<M: Machine> {
     failure: Option<Arc<str>>,
 }
 
-/// What came out of a turn.
+/// The output of a turn.
 #[derive(Debug, Default)]
 pub struct TurnReport {
-    /// Messages to peers. They may leave at once: what had to be durable first is.
+    /// Messages to peers. They can be sent immediately: the writes they depend on are durable.
     pub messages: Vec<PeerMessage>,
     /// Leaderships that began to serve, or whose voters in sync changed, for
     /// [`PeerTransport::announce`](super::PeerTransport::announce).
     pub leaderships: Vec<Leadership>,
-    /// Entries that have to be read elsewhere: the operation that [`DiskRead::run`] answers belongs
-    /// into the mailbox.
+    /// Reads to run outside the shard. Put the operation that [`DiskRead::run`] returns into the
+    /// mailbox.
     pub disk_reads: Vec<DiskRead>,
     /// Frames that are to be pulled from other brokers: [`Pull`] says how.
     pub pulls: Vec<Pull>,
@@ -81,10 +81,10 @@ pub struct TurnReport {
     pub released_messages: usize,
     /// The bytes those requests held.
     pub released_bytes: usize,
-    /// Whether something waits for [`Store::sync`]. Further turns may go on meanwhile.
+    /// Whether writes are waiting for [`Store::sync`]. More turns may run meanwhile.
     pub needs_sync: bool,
-    /// Whether something here waits for a ticket: this shard needs a turn after the next sync that
-    /// ends, even if `needs_sync` is false because that sync has taken up what was submitted here.
+    /// Whether the shard waits for a ticket. It then needs a turn after the next sync completes,
+    /// even if `needs_sync` is false because that sync already includes its writes.
     pub awaits_sync: bool,
     /// Whether any group here needs ticks.
     pub wants_ticks: bool,
@@ -123,7 +123,7 @@ impl<M: Machine> Shard<M> {
         Arc::clone(&self.counters)
     }
 
-    /// Takes all that is in `inbox` and does what follows from it.
+    /// Runs one turn, processing everything in `inbox`.
     pub fn turn(&mut self, inbox: &mut Inbox<M>, now: Timestamp) -> TurnReport {
         self.counters.turned();
         let counters = Arc::clone(&self.counters);
@@ -186,7 +186,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// How the replica of `group` stands.
+    /// The status of the replica of `group`.
     pub fn status(&self, group: GroupId) -> Option<ReplicaStatus> {
         self.replicas.get(self.replicas.slot(group)?)?.status()
     }
@@ -266,7 +266,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Submits what was written, and notes who waits for it.
+    /// Submits the writes and records which replicas wait for them.
     fn submit(&mut self, active: &[Slot], context: &mut TurnContext<'_>) {
         let written = std::mem::replace(&mut context.turn, self.store.turn());
         let submitted = self.store.submit(written);
@@ -285,7 +285,7 @@ impl<M: Machine> Shard<M> {
             .extend(deleting.map(|answer| (submitted, answer)));
     }
 
-    /// Tells those who waited that their writes are durable.
+    /// Notifies the replicas and callers whose writes have become durable.
     fn synced(&mut self) {
         let synced = self.store.synced();
         while let Some((_, slot)) = self.unsynced.pop_front_if(|(ticket, _)| *ticket <= synced) {
@@ -314,7 +314,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Gives a replica an event and marks it active. What fails in it stays in it.
+    /// Passes an event to a replica and marks it active. A failure quarantines only that replica.
     fn with(&mut self, slot: Slot, event: impl FnOnce(&mut GroupReplica<M>) -> Result<(), Error>) {
         let Some(replica) = self.replicas.get_mut(slot) else {
             return;
@@ -338,7 +338,7 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// Lets nothing that goes wrong in one replica reach another: a panic becomes its error.
+/// Isolates replicas from each other by converting a panic into an error.
 fn contained<M: Machine, T>(
     replica: &mut GroupReplica<M>,
     work: impl FnOnce(&mut GroupReplica<M>) -> Result<T, Error>,

@@ -40,13 +40,12 @@ pub struct Opened {
     pub store: Arc<Store>,
     /// Every log that was not deleted, by id.
     pub logs: Vec<RecoveredLog>,
-    /// Whose directory it is.
+    /// The directory's identity.
     pub identity: Identity,
     /// Directories that belong to no log, relative to the data directory. They are kept.
     pub unknown_directories: Vec<String>,
-    /// What of the journal is lost although it had been synced. Logs that were created in it are
-    /// not among `logs`, logs that were deleted in it may be; what each log of `logs` may lack is
-    /// said there.
+    /// Describes synced journal data that was lost. Logs created in the lost part are missing from
+    /// `logs`, and logs deleted in it may be present. Each log reports its own damage.
     pub damage: Option<String>,
 }
 
@@ -72,22 +71,20 @@ pub enum Pressure {
     TurnsMustWait,
 }
 
-/// Whether the directory works.
+/// The failures of a data directory and its logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// Why the directory takes no more writes.
     pub poisoned: Option<Arc<str>>,
     /// The logs that take no more writes, and why.
     pub poisoned_logs: Vec<(LogId, Arc<str>)>,
-    /// The logs of which readers could not get everything, and the first thing that they missed.
-    /// They take no more frames. What recovery could not give back is not here: see
-    /// [`RecoveredLog::damage`].
+    /// The logs in which readers found damage, each with the first error. They reject appends. For
+    /// damage found by recovery, see [`RecoveredLog::damage`].
     pub damaged_logs: Vec<(LogId, Arc<str>)>,
 }
 
 impl Store {
-    /// Opens the data directory: takes its lock, reads what is there, and makes all that it keeps
-    /// durable before it returns. Blocks.
+    /// Locks and recovers the data directory. All recovered data is durable on return. Blocks.
     ///
     /// # Errors
     /// [`Error::Locked`], [`Error::UnsupportedFormat`]; [`Error::Corrupt`] when the identity or
@@ -124,12 +121,12 @@ impl Store {
         })
     }
 
-    /// Whose directory it is.
+    /// The directory's identity.
     pub fn identity(&self) -> Identity {
         *lock(&self.directory.identity)
     }
 
-    /// Writes down the cluster and the broker's number, once. Blocks.
+    /// Stores the cluster id and broker id, once. Blocks.
     ///
     /// # Errors
     /// [`Error::Invalid`] when the directory belongs to another cluster or broker.
@@ -166,10 +163,10 @@ impl Store {
         self.directory.require_format(format)
     }
 
-    /// Begins a start of the broker: takes the next number, durably. Blocks.
+    /// Durably increments the broker's start counter. Blocks.
     ///
     /// # Errors
-    /// When it cannot be written: then no start has begun.
+    /// If the write fails; the start does not count.
     pub fn begin_start(&self) -> Result<Starts> {
         let before = Starts::read(&*self.directory.fs)?;
         let starts = Starts {
@@ -190,13 +187,12 @@ impl Store {
         Ok(directory.with_reserve(|| starts.write(&*directory.fs))?)
     }
 
-    /// The time of day that was noted last, in milliseconds since the Unix epoch, as far as that is
-    /// known. Blocks.
+    /// The last recorded wall-clock time in milliseconds since the Unix epoch, if known. Blocks.
     pub fn last_time_ms(&self) -> Option<i64> {
         last_time::read(&*self.directory.fs)
     }
 
-    /// Notes the time of day, for the next start. Blocks.
+    /// Records the wall-clock time for the next start. Blocks.
     ///
     /// # Errors
     /// When it cannot be written; the one before stays.
@@ -204,7 +200,7 @@ impl Store {
         Ok(last_time::write(&*self.directory.fs, time_ms)?)
     }
 
-    /// The cluster that the directory is to go over to, if there is one. Blocks.
+    /// The pending change of cluster id, if any. Blocks.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`]: then it is not known which cluster the directory belongs
@@ -213,7 +209,7 @@ impl Store {
         NewClusterId::read(&*self.directory.fs)
     }
 
-    /// Has the directory go over to another cluster at its next start. Blocks.
+    /// Schedules a change of cluster id for the next start. Blocks.
     ///
     /// # Errors
     /// When that cannot be written.
@@ -221,7 +217,7 @@ impl Store {
         new_cluster_id.write(&*self.directory.fs)
     }
 
-    /// The directory belongs to the cluster that it was to go over to. Blocks.
+    /// Completes the pending change of cluster id. Blocks.
     ///
     /// # Errors
     /// When that cannot be written: it is done again at the next start.
@@ -236,9 +232,9 @@ impl Store {
         NewClusterId::remove(&*self.directory.fs)
     }
 
-    /// Creates an empty log whose group starts with `applied` (index 0 and the first members).
-    /// Durable when the turn's ticket is done. What a creation that a crash undid left in its
-    /// directory is removed.
+    /// Creates an empty log whose group starts with `applied` (index 0 and the initial members). It
+    /// is durable once the turn's ticket is synced. Files left by a creation that a crash undid are
+    /// removed.
     ///
     /// # Errors
     /// [`Error::Invalid`] for an id or a directory that a log has, or a directory that is no plain
@@ -311,7 +307,7 @@ impl Store {
     fn clear_remains(&self, id: LogId, directory: &str) -> Result<()> {
         let fs = &*self.directory.fs;
         if recovery::is_marked(fs, Path::new(directory))? {
-            // What named its files may be what was lost: an empty log would hide them for good.
+            // The lost metadata may have referenced these files; an empty log would hide them.
             return Err(Error::Corrupt {
                 path: directory.to_owned(),
                 reason: format!(
@@ -328,7 +324,7 @@ impl Store {
         Ok(recovery::remove_remains(fs, Path::new(directory))?)
     }
 
-    /// Deletes a log. Its files go when no checkpoint or journal names them.
+    /// Deletes a log. Its files are removed once no checkpoint or journal references them.
     pub fn delete_log(&self, turn: &mut Turn, log: Log) {
         turn.add(&Record::LogDeleted { log: log.id() });
         let (id, directory, segments) = log.into_deleted();
@@ -342,33 +338,33 @@ impl Store {
         });
     }
 
-    /// Begins a turn.
+    /// Begins a turn: a set of journal records submitted together.
     pub fn turn(&self) -> Turn {
         self.directory.journal.turn()
     }
 
-    /// Hands the turn to the next sync. A turn that needs none gets the ticket of the last that
-    /// did.
+    /// Queues the turn for the next sync. A turn that needs no sync gets the ticket of the last one
+    /// that did.
     pub fn submit(&self, turn: Turn) -> Ticket {
         self.directory.journal.submit(turn)
     }
 
-    /// Writes and syncs once all that was submitted, and says up to which ticket all is durable.
-    /// Blocks; concurrent callers take turns.
+    /// Writes all submitted turns with one sync and returns the highest durable ticket. Blocks;
+    /// concurrent calls are serialized.
     ///
     /// # Errors
-    /// [`Error::NoSpace`], [`Error::Exhausted`]: what was submitted waits on. [`Error::Poisoned`]
-    /// after any other failure, for ever.
+    /// [`Error::NoSpace`], [`Error::Exhausted`]: the turns stay queued. [`Error::Poisoned`],
+    /// permanently, after any other failure.
     pub fn sync(&self) -> Result<Ticket> {
         self.directory.journal.sync()
     }
 
-    /// The highest ticket that was given.
+    /// The highest ticket issued.
     pub fn submitted(&self) -> Ticket {
         self.directory.journal.submitted()
     }
 
-    /// The highest ticket that is done.
+    /// The highest durable ticket.
     pub fn synced(&self) -> Ticket {
         self.directory.journal.synced()
     }
@@ -383,9 +379,9 @@ impl Store {
         self.directory.journal.needs_heartbeat()
     }
 
-    /// Writes the group that says that the one before it was synced, and commit indexes that wait.
-    /// To be called within 10 ms of the last sync when nothing else was submitted since, and again
-    /// while [`Store::needs_heartbeat`]. Blocks.
+    /// Writes a journal group that marks the previous one as synced, plus pending commit indexes.
+    /// Call it within 10 ms of the last sync if nothing was submitted since, and again while
+    /// [`Store::needs_heartbeat`]. Blocks.
     ///
     /// # Errors
     /// As [`Store::sync`].
@@ -439,8 +435,8 @@ impl Store {
         }
     }
 
-    /// Whether records are refused for want of room that a checkpoint would make: by files that
-    /// leave with it, or with a part of the journal.
+    /// Whether records are refused for lack of space that a checkpoint would free by deleting
+    /// segment or journal files.
     fn is_room_awaited(&self, written_bytes: u64) -> bool {
         let directory = &self.directory;
         directory.gauge.was_refusing()
@@ -454,8 +450,8 @@ impl Store {
         self.directory.journal.written_bytes()
     }
 
-    /// Whether something changed that the newest checkpoint does not have, so that a start would
-    /// have to do it again, or something leaves with the next one.
+    /// Whether a restart would have to replay changes made since the newest checkpoint, or files
+    /// are waiting for the next checkpoint to delete them.
     pub fn is_behind(&self) -> bool {
         let registry = self.directory.registry();
         let mut logs = registry.logs.values();
@@ -465,8 +461,8 @@ impl Store {
                 .any(|log| log.entry.is_none() || log.checkpointed_changes != log.shared.changes())
     }
 
-    /// Closes the segments that were not used since the last call, so that a log that is idle holds
-    /// nothing open. What no checkpoint synced yet stays open.
+    /// Closes segments unused since the last call, so that idle logs hold no files open. Segments
+    /// that no checkpoint has synced stay open.
     pub fn close_unused_segments(&self) {
         self.directory.files.close_unused();
     }
@@ -474,7 +470,7 @@ impl Store {
     /// Begins a checkpoint; one at a time.
     ///
     /// # Errors
-    /// [`Error::Invalid`] while another is on its way; [`Error::Poisoned`]; a retriable one.
+    /// [`Error::Invalid`] while another is running; [`Error::Poisoned`]; a retriable error.
     pub fn begin_checkpoint(&self) -> Result<Checkpoint> {
         self.directory.check()?;
         let is_busy = self.checkpoint_pressure() > Pressure::None;
@@ -493,7 +489,7 @@ impl Store {
         begun
     }
 
-    /// The room on the disk, by the rule by which records are refused.
+    /// Disk space, as measured for refusing records.
     pub fn space(&self) -> Space {
         self.directory.space()
     }
@@ -503,8 +499,8 @@ impl Store {
         &self.directory.slow_log
     }
 
-    /// Gives the disk what is kept for reuse, as long as it is below its floor, and looks whether
-    /// space that was refused can be had again. To be called from time to time. Blocks.
+    /// Deletes pooled files while free space is below the minimum, and checks whether space is
+    /// available again after a failed allocation. Call it periodically. Blocks.
     ///
     /// # Errors
     /// When a file that is not needed cannot be removed.
@@ -530,8 +526,8 @@ impl Store {
         }
     }
 
-    /// Makes everything durable, cached frames too, and says so on disk. To be called when nothing
-    /// writes any more. Blocks.
+    /// Syncs everything, including cached frames, and records a clean shutdown. Call it after all
+    /// writers have stopped. Blocks.
     ///
     /// # Errors
     /// As [`Store::sync`]; the next start then treats this as a crash.
@@ -556,7 +552,7 @@ impl Store {
 /// Keeps other processes out of the data directory.
 ///
 /// # Errors
-/// [`Error::Locked`] when one is in.
+/// [`Error::Locked`] if another process holds the lock.
 pub(crate) fn take_lock(fs: &dyn Fs) -> Result<LockGuard> {
     fs.lock(Path::new(LOCK)).map_err(|error| {
         if error.is_locked() {
@@ -569,7 +565,7 @@ pub(crate) fn take_lock(fs: &dyn Fs) -> Result<LockGuard> {
     })
 }
 
-/// A directory that cannot leave the data directory, nor meet storage's own.
+/// Checks that the log's path is inside the data directory and outside the store's own directories.
 fn check_spec(spec: &LogSpec) -> Result<()> {
     let parts: Vec<&str> = spec.directory.split('/').collect();
     let is_plain =

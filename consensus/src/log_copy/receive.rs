@@ -1,4 +1,4 @@
-//! What comes in by a pull, and what of it is taken.
+//! The receiving side of a log copy: validates and stages frames.
 
 use highwater_storage::{
     Cleaned, Error as StorageError, NewFrame, Offset, RaftIndex, Staged, StagedFrom, Staging, Term,
@@ -10,10 +10,9 @@ use super::Pull;
 use crate::GroupId;
 use crate::entry::{self, BadEntry};
 
-/// A pull that is carried out. Pieces come from one source after another; what is written stays.
+/// A pull in progress. Staged frames are kept when the source changes.
 ///
-/// Invariant: what is staged is a run of frames that are all needed, from where a source's log
-/// began on.
+/// Invariant: the staged frames are contiguous from the start of a source's log, and all needed.
 #[derive(Debug)]
 pub struct Receiving {
     pull: Pull,
@@ -22,10 +21,10 @@ pub struct Receiving {
     total_bytes: u64,
 }
 
-/// Why what came is refused: no correct source sends it. Nothing of it was written.
+/// Why a piece is invalid. No correct source sends it, and none of it was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPiece {
-    /// The log begins where it cannot.
+    /// The start of the source's log is inconsistent with the pull.
     #[error(
         "the source's log begins at index {index} and offset {offset}, which does not lead to \
          index {upto}"
@@ -35,10 +34,10 @@ pub enum BadPiece {
         index: RaftIndex,
         /// The offset there.
         offset: Offset,
-        /// What is wanted.
+        /// The last index requested.
         upto: RaftIndex,
     },
-    /// Entries before anything was said of the log, or not the next ones, or beyond the last.
+    /// The entries arrived before the log's start, are out of order, or exceed the last index.
     #[error("entries from index {first} on are not those that come next")]
     Order {
         /// The first of them.
@@ -50,10 +49,10 @@ pub enum BadPiece {
         /// Which.
         index: RaftIndex,
     },
-    /// An entry is none that a leader writes.
+    /// An entry is invalid.
     #[error("invalid entry: {0}")]
     Entry(String),
-    /// All frames are there, and end at another offset than the offer's.
+    /// The complete copy does not end at the offered snapshot's offset.
     #[error("the frames end at offset {found}, the snapshot at {wanted}")]
     End {
         /// Of the frames.
@@ -64,7 +63,7 @@ pub enum BadPiece {
 }
 
 impl Receiving {
-    /// Nothing is there yet. `entry_bytes` is the largest payload that is taken.
+    /// Starts an empty copy. `entry_bytes` is the largest payload accepted.
     pub fn new(pull: Pull, entry_bytes: usize) -> Self {
         Self {
             pull,
@@ -91,14 +90,13 @@ impl Receiving {
             .map_or(Cleaned::NEVER, Staging::cleaned)
     }
 
-    /// Bytes that are there.
+    /// Bytes staged so far.
     pub fn bytes(&self) -> u64 {
         self.staging.as_ref().map_or(0, Staging::bytes)
     }
 
-    /// The source says where its log begins. Answers whether staging has to begin there, too, in
-    /// which case
-    /// [`Receiving::staged`] has to follow: what was there before is of no use any more.
+    /// Records where the source's log starts. Returns true if staging must restart there: earlier
+    /// frames are discarded, and the caller must call [`Receiving::staged`].
     ///
     /// # Errors
     /// [`BadPiece::Beginning`].
@@ -120,16 +118,15 @@ impl Receiving {
         self.note_progress();
     }
 
-    /// Takes entries. Blocks.
+    /// Validates and stages entries. Blocks.
     ///
     /// # Errors
-    /// What is wrong with them, or what the disk says; where that is retriable, the same again
-    /// later.
+    /// Invalid entries or a storage error. After a retriable error, pass the same entries again.
     pub fn append(&mut self, entries: &[Entry]) -> Result<(), ReceiveError> {
         let next = self.next_index();
         let frames = check_entries(&self.pull, next, entries, self.entry_bytes)?;
         if let Some(staging) = &mut self.staging {
-            // Room may have run out amid them: what is there already is not written again.
+            // An earlier attempt may have run out of space: skip the frames it wrote.
             let next = staging.next_index();
             let done = frames.partition_point(|frame| frame.index < next);
             staging.append(&frames[done..])?;
@@ -152,7 +149,7 @@ impl Receiving {
     /// called when all frames are there. Blocks.
     ///
     /// # Errors
-    /// [`BadPiece::End`], or what the disk says.
+    /// [`BadPiece::End`] or a storage error.
     ///
     /// [`ShardOperation::LogCopied`]: crate::ShardOperation::LogCopied
     pub fn finish(mut self) -> Result<Pulled, ReceiveError> {
@@ -176,7 +173,7 @@ impl Receiving {
     }
 }
 
-/// A pull that came to its end.
+/// A completed pull.
 #[derive(Debug)]
 pub struct Pulled {
     pub(crate) pull: Pull,
@@ -190,18 +187,18 @@ impl Pulled {
     }
 }
 
-/// Why pieces are not taken.
+/// Why a piece was not staged.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
     /// No correct source sends them.
     #[error(transparent)]
     Piece(#[from] BadPiece),
-    /// The disk does not take them.
+    /// Writing them failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
-/// Whether a log that begins so leads to what is pulled.
+/// Checks that the start of the source's log is consistent with the pull.
 fn check_beginning(pull: &Pull, begins: &StagedFrom) -> Result<(), BadPiece> {
     let has_frames = begins.index <= pull.upto;
     let is_valid = if has_frames {
@@ -209,7 +206,7 @@ fn check_beginning(pull: &Pull, begins: &StagedFrom) -> Result<(), BadPiece> {
             && begins.offset <= pull.next_offset
             && begins.term_before <= pull.term
     } else {
-        // All before it has gone: only the state is taken.
+        // All earlier entries were deleted: only the state is copied.
         begins.index == pull.upto.next()
             && begins.offset == pull.next_offset
             && begins.term_before == pull.term

@@ -28,7 +28,7 @@ pub struct Log {
     pub(super) spec: LogSpec,
     pub(super) hard_state: HardState,
     pub(super) log_start: Offset,
-    /// Frames below may leave, when the checkpointed applied state has them.
+    /// Frames below this index may be deleted once the checkpointed applied state covers them.
     pub(super) compact_below: RaftIndex,
     pub(super) start: LogStart,
     pub(super) cleaned: Cleaned,
@@ -40,7 +40,7 @@ pub struct Log {
     pub(super) sealed: Vec<Sealed>,
     pub(super) active: Option<Active>,
     pub(super) heads: Vec<Head>,
-    /// What left the log since the last capture.
+    /// Segments removed since the last capture.
     pub(super) retired: Vec<Sealed>,
     pub(super) damage: Option<Damage>,
     /// Whether this turn wrote something that cached frames need, too.
@@ -168,14 +168,13 @@ impl Log {
         &self.spec
     }
 
-    /// What recovery could not give back, and, since the last checkpoint, what readers could not
-    /// get. Such a log takes no appends.
+    /// Damage found by recovery or, as of the last checkpoint, by readers. A damaged log rejects
+    /// appends.
     pub fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()
     }
 
-    /// What a reader of this log could not get, if one met damage since the start. Such a log takes
-    /// no appends.
+    /// Damage that a reader has found since startup. A damaged log rejects appends.
     pub fn damage_met(&self) -> Option<&str> {
         self.shared.damage_met().map(|met| &*met.reason)
     }
@@ -211,9 +210,9 @@ impl Log {
         self.shared.note_change();
     }
 
-    /// The ticket that this log's writes up to now wait for, when its last turn was submitted as
-    /// `submitted`. The same, but for `write.caching` logs: what they cached waits for nothing but
-    /// the records that say where it is.
+    /// The ticket that this log's writes wait for, given that its last turn got `submitted`. It
+    /// differs only for `write.caching` logs: cached frames wait only for the journal records that
+    /// locate them.
     pub fn ticket(&mut self, submitted: Ticket) -> Ticket {
         if std::mem::take(&mut self.wrote_journal) || !self.spec.write_caching {
             self.cached_after = submitted;
@@ -221,8 +220,8 @@ impl Log {
         self.cached_after
     }
 
-    /// Records below `offset` may leave: whole sealed segments, at the next checkpoints. Never goes
-    /// back.
+    /// Allows the next checkpoints to delete whole sealed segments below `offset`. The log start
+    /// never decreases.
     pub fn set_log_start(&mut self, offset: Offset) {
         if offset > self.log_start {
             self.log_start = offset;
@@ -231,8 +230,8 @@ impl Log {
         }
     }
 
-    /// Frames below `below` may leave when a checkpoint holds an applied state at or above them:
-    /// whole segments.
+    /// Allows whole segments below `below` to be deleted once a checkpointed applied state covers
+    /// them.
     pub fn compact(&mut self, below: RaftIndex) {
         if below <= self.compact_below {
             return;
@@ -240,7 +239,7 @@ impl Log {
         self.compact_below = below;
         self.shared.note_change();
         self.directory.note_leaving();
-        // A segment in use never leaves; one that would be worth a file gives way to the next.
+        // The active segment is never deleted, so roll it if it is obsolete and half full.
         let is_worth_it = |active: &Active| {
             let end = active.segment.end();
             end.next_index <= below && end.position >= active.segment.spec().file_bytes / 2
@@ -250,8 +249,8 @@ impl Log {
         }
     }
 
-    /// The first index of a whole segment from which on there are `bytes` bytes of frames; the
-    /// first index of all where there are not.
+    /// The first index of the shortest suffix of segments that holds `bytes` bytes of frames, or
+    /// the log's first index if the log is smaller.
     pub fn tail_start(&self, bytes: u64) -> RaftIndex {
         let (mut first, mut held) = (self.next_index, 0);
         for (spec, end) in self.extents().iter().rev() {
@@ -288,8 +287,7 @@ impl Log {
         files.chain(heads).collect()
     }
 
-    /// Has the next checkpoint capture this log, though nothing was written: its group has applied
-    /// more.
+    /// Marks the log for the next checkpoint because its group has applied more entries.
     pub fn note_applied(&self) {
         self.shared.note_change();
     }
@@ -299,8 +297,8 @@ impl Log {
         LogReader::new(Arc::clone(&self.shared))
     }
 
-    /// What a checkpoint has to say of this log, with the state of its group as of one index, at or
-    /// below the last durable one.
+    /// Captures the log for a checkpoint. `applied` is the group's state at or below the last
+    /// durable index.
     pub fn capture(&mut self, applied: AppliedState) -> CapturedLog {
         super::capture::capture(self, applied)
     }
@@ -324,8 +322,8 @@ impl Log {
         }
         self.check_writable()?;
         if !caching {
-            // From here on the journal vouches for frames again; for those before it, the segments
-            // do.
+            // New frames are durable through the journal, so earlier ones must be synced in their
+            // segments.
             self.seal_active();
             let frontiers: Vec<_> = self
                 .sealed
@@ -388,8 +386,8 @@ impl Log {
         }
     }
 
-    /// The hard state as it may be written down: no more is called committed than is durable when
-    /// this is.
+    /// The hard state to persist. Its commit index covers only frames that are durable by the time
+    /// it is.
     pub(super) fn durable_hard_state(&self) -> HardState {
         let commit = if self.spec.write_caching {
             self.hard_state.commit.min(self.synced_index())
@@ -425,7 +423,7 @@ impl Log {
             .map_or(self.start.term_before, |at| self.terms[at].1)
     }
 
-    /// Shows readers the segments as they are now.
+    /// Publishes the current segments to readers.
     pub(super) fn show(&self) {
         let sealed = self.sealed.iter().map(|sealed| sealed.segment.segment());
         let active = self.active.iter().map(|active| active.segment.segment());
@@ -483,8 +481,8 @@ impl Log {
         self.shared.note_change();
     }
 
-    /// Gives back the space that the last segment was closed with. Only after a start: before, a
-    /// truncation could still be undone.
+    /// Frees the unused space at the end of the last segment. Only safe after a restart: until
+    /// then, a truncation could still be undone.
     pub(crate) fn release_tail(&self) {
         if let Some(last) = self.sealed.last()
             && let Err(error) = last.segment.segment().release_tail()

@@ -1,16 +1,16 @@
-//! From what a stop or a crash left on disk to a store.
+//! Recovery of a store after a shutdown or a crash.
 //!
 //! The phases are types, each made from the one before:
 //!
-//! 1. [`Loaded`]: identity and the newest whole checkpoint are read. If the newest is damaged, the
-//!    one before it, whose journal is there too, takes its place.
-//! 2. [`Replayed`]: the journal from the checkpoint's position on is read to its end. Only then is
-//!    it known which groups had been synced, so only then is torn told from damaged.
-//! 3. [`Restored`]: each log is put together: what the journal has beyond the durable ends is
-//!    written to the segments again and synced, because a crash of the process alone leaves bytes
-//!    in the page cache that no sync covered. So is the journal that was read.
-//! 4. The store: a new checkpoint says all that, before anything is voted, answered or appended.
-//!    Then what nothing names is removed.
+//! 1. [`Loaded`]: reads the identity and the newest checkpoint. If that is damaged, uses the
+//!    previous one, whose journal is still present.
+//! 2. [`Replayed`]: reads the journal from the checkpoint's position to its end. Only the end shows
+//!    which groups had been synced, which distinguishes a torn write from damage.
+//! 3. [`Restored`]: rebuilds each log. Journaled frames beyond the durable ends are rewritten to
+//!    the segments and synced, because a process crash leaves unsynced bytes in the page cache.
+//!    The replayed journal is synced too.
+//! 4. The store: writes a new checkpoint before any vote, response or append, then removes
+//!    unreferenced files.
 //!
 //! How long this takes is bounded by the checkpoint interval: sealed segments are looked up by name
 //! and size, not read.
@@ -80,7 +80,7 @@ struct Replayed {
     fell_back: bool,
 }
 
-/// Phase 3: logs that are whole, or known not to be, and durable.
+/// Phase 3: durable logs, each intact or known to be damaged.
 #[derive(Debug)]
 struct Restored {
     contents: Contents,
@@ -141,7 +141,7 @@ pub(crate) fn recover(
         pool_bytes: config.pool_bytes,
     };
     let files = SegmentFiles::open(Arc::clone(&fs), limits)?;
-    // What was set aside is there for what follows, too.
+    // Recovery can use the reserved space too.
     let pool = Arc::new(Pool::open(Arc::clone(&fs), config.pool_bytes)?);
     let restored = Loaded::read(&*fs)?
         .replay(&*fs, last_run)?
@@ -344,7 +344,7 @@ impl Replayed {
 }
 
 impl Restored {
-    /// Starts a new journal, checkpoints, and removes what nothing names.
+    /// Starts a new journal, writes a checkpoint and removes unreferenced files.
     fn into_store(
         self,
         fs: Arc<dyn Fs>,
@@ -416,11 +416,11 @@ impl Restored {
 }
 
 impl Recovered {
-    /// Makes what was recovered the checkpoint of record, and lets go of the rest.
+    /// Checkpoints the recovered state and removes unreferenced files.
     fn settle(mut self, deleted: &BTreeMap<LogId, String>, lost_something: bool) -> Result<Self> {
         let directory = &self.directory;
         if lost_something {
-            // The new checkpoint is whole: the next start would not know any more.
+            // Mark orphans first: the new checkpoint is intact, so the next start sees no loss.
             let named = orphans::Named::new(&self.logs, &directory.registry(), deleted);
             directory.with_reserve(|| orphans::mark(&*directory.fs, &named))?;
         }
