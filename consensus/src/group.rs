@@ -26,6 +26,7 @@ mod check;
 mod in_sync;
 mod leadership;
 mod log_copy;
+mod propose;
 mod quiescence;
 mod ready;
 mod snapshot;
@@ -35,15 +36,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use highwater_storage::{AppliedState, Frame, HardState, Log, Offset, RaftIndex, Term};
-use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType};
-use raft::{Changer, GetEntriesContext, RawNode, StateRole};
+use raft::eraftpb::{ConfChangeV2, ConfState, Message, MessageType};
+use raft::{GetEntriesContext, RawNode, StateRole};
 
 use super::config::Config;
 use super::effects::{Effects, WriteNumber};
 use super::election::ElectionClock;
-use super::entry::{self, BadEntry, Content};
+use super::entry::{self, BadEntry};
 use super::event::{Event, Ignored};
-use super::machine::NewEntry;
 use super::membership::{self, Members};
 use super::message;
 use super::storage::LogStorage;
@@ -419,61 +419,6 @@ impl Group {
         if is_due {
             self.node.tick();
         }
-    }
-
-    fn propose_for_machine(&mut self, entries: &[NewEntry]) -> Result<(), Ignored> {
-        let (first, term) = (self.last_index().next(), self.term());
-        self.propose(entries.iter().map(entry::from_proposal).collect())?;
-        for (index, new) in (first.0..).zip(entries) {
-            self.unapplied
-                .push(index, term.0, Content::ForMachine(new.kind));
-        }
-        Ok(())
-    }
-
-    fn propose(&mut self, entries: Vec<Entry>) -> Result<(), Ignored> {
-        debug_assert!(!entries.is_empty(), "a proposal has at least one entry");
-        if self.node.raft.state != StateRole::Leader {
-            return Err(Ignored::NotLeader);
-        }
-        let mut message = Message::default();
-        message.set_msg_type(MessageType::MsgPropose);
-        message.from = self.replica.0;
-        message.entries = entries.into();
-        self.node.raft.step(message).map_err(|_| Ignored::Dropped)
-    }
-
-    fn change_members(&mut self, change: &ConfChangeV2) -> Result<(), Ignored> {
-        let raft = &self.node.raft;
-        if raft.state != StateRole::Leader {
-            return Err(Ignored::NotLeader);
-        }
-        if self.is_changing() {
-            return Err(Ignored::Dropped);
-        }
-        let mut changer = Changer::new(raft.prs());
-        let tried = match change.enter_joint() {
-            Some(auto_leave) => changer.enter_joint(auto_leave, &change.changes),
-            None => changer.simple(&change.changes),
-        };
-        tried.map_err(|error| Ignored::BadChange(error.to_string()))?;
-        self.propose_change(change)
-    }
-
-    fn propose_change(&mut self, change: &ConfChangeV2) -> Result<(), Ignored> {
-        let mut entry = Entry::default();
-        entry.set_entry_type(EntryType::EntryConfChangeV2);
-        entry.data = protobuf::Message::write_to_bytes(change)
-            .map_err(|error| Ignored::BadChange(error.to_string()))?
-            .into();
-        let pending = self.node.raft.pending_conf_index;
-        let proposed = self.propose(vec![entry]);
-        if proposed.is_err() {
-            // Raft records the change's index before rejecting it for size, and would accept no
-            // other change until that index is applied.
-            self.node.raft.pending_conf_index = pending;
-        }
-        proposed
     }
 
     fn advance_applied(&mut self) {

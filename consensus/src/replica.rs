@@ -12,6 +12,7 @@ mod acks;
 mod capture;
 mod change;
 mod decide;
+mod execute;
 mod fetch;
 mod leadership;
 mod log_copy;
@@ -31,8 +32,7 @@ use highwater_storage::{AppliedState, Log, Offset, RaftIndex, Term, Ticket, Turn
 use super::catch_up_scheduler::CatchUpScheduler;
 use super::counters::ShardCounters;
 use super::disk_read::DiskRead;
-use super::effects::{Applicable, Effects, Write, WriteNumber};
-use super::entry::Committed;
+use super::effects::{Effects, WriteNumber};
 use super::event::{Event, Ignored};
 use super::failure_kind::FailureKind;
 use super::group::Group;
@@ -412,129 +412,6 @@ impl<M: Machine> GroupReplica<M> {
         }
         self.observe_role();
         self.watch_log_copy();
-        Ok(())
-    }
-
-    /// Returns false if the write is temporarily blocked. These and all later effects then wait.
-    fn carry_out(
-        &mut self,
-        mut effects: Effects,
-        context: &mut TurnContext<'_>,
-    ) -> Result<bool, Error> {
-        self.install_snapshot(&mut effects.write, context)?;
-        match self.write(&mut effects.write, context) {
-            Ok(()) => {}
-            Err(error) if error.is_retriable() => {
-                if !std::mem::replace(&mut self.is_held_up, true) {
-                    tracing::warn!(
-                        group = self.group_id.0,
-                        %error,
-                        "a write waits until it can be done"
-                    );
-                }
-                self.blocked = Some(Box::new(effects));
-                return Ok(false);
-            }
-            Err(error) => return Err(error.into()),
-        }
-        self.is_held_up = false;
-        if effects.number.is_some() {
-            self.unsubmitted = effects.number;
-        }
-        let group = self.group_id;
-        context.outbox.extend(
-            effects
-                .send
-                .into_iter()
-                .map(|message| PeerMessage { group, message }),
-        );
-        let applied_any = !effects.apply.is_empty();
-        for applicable in effects.apply {
-            self.apply(applicable)?;
-        }
-        if applied_any {
-            self.after_apply()?;
-        }
-        self.reads_confirmed(effects.reads);
-        for fetch in effects.fetch {
-            self.fetch(fetch, context)?;
-        }
-        self.send_snapshots(effects.snapshots)?;
-        if let Some(offer) = effects.offer {
-            self.take_offer(offer, context)?;
-        }
-        Ok(true)
-    }
-
-    /// Performs `write`, clearing the truncation from it once that is done.
-    fn write(
-        &mut self,
-        write: &mut Write,
-        context: &mut TurnContext<'_>,
-    ) -> highwater_storage::Result<()> {
-        let written_ahead = self.written_ahead.take();
-        let Some(log) = self.log_mut() else {
-            return Ok(());
-        };
-        if let Some(first_removed) = write.truncate_from {
-            log.truncate_suffix(&mut context.turn, first_removed)?;
-            write.truncate_from = None;
-        }
-        // What the leader proposed is in the log already.
-        let ahead = write
-            .frames
-            .partition_point(|frame| Some(frame.index) <= written_ahead);
-        if ahead < write.frames.len() {
-            log.append(&mut context.turn, &write.frames[ahead..])?;
-        }
-        context.counters.wrote(&write.frames);
-        if let Some(hard_state) = write.hard_state {
-            log.set_hard_state(&mut context.turn, hard_state);
-        }
-        Ok(())
-    }
-
-    fn apply(&mut self, applicable: Applicable) -> Result<(), Error> {
-        let index = applicable.index;
-        let applied = match applicable.committed {
-            Committed::NoOp => {
-                self.change_ignored(index);
-                Ok(())
-            }
-            Committed::MembersChanged => {
-                self.members_changed(index)?;
-                Ok(())
-            }
-            Committed::Lost {
-                base_offset,
-                offset_count,
-            } => self.machine.apply_lost(index, base_offset, offset_count),
-            Committed::ForMachine(entry) => self.machine.apply(&entry),
-        };
-        applied.map_err(|invalid| Error::Machine {
-            replica: self.id,
-            reason: invalid.to_string(),
-        })
-    }
-
-    /// Tells Raft, the log, the readers and then the waiting callers, in this order.
-    fn after_apply(&mut self) -> Result<(), Error> {
-        self.handle(Event::Applied, |_| {})?;
-        let log_start = self.machine.log_start();
-        let is_trimmed = log_start > self.log_start;
-        self.log_start = self.log_start.max(log_start);
-        if let Some(log) = self.log_mut() {
-            log.note_applied();
-            if is_trimmed {
-                log.set_log_start(log_start);
-            }
-        }
-        self.is_unpublished = true;
-        self.publish();
-        if let Consensus::Running(group) = &self.consensus {
-            self.waiters.applied(group.applied().0);
-            self.reads.applied(group.applied().0);
-        }
         Ok(())
     }
 

@@ -281,6 +281,7 @@ const PURE: &[&str] = &[
     "consensus/src/catch_up_scheduler.rs",
     "consensus/src/group.rs",
     "consensus/src/group/log_copy.rs",
+    "consensus/src/group/propose.rs",
     "consensus/src/machine.rs",
     "partition/src/compaction/",
     "partition/src/machine.rs",

@@ -12,6 +12,7 @@ mod install;
 mod log;
 mod reader;
 mod repair;
+mod retention;
 mod rewrite;
 mod shared;
 mod staging;

@@ -16,37 +16,34 @@
 //! and size, not read.
 
 mod build;
+mod finish;
 mod orphans;
 mod rebuild;
 mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 pub(crate) use self::orphans::{OWN_DIRECTORIES, is_marked, remove_remains};
 use self::rebuild::{Evidence, Rebuilder, Rebuilt};
 use self::replay::LogReplay;
-use crate::checkpoint::{self, Applied, Checkpoint, Contents, LogEntry, Progress, Snapshot};
+use crate::LogId;
+use crate::checkpoint::{self, Applied, Contents, LogEntry, Progress, Snapshot};
 use crate::config::Config;
-use crate::directory::{Deleted, Directory, Registered, Registry};
+use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::fs::Fs;
 use crate::identity::Identity;
-use crate::journal::{self, FrameSource, Journal, Random, Record, Scan, Start};
-use crate::log::{AppliedState, Frontier, Frontiers, Log, LogParts, LogShared, Sealed};
+use crate::journal::{self, FrameSource, Random, Record, Scan, Start};
 use crate::mutex::lock;
 use crate::parallel;
-use crate::poison::Poison;
 use crate::pool::Pool;
 use crate::run_mark::{LastRun, RunMark};
-use crate::segment::{self, Limits, SealedSegment, SegmentFiles};
-use crate::space::Gauge;
+use crate::segment::{self, Limits, SegmentFiles};
 use crate::store::RecoveredLog;
-use crate::{LogId, RaftIndex};
 
 /// What recovery hands to the store.
 pub(crate) struct Recovered {
@@ -340,182 +337,5 @@ impl Replayed {
             damaged_group: self.evidence.damaged_group,
             fell_back: self.fell_back,
         })
-    }
-}
-
-impl Restored {
-    /// Starts a new journal, writes a checkpoint and removes unreferenced files.
-    fn into_store(
-        self,
-        fs: Arc<dyn Fs>,
-        files: Arc<SegmentFiles>,
-        pool: Arc<Pool>,
-        random: Random,
-        config: Config,
-        identity: Identity,
-    ) -> Result<Recovered> {
-        let Self {
-            contents,
-            snapshots,
-            logs,
-            deleted,
-            scan,
-            damaged_group,
-            fell_back,
-        } = self;
-        let poison = Arc::new(Poison::default());
-        let next = Start {
-            file: scan.next_file.max(contents.journal.file),
-            group: scan
-                .next_group
-                .max(scan.synced_through.max(contents.synced_group) + 1),
-        };
-        let journal = Journal::new(
-            Arc::clone(&fs),
-            Arc::clone(&pool),
-            Arc::clone(&random),
-            Arc::clone(&poison),
-            config.journal_file_bytes,
-            next,
-            scan.files,
-        );
-        let directory = Arc::new(Directory {
-            gauge: Gauge::new(Arc::clone(&fs), config.min_free_bytes),
-            frontiers: Frontiers::new(Arc::clone(&fs)),
-            slow_log: fs.slow_log().unwrap_or_default(),
-            fs,
-            config,
-            files,
-            pool,
-            journal,
-            poison,
-            random,
-            run_mark: RunMark::default(),
-            identity: Mutex::new(identity),
-            has_leaving: AtomicBool::new(false),
-            registry: Mutex::new(Registry {
-                deleted: tombstones(&deleted),
-                ..Registry::default()
-            }),
-        });
-        directory.restore_reserve();
-        let logs = logs
-            .into_iter()
-            .map(|rebuilt| into_log(&directory, rebuilt))
-            .collect();
-        let recovered = Recovered {
-            directory,
-            progress: Arc::new(Progress::new(contents.number, contents.journal, snapshots)),
-            logs,
-            unknown_directories: vec![],
-            damage: damaged_group.map(|group| format!("group {group} of the journal is damaged")),
-        };
-        let lost_something = damaged_group.is_some() || fell_back;
-        recovered.settle(&deleted, lost_something)
-    }
-}
-
-impl Recovered {
-    /// Checkpoints the recovered state and removes unreferenced files.
-    fn settle(mut self, deleted: &BTreeMap<LogId, String>, lost_something: bool) -> Result<Self> {
-        let directory = &self.directory;
-        if lost_something {
-            // Mark orphans first: the new checkpoint is intact, so the next start sees no loss.
-            let named = orphans::Named::new(&self.logs, &directory.registry(), deleted);
-            directory.with_reserve(|| orphans::mark(&*directory.fs, &named))?;
-        }
-        self.progress.begin()?;
-        let first = Checkpoint::begin(Arc::clone(directory), Arc::clone(&self.progress))?;
-        let captured = self
-            .logs
-            .iter_mut()
-            .map(|recovered| recovered.log.capture(recovered.applied.clone()))
-            .collect();
-        first.finish(captured)?;
-        directory.with_reserve(|| directory.run_mark.set_clean(&*directory.fs))?;
-        self.logs
-            .iter()
-            .for_each(|recovered| recovered.log.release_tail());
-        let named = orphans::Named::new(&self.logs, &directory.registry(), deleted);
-        self.unknown_directories = orphans::remove(directory, &named)?;
-        let strangers = self.unknown_directories.iter().cloned();
-        directory.registry().strangers.extend(strangers);
-        directory.registry().deleted.clear();
-        Ok(self)
-    }
-}
-
-fn tombstones(deleted: &BTreeMap<LogId, String>) -> Vec<Deleted> {
-    let tombstone = |(log, directory): (&LogId, &String)| Deleted {
-        log: *log,
-        directory: directory.clone(),
-        segments: vec![],
-        gone_since: None,
-    };
-    deleted.iter().map(tombstone).collect()
-}
-
-fn into_log(directory: &Arc<Directory>, rebuilt: Rebuilt) -> RecoveredLog {
-    let Rebuilt {
-        replay,
-        sealed,
-        heads,
-        terms,
-        next_index,
-        next_offset,
-        damage,
-    } = rebuilt;
-    let shared = Arc::new(LogShared::new(replay.log));
-    let path = Path::new(&replay.spec.directory);
-    let track = |segment: SealedSegment| {
-        let (inner, end) = (Arc::clone(segment.segment()), segment.end());
-        let frontier = Arc::new(Frontier::new(
-            inner,
-            path.to_owned(),
-            Arc::clone(&shared),
-            end,
-            true,
-        ));
-        Sealed { segment, frontier }
-    };
-    let parts = LogParts {
-        sealed: sealed.into_iter().map(track).collect(),
-        hard_state: replay.hard_state,
-        log_start: replay.log_start,
-        start: replay.start,
-        cleaned: replay.cleaned,
-        next_index: next_index.max(RaftIndex(1)),
-        next_offset,
-        next_generation: replay.next_generation,
-        terms,
-        heads,
-        damage: damage.clone(),
-        spec: replay.spec.clone(),
-    };
-    let registered = Registered {
-        shared: Arc::clone(&shared),
-        directory: replay.spec.directory,
-        entry: None,
-        snapshot_file: None,
-        checkpointed_changes: 0,
-        clean_offset: replay.cleaned.clean_offset,
-    };
-    let mut registry = directory.registry();
-    registry.directories.insert(registered.directory.clone());
-    registry.logs.insert(replay.log, registered);
-    drop(registry);
-    let Snapshot::Inline(snapshot) = replay.applied.snapshot else {
-        unreachable!("snapshots were loaded with the checkpoint")
-    };
-    let applied = AppliedState {
-        index: replay.applied.index,
-        term: replay.applied.term,
-        conf_state: replay.applied.conf_state,
-        snapshot,
-    };
-    RecoveredLog {
-        log: Log::new(Arc::clone(directory), shared, parts),
-        applied,
-        damage,
     }
 }

@@ -12,10 +12,11 @@ mod shortage;
 mod staging;
 
 use bytes::Bytes;
+use uuid::Uuid;
 
 use super::*;
 use crate::fs::{CrashMode, SimFs};
-use crate::{FrameKind, NewFrame, RaftIndex, Term};
+use crate::{Format, FrameKind, NewFrame, RaftIndex, Term};
 
 /// Limits so small that every test rolls files.
 fn config() -> Config {
