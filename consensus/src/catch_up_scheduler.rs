@@ -1,10 +1,9 @@
-//! Whose turn it is to be sent what it lacks.
+//! Limits how many groups catch up their followers concurrently.
 //!
-//! A broker that comes back is behind in all of its groups. Sending them everything at once takes
-//! processors, disks and the network of both brokers from requests, which then wait until all is
-//! done. So followers catch up a few groups at a time: the next begins when one has what was read
-//! for it. Where everybody has much to do that takes longer, and so catching up slows down by
-//! itself.
+//! A returning broker is behind in all its groups. Catching them all up at once would starve
+//! requests of CPU, disk and network on both brokers. So only a few groups catch up at a time, and
+//! the next starts when one has received what was read for it. This takes longer under load, which
+//! throttles catch-up automatically.
 //!
 //! Groups that commit nothing without such a follower do not wait for a turn. Pure.
 
@@ -14,20 +13,20 @@ use highwater_storage::RaftIndex;
 
 use super::GroupId;
 
-/// Ticks for which a group keeps its turn though its followers do not get on: others may be faster.
+/// Ticks for which a group keeps its slot without progress, before yielding to others.
 const PATIENCE_TICKS: u32 = 2;
 
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct CatchUpScheduler<R> {
-    /// Groups whose turn it is, at most.
+    /// The maximum number of active groups.
     at_once: usize,
     at_work: Vec<AtWork>,
     /// Reads of the others, in the order in which they came, with the last index of each.
     waiting: VecDeque<(GroupId, RaftIndex, R)>,
 }
 
-/// What is in the place of one that is lent out: it admits nobody.
+/// A placeholder for a scheduler that was moved out. It admits no group.
 impl<R> Default for CatchUpScheduler<R> {
     fn default() -> Self {
         Self::new(0)
@@ -38,7 +37,7 @@ impl<R> Default for CatchUpScheduler<R> {
 #[derive(Debug)]
 struct AtWork {
     group: GroupId,
-    /// What its followers are to have.
+    /// The index that its followers must reach.
     upto: RaftIndex,
     ticks_left: u32,
 }
@@ -70,7 +69,7 @@ impl<R> CatchUpScheduler<R> {
         self.waiting.push_back((group, upto, read));
     }
 
-    /// What waits for the turn of a group, which needs it now.
+    /// Removes and returns the queued reads of a group that needs them immediately.
     pub(super) fn withdraw(&mut self, group: GroupId) -> Vec<R> {
         let mut withdrawn = Vec::new();
         while let Some(at) = self.waiting.iter().position(|(of, ..)| *of == group) {
@@ -108,7 +107,7 @@ impl<R> CatchUpScheduler<R> {
         self.at_work.len() < self.at_once
     }
 
-    /// Whether it is the group's turn; it goes on to `upto` then.
+    /// If the group is active, extends its target to `upto` and returns true.
     fn extend(&mut self, group: GroupId, upto: RaftIndex) -> bool {
         let Some(one) = self.at_work.iter_mut().find(|one| one.group == group) else {
             return false;

@@ -1,9 +1,9 @@
-//! When checkpoints are made, and by whom.
+//! The checkpoint thread and its scheduling.
 //!
-//! The checkpoint thread rolls the journal, syncs the segments (the long part, during which the
-//! shards go on, at a [`CheckpointThrottle`]), has each shard capture its changed replicas between
-//! two turns, and writes the checkpoint. Without all captures there is none; one that failed is
-//! tried again.
+//! The thread rolls the journal and syncs the segments. This slow step is paced by a
+//! [`CheckpointThrottle`] while the shards keep running. Each shard then captures its changed
+//! replicas between two turns, and the thread writes the checkpoint. All captures are required; a
+//! failed checkpoint is retried.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -23,7 +23,7 @@ use super::{Error, ReplicaId};
 
 /// How long after a failed checkpoint the next is tried.
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
-/// Between two looks at how many segments are due.
+/// The interval at which the throttle is polled.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Asks the checkpoint thread for a checkpoint.
@@ -53,7 +53,7 @@ struct SignalState {
 }
 
 impl CheckpointSignal {
-    /// Asks for one. Cheap, and the same as once when asked often.
+    /// Requests a checkpoint. Cheap; repeated requests are coalesced.
     pub(super) fn request(&self) {
         let mut state = self.state();
         if !state.is_requested {
@@ -63,8 +63,8 @@ impl CheckpointSignal {
         }
     }
 
-    /// Asks for one that holds everything of before, and waits until it is made. False when there
-    /// will be none.
+    /// Requests a checkpoint that covers all earlier changes and waits for it. Returns false if
+    /// there will be none.
     pub(super) async fn make(&self) -> bool {
         let mut made = self.made.subscribe();
         let wanted = self.state().begun + 1;
@@ -82,11 +82,11 @@ impl CheckpointSignal {
     pub(super) fn stop(&self) {
         self.state().is_stopping = true;
         self.changed.notify_one();
-        // Whoever waits looks again.
+        // Wake the waiters.
         self.made.send_modify(|_| {});
     }
 
-    /// Waits for `period`, unless there is to be an end.
+    /// Waits for `period` or until shutdown.
     fn pause(&self, period: Duration) {
         let state = self.state();
         let waited = self
@@ -211,7 +211,7 @@ impl<M: Machine> Checkpointer<M> {
         }
         for (log, reason) in &health.poisoned_logs {
             for port in &self.ports {
-                // A shard that has no room for it meets the failure at its next write.
+                // A shard with a full mailbox detects the failure at its next write.
                 let _told = port.mailbox.operate(fail(*log, reason));
             }
         }

@@ -1,18 +1,17 @@
-//! How fast a checkpoint goes on.
+//! Paces the segment syncs of a checkpoint.
 //!
-//! Thousands of segments that are synced at once take the disk and the processors from the journal,
-//! whose syncs requests wait for. A checkpoint has time until the next is due, and spreads its
-//! syncs over half of that, as PostgreSQL does (`checkpoint_completion_target`).
+//! Syncing thousands of segments at once takes disk and CPU from journal syncs, which requests wait
+//! for. A checkpoint therefore spreads its syncs over half of the checkpoint interval, as
+//! PostgreSQL does (`checkpoint_completion_target`).
 
 use std::time::Duration;
 
-/// Segments that are synced at once at least: so few take no time to speak of.
+/// The minimum number of segments per step. Syncing so few takes negligible time.
 const LEAST: usize = 32;
-/// For how long syncs are spread at most, however long it was since the last checkpoint: a stop,
-/// and whoever waits for one, waits for it.
+/// The maximum time over which syncs are spread, because shutdown and other callers wait for it.
 const MOST_TIME: Duration = Duration::from_secs(1);
 
-/// How fast one checkpoint goes on.
+/// The pace of one checkpoint.
 #[derive(Debug)]
 pub(super) struct CheckpointThrottle {
     /// After so long every segment is due.
@@ -46,7 +45,7 @@ impl CheckpointThrottle {
     }
 }
 
-/// `part` of `whole`, of `all`.
+/// `all * part / whole`, capped at `all`.
 fn share(all: usize, part: u128, whole: u128) -> usize {
     if part >= whole {
         return all;

@@ -2,7 +2,7 @@
 
 use super::Error;
 
-/// Terms from here on are refused: a term stands as an `i32` leader epoch in record batches.
+/// Exclusive upper bound of terms, which record batches store as an `i32` leader epoch.
 pub const TERM_LIMIT: u64 = 1 << 31;
 
 /// Configuration of every group, mailbox and shard of a broker.
@@ -12,14 +12,12 @@ pub struct Config {
     pub election_ticks: u32,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
-    /// Largest number of ticks by which a group's random draw prolongs its election timeout
-    /// (exclusive).
+    /// Exclusive upper bound of the random ticks added to a group's election timeout.
     pub election_jitter_ticks: u32,
     /// Ticks without anything to do after which a leader quiesces its group; with 0 no group
     /// quiesces.
     pub quiesce_ticks: u32,
-    /// Ticks without an end of the oldest sync after which the disk counts as stuck: leaders then
-    /// step down.
+    /// Ticks that the oldest sync may take before the disk counts as stalled and leaders step down.
     pub sync_stall_ticks: u32,
     /// Milliseconds of one tick.
     pub tick_interval_ms: u64,
@@ -32,30 +30,28 @@ pub struct Config {
     pub uncommitted_bytes: u64,
     /// Entry bytes given to a machine at once.
     pub apply_bytes: u64,
-    /// Leaderships that a shard hands over at once where all are to go. A partition takes no
-    /// proposals from when its handover begins until the successor serves: with all of them at
-    /// once, each would wait for the elections of all.
+    /// Concurrent leadership transfers when a shard transfers all. A partition accepts no proposals
+    /// during its transfer, so without a limit each would wait for all the elections.
     pub handovers: usize,
-    /// Groups of a shard whose followers are sent at once what they lack, where nobody waits for
-    /// them.
+    /// Groups per shard whose lagging followers catch up concurrently. Groups that need such a
+    /// follower to commit are exempt.
     pub catch_ups: usize,
     /// The largest snapshot of a machine that is sent or taken, in bytes.
     pub snapshot_bytes: usize,
-    /// Ticks after which a snapshot that was not answered is taken for lost.
+    /// Ticks after which an unanswered snapshot counts as lost.
     pub snapshot_ticks: u32,
-    /// Ticks without a sign of a follower that copies the log after which its log copy is taken for
-    /// lost.
+    /// Ticks without a progress report after which a follower's log copy counts as failed.
     pub log_copy_ticks: u32,
-    /// Bytes that a follower may lack and is sent entry after entry, where its leader has them. One
-    /// that lacks more than this, and more than half of the log, copies the log.
+    /// A follower that lacks more than this many bytes, and more than half of the log, copies the
+    /// log even if the leader could send the entries one by one.
     pub log_copy_bytes: u64,
     /// Bytes of applied entries that a log keeps for followers that are a little behind, where a
     /// snapshot would do: sending entries again is cheaper.
     pub catchup_bytes: u64,
     /// Threads that read entries from the disk for followers that are behind.
     pub reader_threads: usize,
-    /// How far a peer's term may be ahead of ours. A larger jump is taken for garbage: it would use
-    /// up the terms.
+    /// How far a peer's term may be ahead of ours. A larger jump is rejected, because it could
+    /// exhaust the terms.
     pub term_jump: u64,
     /// The largest payload of one entry, from a command or from a peer.
     pub entry_bytes: usize,

@@ -1,4 +1,4 @@
-//! What a group's driver wants done.
+//! The outputs of a group's driver.
 
 use highwater_storage::{HardState, NewFrame, RaftIndex};
 use raft::eraftpb::Message;
@@ -15,11 +15,11 @@ pub(super) struct Effects {
     pub(super) write: Write,
     /// Set when [`Event::Synced`] has to report the write.
     pub(super) number: Option<WriteNumber>,
-    /// Messages that may leave once `write` is in the log.
+    /// Messages to send once `write` is in the log.
     pub(super) send: Vec<Message>,
     /// Entries to apply.
     pub(super) apply: Vec<Applicable>,
-    /// Reads that may go on once what stands up to their index is applied, in order of both.
+    /// Reads that may proceed once their index is applied, ordered by number and index.
     pub(super) reads: Vec<(ReadNumber, RaftIndex)>,
     /// Entries on disk that Raft waits for.
     pub(super) fetch: Vec<Fetch>,
@@ -32,7 +32,7 @@ pub(super) struct Effects {
 /// What goes into the log, in the order of the fields.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Write {
-    /// What takes the place of all that the log and the machine hold.
+    /// A snapshot that replaces the log and the machine's state.
     pub(super) snapshot: Option<Installable>,
     /// Entries from here on are to be removed.
     pub(super) truncate_from: Option<RaftIndex>,

@@ -1,4 +1,4 @@
-//! When a follower loses patience.
+//! The election timer.
 
 use highwater_storage::SplitMix64;
 use raft::{Raft, StateRole};
@@ -6,17 +6,17 @@ use raft::{Raft, StateRole};
 use super::config::Config;
 use super::storage::LogStorage;
 
-/// Where the leader is known to be gone its voters campaign in turn, so many ticks one after the
-/// other: two that campaigned at once would split the votes, and lose an election timeout.
+/// Ticks between the staggered campaigns of voters whose leader is known to be down. Simultaneous
+/// campaigns would split the vote and cost an election timeout.
 const TURN_TICKS: u32 = 3;
-/// Attempts in turn before patience is as usual again. One may be lost on a voter that has not
-/// heard of the loss yet.
+/// Staggered attempts before the normal timeout applies again. An attempt can fail because a voter
+/// does not yet know that the leader is down.
 const HURRIED_ATTEMPTS: u32 = 4;
 
 /// Counts a replica's ticks up to its election timeout plus a jitter of its own.
 ///
-/// Raft's own count (`election_elapsed`) goes on past the timeout while the jitter lasts, so that a
-/// replica that waits a little longer still grants its vote to the one that did not.
+/// Raft's own counter (`election_elapsed`) runs past the timeout during the jitter, so a replica
+/// with a longer timeout still grants its vote to one with a shorter timeout.
 pub(super) struct ElectionClock {
     election_ticks: u32,
     jitter_ticks: u32,
@@ -50,14 +50,13 @@ impl ElectionClock {
         clock
     }
 
-    /// One tick of a replica that does not lead. True when Raft itself is to see it: the time is
-    /// over.
+    /// Ticks a non-leader. Returns true if the timeout has expired and Raft must get the tick.
     pub(super) fn tick(&mut self, raft: &mut Raft<LogStorage>) -> bool {
         if raft.election_elapsed + 1 < self.limit_ticks as usize {
             raft.election_elapsed += 1;
             return false;
         }
-        // Whatever becomes of it, the next limit is drawn for that.
+        // Draw a new timeout whatever the outcome.
         self.seen = None;
         true
     }
@@ -93,15 +92,15 @@ impl ElectionClock {
         self.wait(raft, 1 + turn * TURN_TICKS);
     }
 
-    /// Another voter asked whether it would be elected. One that has all that this one has is given
-    /// time. Another one will not be: it is this one's turn then.
+    /// Handles a pre-vote request. An up-to-date candidate gets time to win. Any other will not get
+    /// this replica's vote, so this replica campaigns next.
     pub(super) fn asked(&mut self, raft: &mut Raft<LogStorage>, has_all: bool) {
         if self.hurry.is_some() && raft.state == StateRole::Follower {
             self.wait(raft, if has_all { TURN_TICKS } else { 1 });
         }
     }
 
-    /// Has Raft see the tick that is `ticks` from now.
+    /// Sets the timeout to expire in `ticks` ticks.
     fn wait(&mut self, raft: &mut Raft<LogStorage>, ticks: u32) {
         raft.election_elapsed = self.election_ticks as usize - 1;
         self.limit_ticks = self.election_ticks - 1 + ticks;

@@ -1,4 +1,4 @@
-//! What a group's driver is told.
+//! The inputs of a group's driver.
 
 use bytes::Bytes;
 use std::collections::HashSet;
@@ -18,18 +18,17 @@ use super::message::Unacceptable;
 pub(super) enum Event {
     /// A peer sent something.
     Message(Message),
-    /// One tick went by. Groups that [`Group::wants_ticks`] says no to need none.
+    /// One tick elapsed. Needed only while [`Group::wants_ticks`] is true.
     Tick,
-    /// Somebody needs a leader here.
+    /// Starts an election.
     Campaign,
     /// The leader's machine wants these entries in the log.
     Propose(Vec<NewEntry>),
-    /// The leader is to change the members.
+    /// Asks the leader to change the membership.
     ChangeMembers(ConfChangeV2),
-    /// The leader is to hand over.
+    /// Asks the leader to transfer leadership.
     TransferLeader(ReplicaId),
-    /// The leader is to find out up to where a read that begins now must see; comes back under this
-    /// number.
+    /// Asks the leader for a read index. The result carries this number.
     ReadIndex(ReadNumber),
     /// The leader's broker is gone.
     LeaderLost,
@@ -37,8 +36,7 @@ pub(super) enum Event {
     MembersLost(Arc<HashSet<ReplicaId>>),
     /// The brokers of these replicas are back.
     MembersBack(Arc<HashSet<ReplicaId>>),
-    /// The disk has not finished a sync for so long that it counts as stuck; or, with false, it
-    /// goes on again.
+    /// The disk has stalled (true) or recovered (false).
     DiskStalled(bool),
     /// All writes up to this one are durable.
     Synced(WriteNumber),
@@ -57,7 +55,7 @@ pub(super) enum Event {
         /// The first offset it holds.
         log_start: Offset,
     },
-    /// All frames are there that a snapshot needs which a peer sent: Raft is to take it.
+    /// All frames for an offered snapshot have arrived, so Raft can install it.
     LogCopied(Box<Message>),
     /// A follower pulls what it needs for a snapshot that it was sent.
     LogCopyProgress(ReplicaId, LogCopyProgress),
@@ -66,8 +64,7 @@ pub(super) enum Event {
 }
 
 impl Event {
-    /// Whether a group that is quiescent wakes of it, whatever it is about. Of messages only some
-    /// do.
+    /// Whether this kind of event always wakes a quiescent group. Only some messages do.
     pub(super) fn wakes(&self) -> bool {
         match self {
             Self::Campaign
@@ -104,11 +101,11 @@ pub(super) enum Ignored {
     Dropped,
     /// An election cannot be started now.
     NotNow,
-    /// Entries from the first on, for a replica that joins and does not know who were members then:
-    /// it needs a snapshot.
+    /// A joining replica received entries from index 1 but does not know the initial members. It
+    /// needs a snapshot.
     NoMembers,
-    /// The members cannot be changed so.
+    /// The membership change is invalid.
     BadChange(String),
-    /// The group shows that this replica lost what it had acknowledged. It must not go on.
+    /// This replica has lost entries that it acknowledged. It must stop.
     LostLog(String),
 }

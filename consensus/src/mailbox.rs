@@ -1,4 +1,4 @@
-//! What waits for a shard.
+//! The input queue of a shard.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -36,8 +36,8 @@ impl<M: Machine> Default for Inbox<M> {
 
 /// Operations, messages and requests on their way to one shard, bounded by number and by bytes.
 ///
-/// A request counts until it is decided, not until it is taken: what waits inside the shard for an
-/// election waits on the sender's account.
+/// A request counts against the limits until it is decided, not just until it is dequeued, so
+/// requests that wait inside the shard for an election still cause backpressure.
 pub(super) struct Mailbox<M: Machine> {
     state: Mutex<State<M>>,
     came: Condvar,
@@ -50,7 +50,7 @@ struct State<M: Machine> {
     waiting: Inbox<M>,
     held_messages: usize,
     held_bytes: usize,
-    /// Whether the shard has to look though nothing was sent.
+    /// Whether the shard must run a turn even without input.
     is_woken: bool,
     is_parked: bool,
     is_closed: bool,
@@ -59,7 +59,7 @@ struct State<M: Machine> {
 /// What a shard wants of its mailbox.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Take {
-    /// Take operations only: the journal has no room for more.
+    /// Take only operations, because the journal is full.
     pub(super) operations_only: bool,
     /// Wait until something is there; with a time, no longer than that.
     pub(super) wait: Wait,
@@ -128,7 +128,7 @@ impl<M: Machine> Mailbox<M> {
         request.reply.refuse(refusal);
     }
 
-    /// Sends a peer's message, or loses it where the mailbox is full: Raft repeats what matters.
+    /// Queues a peer's message, or drops it if the mailbox is full; Raft retransmits.
     pub(super) fn send_message(&self, message: PeerMessage) {
         let mut state = self.state();
         if !state.is_closed && self.hold(&mut state, message.bytes()) {
@@ -145,7 +145,7 @@ impl<M: Machine> Mailbox<M> {
         self.operate_within(self.max_operations, operation)
     }
 
-    /// Sends an operation even where too many wait: one that comes rarely and must not be lost.
+    /// Queues an operation regardless of the limit. For rare operations that must not be lost.
     ///
     /// # Errors
     /// [`Error::ShardBusy`] when the shard stopped; the operation is dropped.
@@ -163,14 +163,14 @@ impl<M: Machine> Mailbox<M> {
         Ok(())
     }
 
-    /// Makes the shard look at what happened outside its mailbox.
+    /// Wakes the shard for an event outside its mailbox.
     pub(super) fn wake(&self) {
         let mut state = self.state();
         state.is_woken = true;
         self.notify(state);
     }
 
-    /// Takes no more, and lets the shard's thread end when it has taken what is there.
+    /// Rejects further input. The shard's thread ends after draining the mailbox.
     pub(super) fn close(&self) {
         let mut state = self.state();
         state.is_closed = true;
@@ -183,7 +183,7 @@ impl<M: Machine> Mailbox<M> {
         !state.is_woken && !state.has_operations() && !state.has_work()
     }
 
-    /// Gives room back.
+    /// Releases capacity.
     pub(super) fn release(&self, messages: usize, bytes: usize) {
         if messages > 0 {
             let mut state = self.state();

@@ -25,7 +25,7 @@ use super::thread::{ShardPort, ShardThread};
 use super::{Config, Error, GroupId};
 use crate::Clock;
 
-/// The way to all groups of a broker. Clones lead to the same shards.
+/// A handle to all groups of a broker. Clones share the same shards.
 pub struct Shards<M: Machine> {
     ports: Arc<[Arc<ShardPort<M>>]>,
     counters: Arc<[Arc<ShardCounters>]>,
@@ -54,7 +54,7 @@ pub struct ShardsSpec<'a> {
     pub count: NonZeroUsize,
     /// A seed for each shard.
     pub seed: &'a mut dyn FnMut() -> u64,
-    /// A way to the peers for each shard.
+    /// Creates each shard's transport to the peers.
     pub transport: &'a mut dyn FnMut() -> Box<dyn PeerTransport>,
     /// Where the threads record what they measure.
     pub instruments: Instruments,
@@ -156,7 +156,7 @@ impl<M: Machine> Shards<M> {
         self.port(request.group).mailbox.send(request);
     }
 
-    /// Takes a peer's message, or loses it where the mailbox is full.
+    /// Delivers a peer's message, or drops it if the mailbox is full.
     pub fn send_message(&self, message: PeerMessage) {
         self.port(message.group).mailbox.send_message(message);
     }
@@ -172,8 +172,8 @@ impl<M: Machine> Shards<M> {
     /// Sends a command of `bytes` bytes to its group and waits for the outcome.
     ///
     /// # Errors
-    /// What the group refuses; [`Refusal::Indefinite`] where nothing was heard until `by`: the
-    /// command may yet be carried out.
+    /// The group's refusal, or [`Refusal::Indefinite`] if no response arrives before `by`: the
+    /// command may still take effect.
     pub async fn execute(
         &self,
         group: GroupId,
@@ -222,7 +222,7 @@ impl<M: Machine> Shards<M> {
         self.ask(group, operation).await.flatten()
     }
 
-    /// How a group's replica here stands; `None` when there is none.
+    /// The status of a group's local replica, if there is one.
     ///
     /// # Errors
     /// As [`ask`](Self::ask).
@@ -249,7 +249,7 @@ impl<M: Machine> Shards<M> {
         }
     }
 
-    /// Sends an operation to every shard, however many wait there.
+    /// Sends an operation to every shard, ignoring the mailbox limit.
     ///
     /// # Errors
     /// [`Error::ShardBusy`] when one or more of them stopped; the others took it.
@@ -262,9 +262,9 @@ impl<M: Machine> Shards<M> {
         sent.fold(Ok(()), Result::and)
     }
 
-    /// Has every leader of this broker hand over to another voter, a few at a time, as before a
-    /// shutdown. Ends two election timeouts after the last that could at the latest, and answers
-    /// how many groups this broker leads still.
+    /// Transfers all leaderships of this broker, a few at a time, for example before a shutdown.
+    /// Ends at most two election timeouts after the last successful transfer, and returns the
+    /// number of groups that this broker still leads.
     pub async fn transfer_all_away(&self) -> usize {
         let mut answers = Vec::new();
         let sent = self.broadcast(|| {
@@ -286,14 +286,14 @@ impl<M: Machine> Shards<M> {
         staying
     }
 
-    /// For how long the sync that is under way has been so; `None` while there is none. What peers
-    /// should not trust for long.
+    /// How long the current sync has been running, if there is one. Peers should not rely on a
+    /// broker for which this is long.
     pub fn sync_age(&self) -> Option<Duration> {
         self.sync_clock.age()
     }
 
-    /// Waits until a checkpoint holds what every group is at now. False when there will be none:
-    /// the disk failed, or the shards stop. Whoever gives up waiting changes nothing.
+    /// Waits until a checkpoint covers the current state of every group. Returns false if the disk
+    /// failed or the shards are stopping. Cancel-safe.
     pub async fn checkpointed(&self) -> bool {
         self.checkpoints.make().await
     }
@@ -308,13 +308,12 @@ impl<M: Machine> Shards<M> {
         &self.counters
     }
 
-    /// What waits for each shard.
+    /// The queue depth of each shard.
     pub fn mailboxes(&self) -> impl Iterator<Item = MailboxLevel> {
         self.ports.iter().map(|port| port.mailbox.level())
     }
 
-    /// Groups are numbered by the controller one after the other, so the number itself spreads
-    /// them.
+    /// The controller numbers groups sequentially, so the id modulo the shard count spreads them.
     fn port(&self, group: GroupId) -> &ShardPort<M> {
         let count = self.ports.len() as u64;
         let place = usize::try_from(group.0 % count).unwrap_or(0);

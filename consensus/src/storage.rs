@@ -1,4 +1,4 @@
-//! What Raft reads: one log, plus the entries that are on their way into it.
+//! Raft's storage: one log, plus the entries that are about to be written to it.
 //!
 //! Entries that Raft handed over stay in memory, in the *tail*, until they are applied. So the hot
 //! path (append, replicate, commit, apply) never reads the log, and the driver stays free of
@@ -6,9 +6,9 @@
 //! the log, which may have to wait for the disk. Raft is told to wait only where its context allows
 //! that; then the wanted range stands in [`LogStorage::take_fetches`].
 //!
-//! A snapshot is made by those who know the machine: Raft hears that there is none at the moment,
-//! who wants one stands in [`LogStorage::take_wanted`], and Raft asks again while one is on
-//! [`LogStorage::offer`].
+//! Snapshots are created by the machine's owner. Raft first gets "temporarily unavailable", and
+//! [`LogStorage::take_wanted`] lists the followers that need one. Raft then retries while
+//! [`LogStorage::offer`] holds the snapshot.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -30,20 +30,19 @@ pub(super) struct LogStorage {
     last: u64,
     /// Contiguous entries up to `last`; empty when the log holds all there is.
     tail: VecDeque<Entry>,
-    /// The hard state of the start.
+    /// The initial hard state.
     hard_state: HardState,
-    /// The members of the start.
+    /// The members at startup.
     conf_state: ConfState,
     fetches: RefCell<Vec<Fetch>>,
-    /// What the log could not give. Raft takes an error for the end of the world and panics, so it
-    /// hears of none.
+    /// The first read error. It is hidden from Raft, which would panic.
     failure: RefCell<Option<highwater_storage::Error>>,
     /// Entries on disk that were read for Raft, while it asks for them again.
     fetched: Vec<Entry>,
     /// The last snapshot that was taken: its index and term. The log itself may not begin after it
     /// yet.
     base: Option<(u64, u64)>,
-    /// Who needs a snapshot.
+    /// Followers that need a snapshot.
     wanted: RefCell<Vec<ReplicaId>>,
     /// The snapshot that was made for one of them.
     offered: Option<Snapshot>,
@@ -62,7 +61,7 @@ pub(super) struct Fetch {
     pub(super) to: RaftIndex,
     /// Payload bytes wanted at most.
     pub(super) max_bytes: u64,
-    /// What Raft wants back.
+    /// The context to pass back to Raft.
     pub(super) context: GetEntriesContext,
 }
 
@@ -98,8 +97,7 @@ impl LogStorage {
         self.log
     }
 
-    /// Takes entries that Raft wants in the log. Answers the first index that they replace, where
-    /// they do.
+    /// Adds entries from Raft to the tail. Returns the first index that they overwrite, if any.
     pub(super) fn push(&mut self, entries: &[Entry]) -> Option<RaftIndex> {
         let (first, last) = (entries.first()?.index, entries.last()?.index);
         let replaces = first <= self.last;
@@ -110,14 +108,14 @@ impl LogStorage {
         replaces.then_some(RaftIndex(first))
     }
 
-    /// Begins anew after a snapshot. The log follows.
+    /// Resets to just after a snapshot. The log itself is reset later.
     pub(super) fn begin_after(&mut self, index: RaftIndex, term: Term) {
         self.base = Some((index.0, term.0));
         self.last = index.0;
         self.tail.clear();
     }
 
-    /// Who needs a snapshot since the last call.
+    /// Followers that have needed a snapshot since the last call.
     pub(super) fn take_wanted(&mut self) -> Vec<ReplicaId> {
         self.wanted.take()
     }
@@ -143,7 +141,7 @@ impl LogStorage {
         self.offered.is_some() || low < self.copy_below.0 || self.newcomer_copies && low == 1
     }
 
-    /// Forgets entries up to `applied`: the log has them, and nobody needs them soon.
+    /// Evicts entries up to `applied`: they are in the log and unlikely to be read soon.
     pub(super) fn trim(&mut self, applied: u64) {
         while self
             .tail
@@ -153,7 +151,7 @@ impl LogStorage {
             self.tail.pop_front();
         }
         if self.tail.is_empty() {
-            // An idle group keeps no room for its busiest hour.
+            // An idle group should not keep its peak capacity.
             self.tail.shrink_to(16);
         }
     }
@@ -163,8 +161,8 @@ impl LogStorage {
         self.fetches.take()
     }
 
-    /// The first error of a read since the last call. Raft was given nothing in place of the
-    /// entries: whatever it made of that must neither be written nor be sent.
+    /// The first read error since the last call. Raft got an empty result instead, so its output
+    /// must be neither written nor sent.
     pub(super) fn take_failure(&mut self) -> Option<highwater_storage::Error> {
         self.failure.take()
     }
@@ -249,7 +247,7 @@ impl raft::Storage for LogStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        // Only what goes to a follower may be read later, so that is what this asks about.
+        // Only reads for followers may be asynchronous, so this identifies them.
         let is_for_follower = context.can_async();
         if low < self.first() || is_for_follower && self.is_for_snapshot(low) {
             return Err(StorageError::Compacted.into());

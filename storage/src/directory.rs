@@ -40,7 +40,7 @@ pub(crate) struct Directory {
     pub(crate) slow_log: SlowLog,
     pub(crate) run_mark: RunMark,
     pub(crate) registry: Mutex<Registry>,
-    /// Whether a log lets go of something that no checkpoint has taken from it yet.
+    /// Whether a log has released data that no checkpoint has retired yet.
     pub(crate) has_leaving: AtomicBool,
 }
 
@@ -49,13 +49,13 @@ pub(crate) struct Directory {
 pub(crate) struct Registry {
     /// The directories of all logs, deleted ones included as long as their files are there.
     pub(crate) directories: HashSet<String>,
-    /// Directories that were found at the start and belong to no log. What is in them nobody was
-    /// ever told of, unless they are marked.
+    /// Directories found at startup that belong to no log. Unless they are marked, their contents
+    /// were never acknowledged.
     pub(crate) strangers: HashSet<String>,
     pub(crate) logs: BTreeMap<LogId, Registered>,
     /// Deleted logs whose files are still there.
     pub(crate) deleted: Vec<Deleted>,
-    /// Segments that left their logs, and the first checkpoint that does not name them.
+    /// Segments removed from their logs, each with the first checkpoint that omits it.
     pub(crate) retired: Vec<(u64, Sealed)>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct Registry {
 pub(crate) struct Registered {
     pub(crate) shared: Arc<LogShared>,
     pub(crate) directory: String,
-    /// What the last checkpoint says, encoded; nothing for a log that is younger.
+    /// The encoded entry in the last checkpoint; `None` for a log created since.
     pub(crate) entry: Option<Bytes>,
     /// The file of the snapshot that the last checkpoint names.
     pub(crate) snapshot_file: Option<PathBuf>,
@@ -121,9 +121,9 @@ impl Directory {
         lock(&self.registry)
     }
 
-    /// Creates a segment's file, as large as `spec` says or, where there is no room for that,
-    /// smaller, down to `least_bytes`. Only produce respects the floor; what trims and deletes
-    /// write may also use what was reserved.
+    /// Creates a segment file of the size in `spec`, or as small as `least_bytes` if space is
+    /// short. Only produce respects the free space minimum; trims and deletes may also use the
+    /// reserve.
     ///
     /// # Errors
     /// [`Error::NoSpace`], [`Error::Exhausted`]: nothing is left behind.
@@ -159,8 +159,8 @@ impl Directory {
         }
     }
 
-    /// A pooled file takes no new space. For another the pools give theirs back, as far as the
-    /// floor asks for it.
+    /// A pooled file needs no new space. For a new file, pooled files are deleted as needed to keep
+    /// the minimum free.
     fn create_for_records(
         &self,
         log: LogId,
@@ -179,8 +179,8 @@ impl Directory {
         Ok(created)
     }
 
-    /// Only the smallest file may take from the reserve: the journal and the checkpoints, which
-    /// make room again, need that more than a log needs a large one.
+    /// Only the smallest file may use the reserve. The journal and checkpoints have priority,
+    /// because they free space.
     fn create_for_events(
         &self,
         log: LogId,
@@ -196,7 +196,7 @@ impl Directory {
         }
     }
 
-    /// Without a free handle, those of files that need no sync are given up first.
+    /// If file handles run out, closes the files that need no sync and retries.
     pub(crate) fn create_file(
         &self,
         log: LogId,
@@ -213,18 +213,18 @@ impl Directory {
         }
     }
 
-    /// Gives the space of a pooled file back to the disk; false when there is none but the reserve.
+    /// Deletes one pooled file. Returns false if only the reserve is left.
     fn give_back(&self) -> fs::Result<bool> {
         Ok(self.files.give_back()? || self.pool.give_back()?)
     }
 
-    /// The room on the disk. What the pools can give back is room.
+    /// The disk space. Spare pooled files count as available.
     pub(crate) fn space(&self) -> Space {
         let spare_bytes = self.files.pool_bytes() + self.pool.spare_bytes();
         self.gauge.read(spare_bytes)
     }
 
-    /// Gives the disk what the pools hold, as long as it is below its floor.
+    /// Deletes pooled files while free space is below the minimum.
     ///
     /// # Errors
     /// When a file cannot be removed.
@@ -238,7 +238,7 @@ impl Directory {
     pub(crate) fn discard(&self, segments: impl Iterator<Item = SealedSegment>) {
         for segment in segments {
             if let Err(error) = self.files.retire(segment) {
-                // It belongs to nobody, and the next start removes it.
+                // The file is unreferenced, so the next start removes it.
                 tracing::warn!(%error, "a segment file that was not needed could not be put aside");
             }
         }
@@ -259,7 +259,7 @@ impl Directory {
         }
     }
 
-    /// Bytes of files that leave when another checkpoint or two are done.
+    /// Bytes of the files that the next one or two checkpoints will delete.
     pub(crate) fn retired_bytes(&self) -> u64 {
         let registry = self.registry();
         let deleted = registry
@@ -284,7 +284,7 @@ impl Directory {
     /// Runs a write of a small file that may use the space set aside.
     ///
     /// # Errors
-    /// What remains when there is none left.
+    /// The write's error; out of space only once the reserve is used up.
     pub(crate) fn with_reserve(&self, write: impl Fn() -> fs::Result<()>) -> fs::Result<()> {
         loop {
             match write() {
@@ -294,7 +294,7 @@ impl Directory {
         }
     }
 
-    /// Something that a log holds may leave with the next checkpoints.
+    /// Records that the next checkpoints may be able to delete log data.
     pub(crate) fn note_leaving(&self) {
         self.has_leaving.store(true, Ordering::Release);
     }

@@ -1,4 +1,4 @@
-//! What storage answers when it cannot do what it was asked.
+//! Storage errors.
 
 use std::sync::Arc;
 
@@ -18,18 +18,17 @@ pub enum Error {
         reason: String,
     },
 
-    /// The system has no file handle or no memory to give. Nothing was changed. It clears by
-    /// itself.
+    /// The system is out of file handles or memory. Nothing was changed. The error is transient.
     #[error("the system has no {shortage} to give: {reason}")]
     Exhausted {
-        /// What there is none of.
+        /// The exhausted resource.
         shortage: Shortage,
         /// What was tried.
         reason: String,
     },
 
-    /// An earlier error was final: what was written since the last good sync is in doubt, and
-    /// nothing is written any more. Sticky.
+    /// An earlier error was fatal: writes since the last successful sync may be lost, and all
+    /// further writes fail.
     #[error("{scope} takes no more writes since an earlier error: {reason}")]
     Poisoned {
         /// What is poisoned.
@@ -38,7 +37,7 @@ pub enum Error {
         reason: Arc<str>,
     },
 
-    /// The index left the log: whatever held it was compacted or trimmed.
+    /// The entry was compacted or trimmed.
     #[error("index {index} is below the log's first index {first}")]
     Compacted {
         /// The index asked for.
@@ -58,7 +57,7 @@ pub enum Error {
         end: Offset,
     },
 
-    /// Bytes that were written well cannot be read back as they were. The rest of the log can be.
+    /// Successfully written data is corrupt or unreadable. The rest of the log is readable.
     #[error("log {log} is damaged at index {from} (offset {from_offset}): {reason}")]
     Damaged {
         /// The log.
@@ -106,13 +105,13 @@ pub enum Error {
         reason: String,
     },
 
-    /// The operating system failed where nothing was in doubt (opening, listing, reading).
+    /// An I/O error that does not affect durability (opening, listing, reading).
     #[error(transparent)]
     Io(fs::Error),
 }
 
 impl From<fs::Error> for Error {
-    /// What passes by itself is told from what does not.
+    /// Separates transient shortages from other I/O errors.
     fn from(error: fs::Error) -> Self {
         Self::of_shortage(&error).unwrap_or(Self::Io(error))
     }
@@ -137,12 +136,12 @@ impl std::fmt::Display for Scope {
 }
 
 impl Error {
-    /// Whether the same call may succeed later without anybody's doing.
+    /// Whether the same call may succeed later without intervention.
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::NoSpace { .. } | Self::Exhausted { .. })
     }
 
-    /// The error for what failed only because there was none of something for the moment.
+    /// The error for a transient resource shortage, if `error` is one.
     pub(crate) fn of_shortage(error: &fs::Error) -> Option<Self> {
         let reason = error.to_string();
         Some(match error.shortage()? {

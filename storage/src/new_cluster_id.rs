@@ -1,5 +1,4 @@
-//! That the data directory is to belong to another cluster from its next start on, which goes on
-//! where its own one ended.
+//! A pending change of cluster id: at its next start, the directory joins a successor cluster.
 //!
 //! ```text
 //!   0        4     8         12     13        29
@@ -23,7 +22,7 @@ const PATH: &str = "succession";
 const MAGIC: [u8; 4] = *b"HWC1";
 const VERSION: u32 = 1;
 
-/// The cluster that a data directory goes over to.
+/// The cluster that a data directory moves to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewClusterId {
     /// The new cluster.
@@ -32,17 +31,17 @@ pub struct NewClusterId {
     pub part: Part,
 }
 
-/// What a broker does in a cluster that goes on where another one ended.
+/// A broker's role in the successor cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The cluster begins with what this broker knows.
+    /// The cluster starts from this broker's state.
     Begins,
-    /// It follows one that did.
+    /// The broker follows the one that started the cluster.
     Follows,
 }
 
 impl NewClusterId {
-    /// What is to happen; `None`: nothing.
+    /// Reads the pending change, if any.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`]: then it is not known which cluster the directory belongs
@@ -67,7 +66,7 @@ impl NewClusterId {
         Ok(fs.sync_dir(Path::new(""))?)
     }
 
-    /// It has happened.
+    /// Removes the file once the change is complete.
     ///
     /// # Errors
     /// When it cannot be removed: then it happens again, which changes nothing.

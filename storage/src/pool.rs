@@ -1,11 +1,10 @@
 //! Files kept for reuse.
 //!
-//! A file that was written before is overwritten faster than a new one is filled, and its space is
-//! ours already. The pool is empty after each start: what a crash left in its directory is removed,
-//! because a rename that was under way may have left a file two names.
+//! Overwriting a used file is faster than filling a new one, and its space is already allocated.
+//! The pool is emptied at startup, because a crash during a rename may have left a file with two
+//! names.
 //!
-//! What it holds beyond its reserve is room for everybody: it is given back when the disk has no
-//! other.
+//! Files beyond the reserve count as free space and are deleted when the disk runs short.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,7 +35,7 @@ struct State {
     files: BTreeMap<u64, Vec<PathBuf>>,
     bytes: u64,
     next_name: u64,
-    /// Size and number of the files that are only for those who find no other space.
+    /// Size and number of the files reserved for when the disk is full.
     reserved: (u64, usize),
 }
 
@@ -75,8 +74,7 @@ impl Pool {
         }
     }
 
-    /// Keeps the file at `path` if there is room for it, and removes it otherwise. Nobody may use
-    /// it any more.
+    /// Pools the file at `path`, or removes it if the pool is full. It must no longer be in use.
     pub(crate) fn give(&self, path: &Path, len: u64) -> fs::Result<()> {
         let kept = {
             let mut state = self.state();
@@ -95,8 +93,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Makes sure that `count` files of `len` bytes wait, whatever the limit: space for those who
-    /// may not run out of it.
+    /// Reserves `count` files of `len` bytes, regardless of the limit, for writes that must not run
+    /// out of space.
     ///
     /// # Errors
     /// As [`Fs::create`].
@@ -164,8 +162,7 @@ impl Pool {
         Some(popped)
     }
 
-    /// A pooled file under its new name. Where it cannot be opened for the moment it waits on, and
-    /// the name is free.
+    /// Renames and opens a pooled file. If opening fails, the file returns to the pool.
     fn reuse(&self, pooled: PathBuf, path: &Path, len: u64) -> fs::Result<Arc<dyn File>> {
         self.fs.rename(&pooled, path)?;
         let opened = self.fs.open(path);

@@ -1,4 +1,4 @@
-//! Whether bytes may be lost that the journal does not have: the mark that `write.caching` needs.
+//! The clean shutdown marker, which shows whether `write.caching` appends may have been lost.
 //!
 //! A cached append is in the page cache only, which lives as long as the kernel. Before the first
 //! one of a run the mark says *running*, with the kernel's boot id and the file system's id; a
@@ -57,7 +57,7 @@ pub(crate) struct RunMark {
 }
 
 impl RunMark {
-    /// Says what the last run left. A mark that cannot be read says nothing good.
+    /// Reads the last run's marker. A missing or unreadable one means that data may be lost.
     ///
     /// # Errors
     /// When the file system does not answer.

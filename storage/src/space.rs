@@ -1,12 +1,12 @@
-//! Whether there is room for more records: one rule for who refuses them and for who reports it.
+//! Decides whether the disk has space for more records, for both admission and reporting.
 //!
-//! Records are refused while the disk has less than its floor. What the pools hold counts as free:
-//! they give it back when it is needed. A file for records that would go below the floor is made
-//! smaller, and when not even the smallest fits, records are refused until there is a little more
-//! room than that: a disk that is freed bit by bit does not change its mind at each bit.
+//! Records are refused while free space is below a minimum, the *floor*. Pooled files count as
+//! free, because they are deleted on demand. A new segment is shrunk to stay above the floor. If
+//! even the smallest does not fit, records are refused until somewhat more than that is free; this
+//! hysteresis prevents flapping.
 //!
-//! A quota, or whatever else makes the system refuse space that it calls free, is known only by
-//! trying: after the second time records are refused until [`Gauge::try_again`] has had a file of
+//! A quota or similar limit can make an allocation fail although the system reports free space.
+//! After two such failures, records are refused until [`Gauge::try_again`] can create a file of
 //! that size.
 
 use std::path::Path;
@@ -16,16 +16,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use crate::error::{Error, Result};
 use crate::fs::{self, Fs};
 
-/// The file that shows whether there is room, while it is there. What a crash leaves of it goes
-/// with the pool's files.
+/// A temporary file that probes for space. After a crash it is removed with the pool's files.
 const PROBE: &str = "pool/room";
-/// How often in a row the system refuses space that it calls free, until that is no chance: others
-/// take room and give it back.
+/// Consecutive failed allocations, despite reported free space, that indicate a quota. A single one
+/// may be a race with another user of the disk.
 const DENIALS: u32 = 2;
-/// What part of the floor has to come free on top of it at most, once a file was refused.
+/// The hysteresis after a refusal is at most the floor divided by this.
 const RETURN_PART: u64 = 8;
 
-/// The room on the disk.
+/// The state of the disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Bytes that can still be allocated.
@@ -36,7 +35,7 @@ pub struct Space {
     pub refusing: bool,
 }
 
-/// Watches the floor: bytes of the disk that are left for what must go on when produce is refused.
+/// Enforces the floor: the space kept for work that must continue while produce is refused.
 #[derive(Debug)]
 pub(crate) struct Gauge {
     fs: Arc<dyn Fs>,
@@ -44,9 +43,9 @@ pub(crate) struct Gauge {
     /// Bytes above the floor that must be free before records are taken again; 0 while none were
     /// refused.
     refused_bytes: AtomicU64,
-    /// How often in a row the system refused space that it calls free.
+    /// Consecutive allocations that failed despite reported free space.
     denials: AtomicU32,
-    /// Whether produce was refused when somebody last looked.
+    /// Whether produce was refused at the last check.
     was_refusing: AtomicBool,
 }
 
@@ -61,8 +60,7 @@ impl Gauge {
         }
     }
 
-    /// The room there is now, where the pools hold `spare_bytes`; none, when the disk does not
-    /// tell.
+    /// The current space, given `spare_bytes` in the pools. Unknown free space counts as 0.
     pub(crate) fn read(&self, spare_bytes: u64) -> Space {
         let free_bytes = self.free_bytes();
         let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
@@ -79,7 +77,7 @@ impl Gauge {
         }
     }
 
-    /// Whether produce was refused when somebody last looked.
+    /// Whether produce was refused at the last check.
     pub(crate) fn was_refusing(&self) -> bool {
         self.was_refusing.load(Ordering::Relaxed)
     }
@@ -105,8 +103,7 @@ impl Gauge {
         })
     }
 
-    /// Not even a file of `least_bytes` for records found room, where one of `wanted_bytes` was
-    /// wanted.
+    /// Records that a segment of `wanted_bytes` did not fit, even when shrunk to `least_bytes`.
     pub(crate) fn refused(&self, least_bytes: u64, wanted_bytes: u64) {
         let bytes = wanted_bytes
             .min(self.floor_bytes / RETURN_PART)
@@ -114,19 +111,19 @@ impl Gauge {
         self.refused_bytes.fetch_max(bytes, Ordering::Relaxed);
         self.was_refusing.store(true, Ordering::Relaxed);
         if self.check(least_bytes).is_ok() {
-            // The disk calls so much free.
+            // The disk reports enough free space.
             self.denials.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// The system gave a file for records.
+    /// Records that a segment was allocated.
     pub(crate) fn granted(&self) {
         if self.denials.load(Ordering::Relaxed) > 0 {
             self.denials.store(0, Ordering::Relaxed);
         }
     }
 
-    /// Where the system refused space that it calls free, sees whether it still does.
+    /// If allocations failed despite reported free space, probes whether they still do.
     ///
     /// # Errors
     /// When the file of the trial cannot be removed.

@@ -1,5 +1,4 @@
-//! How often the data directory was started: what tells an old copy of it from the directory
-//! itself.
+//! The start counter of a data directory, used to detect a stale copy of it.
 //!
 //! Each start of a broker takes the next number, durably, and tells the cluster. A number that the
 //! cluster already knows means that the directory is an old copy.
@@ -34,8 +33,8 @@ pub struct Starts {
 }
 
 impl Starts {
-    /// What the directory says. What cannot be read counts as no start: the cluster then takes the
-    /// directory for an old copy, and nothing of it is relied on.
+    /// Reads the counter. An unreadable file counts as 0, so the cluster treats the directory as a
+    /// stale copy and does not trust it.
     ///
     /// # Errors
     /// When the file system does not answer.

@@ -1,10 +1,9 @@
-//! Who keeps up with a leader.
+//! Tracks which followers are in sync with a leader.
 //!
-//! A voter is in sync when it answered within about an election timeout and holds all that was
-//! committed about an election timeout ago. Both are looked at once per tick: a voter that fell
-//! silent or behind is out of sync after one to two election timeouts, one whose broker is gone at
-//! once, and a new leader takes everybody to be in sync until it knows better. The leader itself
-//! always is.
+//! A voter is in sync if it responded within about an election timeout and has everything that was
+//! committed about an election timeout ago. Both are checked every tick. A silent or lagging voter
+//! drops out after one to two election timeouts, or immediately if its broker is down. A new leader
+//! initially assumes that all voters are in sync. The leader itself always is.
 
 use highwater_storage::RaftIndex;
 use raft::StateRole;
@@ -17,13 +16,13 @@ use crate::request::FollowerStatus;
 #[derive(Debug, Default)]
 pub(super) struct Followers {
     term: u64,
-    /// For how many ticks nothing was heard of a member; those that are heard of are not in it.
+    /// For how many ticks each silent member has been silent. Active members are not listed.
     quiet: Vec<(u64, u32)>,
     /// Ticks since `goal` was taken.
     elapsed_ticks: u32,
-    /// What was committed at the last look.
+    /// The commit index at the last sample.
     goal: u64,
-    /// What was committed at the look before it: who is in sync has this.
+    /// The commit index at the sample before. In-sync followers have reached it.
     reached: u64,
 }
 
@@ -35,8 +34,7 @@ impl Followers {
 }
 
 impl Group {
-    /// A tick went by for a leader. To be called before Raft hears of it, which forgets who was
-    /// active.
+    /// Handles a leader's tick. Call it before ticking Raft, which resets the activity flags.
     pub(super) fn tick_followers(&mut self) {
         let raft = &self.node.raft;
         if self.followers.term != raft.term {
@@ -124,8 +122,8 @@ impl Group {
         self.least(|voters| voters.iter().filter(|id| self.is_in_sync(**id)).count())
     }
 
-    /// Whether a majority keeps up with this leader to the last entry that is committed, so that
-    /// nobody waits for a member that is behind.
+    /// Whether an in-sync majority has all committed entries, so that commits do not wait for a
+    /// lagging member.
     pub(crate) fn moves_without_laggards(&self) -> bool {
         let raft = &self.node.raft;
         let has_all = |id: &&ReplicaId| {

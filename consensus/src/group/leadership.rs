@@ -1,4 +1,4 @@
-//! How a replica comes to lead, and how it gives leadership up.
+//! Campaigning, transferring leadership and stepping down.
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
@@ -20,8 +20,8 @@ impl Group {
         self.node.campaign().map_err(|_| Ignored::NotNow)
     }
 
-    /// Who cannot make a vote durable had better not ask for others. A sole voter wins at once, and
-    /// then counts all its entries as durable: they must be. Terms run out at 2^31.
+    /// A replica that cannot persist its vote must not campaign. A sole voter wins immediately and
+    /// then counts all its entries as durable, so they must be. Terms run out at 2^31.
     pub(super) fn may_campaign(&self) -> bool {
         let is_settled = self.unsynced.is_empty() && !self.node.has_ready();
         !self.is_disk_stalled
@@ -41,9 +41,8 @@ impl Group {
         }
     }
 
-    /// How many other voters campaign before this one when the leader `lost` is gone: each of them
-    /// knows without asking. Who is first goes by the leader's id, so that the partitions of a
-    /// broker are shared out.
+    /// How many voters campaign before this one after the leader `lost` fails. Each voter computes
+    /// the order locally. It depends on the leader's id, to spread a broker's partitions.
     fn turn_after(&self, lost: u64) -> u32 {
         let is_left = |id: &&ReplicaId| id.0 != lost && !self.is_gone(**id);
         let left: Vec<_> = self.members.voters.iter().filter(is_left).collect();
@@ -57,15 +56,14 @@ impl Group {
         turn.and_then(|turn| u32::try_from(turn).ok()).unwrap_or(0)
     }
 
-    /// Another voter asked, before it campaigns, whether it would be elected.
+    /// Handles another voter's pre-vote request.
     pub(super) fn asked_before_vote(&mut self, request: &Message) {
         let raft = &mut self.node.raft;
         let has_all = raft.raft_log.is_up_to_date(request.index, request.log_term);
         self.clock.asked(raft, has_all);
     }
 
-    /// The voter to lead next, if this replica no longer did: of those who were heard of lately the
-    /// one that has most.
+    /// The best next leader: the voter with the longest log, preferring recently active ones.
     pub(crate) fn successor(&self) -> Option<ReplicaId> {
         let raft = &self.node.raft;
         let others = self.members.voters.iter().filter(|id| **id != self.replica);
@@ -78,22 +76,20 @@ impl Group {
             .map(|(id, _)| id)
     }
 
-    /// Whether leadership is on its way to another voter.
+    /// Whether a leadership transfer is in progress.
     pub(crate) fn is_handing_over(&self) -> bool {
         self.node.raft.lead_transferee.is_some()
     }
 
-    /// The disk has not finished a sync for so long that it counts as stuck, or it goes on again.
+    /// Handles the disk stalling or recovering.
     ///
-    /// A leader with a stuck disk still replicates and keeps its followers quiet, but counts for no
-    /// majority: it steps down at once, and asks its successor to campaign without waiting for
-    /// anything.
+    /// A leader with a stalled disk still replicates and suppresses elections, but cannot count
+    /// toward a majority. It steps down and asks its successor to campaign immediately.
     pub(super) fn disk_stalled(&mut self, is_stalled: bool) {
         self.is_disk_stalled = is_stalled;
         let term = self.node.raft.term;
         let leads = self.node.raft.state == StateRole::Leader;
-        // A quiescent replica has nothing to write; should something come, the next tick is here
-        // again.
+        // A quiescent replica has nothing to write. If it wakes, the next tick calls this again.
         if !(is_stalled && leads) || self.is_quiescent() || self.successor().is_none() {
             return;
         }
@@ -103,8 +99,8 @@ impl Group {
         self.node.raft.become_follower(term, raft::INVALID_ID);
     }
 
-    /// Asks the successor of a leader that leads no more to campaign at once. Others might be
-    /// quiescent, and never miss it.
+    /// Asks the successor to campaign immediately. Quiescent followers would otherwise never notice
+    /// that the leader stepped down.
     pub(crate) fn step_down_notice(&self) -> Option<Message> {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader || self.durable_term < raft.term {

@@ -1,6 +1,5 @@
-//! A snapshot of a replica whose log is the data, on both sides: who is sent one, what becomes of
-//! it, and when it is lost.
-//! [`log_copy`](crate::log_copy) says how the whole goes.
+//! Sending, receiving and timing out snapshots of replicas whose log is the data.
+//! [`log_copy`](crate::log_copy) describes the protocol.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -13,7 +12,7 @@ use crate::ReplicaId;
 use crate::config::Config;
 use crate::log_copy::LogCopyProgress;
 
-/// What a leader remembers of those who take snapshots. Nobody's, where this replica does not lead.
+/// A leader's state for followers that need snapshots. Empty on other replicas.
 #[derive(Debug, Default)]
 pub(super) struct LogCopy {
     /// Followers that were sent a snapshot and have not answered.
@@ -46,7 +45,7 @@ impl Group {
         let before = self.matched(from);
         let newcomer_copies = self.log_copy.newcomers.contains(&from);
         self.node.mut_store().set_newcomer_copies(newcomer_copies);
-        // What Raft itself ignores (a response of somebody who is no member any more) is no news.
+        // Raft errors here are harmless, such as a response from a former member.
         if let Err(error) = self.node.step(message) {
             tracing::debug!(replica = self.replica.0, %error, "ignored a message");
         }
@@ -57,11 +56,11 @@ impl Group {
         }
     }
 
-    /// Answers entries from the first on, where this replica does not know who were members then:
-    /// what is refused is the place before the first entry, which everybody has.
+    /// Requests a snapshot because this replica does not know the initial members. It does so by
+    /// rejecting index 0, which otherwise always matches.
     pub(super) fn ask_for_snapshot(&mut self, message: &Message) {
         let raft = &self.node.raft;
-        // What is not durable yet is not said; the leader asks again.
+        // Do not respond in a term that is not durable yet; the leader retries.
         if message.term != raft.term || self.durable_term < raft.term {
             return;
         }
@@ -94,7 +93,7 @@ impl Group {
         let metadata = message.get_snapshot().get_metadata();
         let members = metadata.get_conf_state();
         let mut all = members.voters.iter();
-        // Of all others Raft knows what to answer.
+        // Raft handles all other snapshots itself.
         message.term >= raft.term
             && raft.state != StateRole::Leader
             && metadata.index > raft.raft_log.committed
@@ -104,7 +103,7 @@ impl Group {
                 || members.voters_outgoing.contains(&self.replica.0))
     }
 
-    /// Who sends a snapshot leads, which is all that Raft hears of it for now.
+    /// Holds the offer back. For now, Raft learns only that its sender is the leader.
     pub(super) fn take_offer(&mut self, offer: Message) {
         let raft = &mut self.node.raft;
         if offer.term > raft.term || raft.leader_id != offer.from {
@@ -113,8 +112,8 @@ impl Group {
         self.offer = Some(Box::new(offer));
     }
 
-    /// The entries before an offer are here. What it says was committed when it was made, so it is
-    /// as true when the present leader says it.
+    /// Passes an offer to Raft once its entries have arrived. It contains only committed state, so
+    /// it can be attributed to the current leader.
     pub(super) fn log_copied(&mut self, mut offer: Message) {
         let raft = &self.node.raft;
         (offer.from, offer.term) = (raft.leader_id, raft.term);
@@ -138,7 +137,7 @@ impl Group {
         }
     }
 
-    /// A follower gets what it needs.
+    /// Records the progress of a follower's log copy.
     pub(super) fn log_copy_progressed(&mut self, to: ReplicaId, progress: LogCopyProgress) {
         if let Some(sent) = self.log_copy.sent.get_mut(&to.0) {
             sent.quiet_ticks = 0;
@@ -223,9 +222,8 @@ impl Group {
     }
 }
 
-/// The index from which on entries are worth sending one by one: whoever lacks some below lacks
-/// more than
-/// [`Config::log_copy_bytes`] and more than half of the log.
+/// The first index worth sending entry by entry. A follower that needs earlier entries lacks more
+/// than [`Config::log_copy_bytes`] and more than half of the log.
 fn copy_below(log: &Log, config: &Config) -> RaftIndex {
     let bytes = config.log_copy_bytes.max(log.bytes() / 2);
     log.tail_start(bytes)

@@ -5,12 +5,11 @@
 //! [`Event::Snapshot`](super::Event::Snapshot): only then does it leave. Nothing else is sent to
 //! that follower until it answers; a snapshot that is not answered for long counts as lost.
 //!
-//! A follower begins anew after it: its log and its machine are replaced by the caller, and the
-//! answer leaves when that is durable. Until then it starts no election, because Raft could not
-//! look at what it did not apply.
+//! On a follower, the caller replaces the log and the machine, and the response is sent once that
+//! is durable. Until then the follower does not campaign, because Raft could not inspect the
+//! unapplied entries.
 //!
-//! Where the log is the data, more has to come before Raft sees the snapshot: `log_copy` is about
-//! that.
+//! If the log is the data, frames must be copied before Raft sees the snapshot: see `log_copy`.
 
 use bytes::Bytes;
 use highwater_storage::Offset;
@@ -54,7 +53,7 @@ impl Group {
         self.snapshot_sent(to, self.applied.0);
     }
 
-    /// Takes what Raft was sent in place of its log.
+    /// Installs a received snapshot in place of the log.
     pub(super) fn take_snapshot(
         &mut self,
         number: WriteNumber,
@@ -64,7 +63,7 @@ impl Group {
         let installable = snapshot::open(taken)?;
         let applied = (installable.applied.index, installable.applied.term);
         self.node.mut_store().begin_after(applied.0, applied.1);
-        // Completions of earlier writes speak of what is gone.
+        // Completions of earlier writes refer to the replaced log.
         self.truncated_by = number;
         self.restoring = Some(number);
         self.conf_state = taken.get_metadata().get_conf_state().clone();

@@ -1,28 +1,24 @@
-//! Log copy: how a replica whose log is the data begins anew, where another sends it the entries
-//! that it lacks no more.
+//! Log copy: rebuilds a replica whose log is the data when it cannot catch up entry by entry.
 //!
-//! That is so for a replica that fell behind what its leader's log still holds, for one that joins
-//! and does not know the members with which its group began, and for one that lacks so much that a
-//! bulk copy is cheaper than entry after entry through the journal. All three go one way:
+//! This applies to a replica that fell behind the start of its leader's log, one that joins without
+//! knowing the initial members, and one so far behind that a bulk copy is cheaper than journaling
+//! each entry. The steps are the same:
 //!
-//! 1. The leader sends a snapshot of its machine as of an applied index S, with the members and the
-//!    term as of S. To such a replica it is an *offer*: Raft does not see it yet.
-//! 2. The replica has its shard ask for a [`Pull`]: all frames from where the leader's log begins
-//!    up to S. Whoever carries it out asks a broker for a [`Source`], and writes what that reads
-//!    through a [`Receiving`] into files beside the log. Neither touches a shard's thread; both
-//!    check every byte. The log goes on as it was meanwhile.
-//! 3. When all frames are there and synced, the offer goes to Raft as if it had just come from the
-//!    present leader, and in one turn the frames take the place of the log, the snapshot that of
-//!    the machine. Raft's answer leaves when the journal has that. A crash leaves the old log or
-//!    the new one.
+//! 1. The leader sends a snapshot of its machine, members and term at an applied index S. The
+//!    replica holds it as an *offer* and does not pass it to Raft yet.
+//! 2. The replica's shard requests a [`Pull`] of all frames from the leader's log start up to S.
+//!    The puller asks a broker for a [`Source`] and writes the frames through a [`Receiving`] into
+//!    files next to the log. Both sides run off the shard threads and verify every byte. The old
+//!    log stays in use meanwhile.
+//! 3. Once all frames are synced, the offer is passed to Raft as if the current leader had just
+//!    sent it. In one turn, the frames replace the log and the snapshot replaces the machine. Raft
+//!    responds once that is durable in the journal. A crash leaves the old log or the new one.
 //!
-//! What makes this right: everything up to S is committed, so it is the same on every replica that
-//! has it. Hence any of them can be pulled from, a pull outlives its leader, and an offer is as
-//! true in a later term.
+//! This is safe because everything up to S is committed, and thus the same on every replica that
+//! has it. Any of them can be the source, and pulls and offers stay valid across leader changes.
 //!
-//! Retention does not wait for anybody. Where the source's log begins later by now, the pull goes
-//! on from there (frames below are of no use to anybody); where it begins above S, the pull is
-//! over, and the leader offers a later S.
+//! Retention does not wait for a copy. If the source's log start advances, the pull continues from
+//! there. If it passes S, the pull ends and the leader offers a later S.
 //!
 //! Compaction makes the logs of replicas differ. A copy is always of one version of one log: if
 //! the source is rewritten meanwhile, or another source is compacted differently, it starts over.
@@ -56,8 +52,8 @@ pub struct Pull {
     pub(super) board: Arc<Board>,
 }
 
-/// What a replica and whoever pulls for it tell each other. The pull counts as lost when only the
-/// replica has it.
+/// State shared by a replica and its puller. The pull counts as lost when only the replica still
+/// holds it.
 #[derive(Debug, Default)]
 pub(super) struct Board {
     /// The leader that the replica follows; 0: none.
@@ -67,12 +63,12 @@ pub(super) struct Board {
     total_bytes: AtomicU64,
 }
 
-/// How far a log copy is.
+/// The progress of a log copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogCopyProgress {
-    /// Bytes that are there.
+    /// Bytes copied so far.
     pub done_bytes: u64,
-    /// Bytes that are to come in all; 0 while that is not known.
+    /// Total bytes to copy; 0 while unknown.
     pub total_bytes: u64,
 }
 

@@ -22,9 +22,9 @@ const MAX_READS: usize = 16 << 10;
 
 type ReadAnswer = Answer<Result<RaftIndex, Error>>;
 
-/// Who reads, and what each waits for.
+/// Pending reads, by what they wait for.
 ///
-/// Invariant: nobody waits in it unless its replica leads and serves.
+/// Invariant: it is empty unless the replica is a serving leader.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     count: usize,
@@ -52,13 +52,13 @@ impl Reads {
         {
             self.count -= answers.len();
             for answer in answers {
-                // Who asked may have gone.
+                // The caller may have stopped waiting.
                 drop(answer.send(Ok(index)));
             }
         }
     }
 
-    /// Turns all away.
+    /// Rejects all pending reads.
     pub(super) fn refuse(&mut self, refusal: &Refusal) {
         self.count = 0;
         let asked = self.asked.drain(..).flat_map(|(_, answers)| answers);
@@ -70,7 +70,7 @@ impl Reads {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Answers up to where a read that begins now must see.
+    /// Responds with the index that a linearizable read must wait for.
     pub(crate) fn read_index(&mut self, answer: ReadAnswer) {
         let refusal = match self.role {
             Role::Leader { serving: true, .. } if self.reads.count < MAX_READS => {
@@ -88,7 +88,7 @@ impl<M: Machine> GroupReplica<M> {
         drop(answer.send(Err(refusal.into())));
     }
 
-    /// Begins a round for those who came. True when Raft has something to do because of it.
+    /// Starts a confirmation round for new reads. Returns true if Raft has work as a result.
     pub(super) fn ask_reads(&mut self) -> Result<bool, Error> {
         if self.reads.unasked.is_empty() {
             return Ok(false);

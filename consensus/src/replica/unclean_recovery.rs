@@ -1,19 +1,15 @@
-//! A group that begins again with one replica, because the majority of its voters is gone for good.
+//! Unclean recovery: restarts a group from one replica after its majority is permanently lost.
 //!
-//! That is never decided here, and never by a replica alone: a person accepts the loss, and the
-//! controller's log says so. What makes it safe afterwards:
-//! - The replica goes on under **another group id**. Messages name their group, so that nothing
-//!   which an old voter says reaches it, and nothing that it says reaches an old voter. Old voters
-//!   that come back after all find a group that nobody places on them any more.
-//! - It keeps its id and its log. Nobody else ever had that id, and in the new group nobody has
-//!   voted yet.
-//! - Everything in its log counts as committed. What the old majority acknowledged was either here,
-//!   then it stays, or it is what the person gave up. Keeping too much loses nothing: whoever wrote
-//!   it was told that its outcome is unknown.
-//! - Its term is far above what the old group can have reached meanwhile, so that clients believe
-//!   its leader.
-//! - It is repeated at each start until a checkpoint holds the new members, and nobody else becomes
-//!   a member before: so a repetition finds the same members, and a log that has grown at its end.
+//! A replica never decides this: an operator accepts the data loss, and the controller's log
+//! records that. It is safe for these reasons:
+//! - The replica continues under **a new group id**. Messages carry their group id, so it cannot
+//!   exchange any with old voters. Old voters that return are no longer assigned their group.
+//! - It keeps its id and its log. The id is unique, and the new group has had no votes.
+//! - Its whole log counts as committed. An acknowledged entry is either here or part of the
+//!   accepted loss. Keeping other entries is harmless: their outcome was reported as unknown.
+//! - Its term is far above any that the old group can have reached, so clients accept its leader.
+//! - Recovery is repeated at each start until a checkpoint holds the new membership. No member is
+//!   added before then, so a repetition finds the same members and a log that was only appended to.
 
 use highwater_storage::{AppliedState, HardState, Log, Turn};
 
@@ -23,13 +19,13 @@ use crate::machine::Machine;
 use crate::membership::Members;
 use crate::{Error, ReplicaId};
 
-/// Terms that are left out: more than elections while the old group was falling apart.
+/// Terms to skip: more than the old group can have used in elections while failing.
 const TERM_STEP: u64 = 1_000;
 /// Bytes of frames read at once.
 const READ_BYTES: u64 = 1 << 20;
 
-/// Applies everything in the log, whoever knew it to be committed, and makes `replica` the only
-/// member of its group. The state with which the group begins again.
+/// Applies the whole log, committed or not, and makes `replica` the only member. Returns the
+/// initial state of the new group.
 ///
 /// # Errors
 /// When the log cannot be read, or its machine refuses an entry: then nothing was changed on disk.
@@ -66,7 +62,7 @@ pub(super) fn recover_as_sole_voter<M: Machine>(
     })
 }
 
-/// Who were members before counts no more.
+/// Applies one frame, ignoring membership changes.
 fn apply<M: Machine>(
     machine: &mut M,
     replica: ReplicaId,

@@ -1,20 +1,19 @@
-//! Checkpoints: what lets the journal be forgotten.
+//! Checkpoints, which allow old journal files to be deleted.
 //!
-//! A checkpoint first rolls the journal to a position J, then syncs every segment that was written
-//! before, then takes each changed log's state as of one applied index, and writes all that, with
-//! what the last checkpoint says of the other logs, into one file. Start is: the newest whole
-//! checkpoint, and the journal from its J on.
+//! A checkpoint rolls the journal at a position J, syncs every segment written before J, and
+//! captures each changed log's state at one applied index. It writes these states to one file, with
+//! the previous checkpoint's entries for unchanged logs. Recovery loads the newest intact
+//! checkpoint and replays the journal from its J.
 //!
-//! - The last two checkpoints are kept, with the journal from the older one's J: the newest may
-//!   turn out to be damaged.
-//! - What is captured may be newer than J. Replay from J then meets records that it has already,
-//!   and each of them says so by itself: positions, generations and terms only grow.
-//! - Segments leave only here: a file is given up when neither kept checkpoint, nor the journal
-//!   since, names it.
-//! - A segment that cannot be synced keeps what the journal has of it: those frames are written to
-//!   the journal after J again ([`carry`]).
-//! - An attempt that fails takes no new journal file from the next: J stays where it was until much
-//!   was written since.
+//! - The last two checkpoints are kept, with the journal from the older one's J, in case the newest
+//!   is damaged.
+//! - Captured state may be newer than J. Replay recognizes the records it already reflects, because
+//!   positions, generations and terms only grow.
+//! - Only checkpoints delete segments, once neither retained checkpoint nor the journal references
+//!   them.
+//! - If a segment cannot be synced, its journaled frames are journaled again after J ([`carry`]).
+//! - A retry after a failure reuses J instead of starting another journal file, unless a checkpoint
+//!   interval's worth of bytes was written since.
 
 mod carry;
 mod entry;
@@ -42,9 +41,9 @@ use crate::fs;
 use crate::journal::Start;
 use crate::log::Sealed;
 
-/// A checkpoint on its way. Its steps: [`crate::Store::begin_checkpoint`],
-/// [`Checkpoint::sync_segments`] on any thread, then [`crate::Log::capture`] of each log that
-/// changed on the log's own thread, then [`Checkpoint::finish`]. Dropping it gives it up.
+/// A checkpoint in progress. Its steps: [`crate::Store::begin_checkpoint`],
+/// [`Checkpoint::sync_segments`] on any thread, [`crate::Log::capture`] for each changed log on
+/// that log's thread, then [`Checkpoint::finish`]. Dropping it aborts it.
 #[derive(Debug)]
 pub struct Checkpoint {
     directory: Arc<Directory>,
@@ -57,10 +56,10 @@ pub struct Checkpoint {
     changed: Vec<LogId>,
 }
 
-/// How a checkpoint began. One that was given up leaves this to the next.
+/// The starting point of a checkpoint. An aborted checkpoint passes it to the next.
 #[derive(Debug)]
 pub(crate) struct Begun {
-    /// Where the journal goes on: everything before will be in segments, or written again after it.
+    /// Where replay starts. Earlier frames will be in segments or journaled again.
     journal: Start,
     /// Bytes written before that, or again after it.
     covered_bytes: u64,
@@ -68,7 +67,7 @@ pub(crate) struct Begun {
     carried: Carried,
 }
 
-/// What a checkpoint says of one log.
+/// One log's state, captured for a checkpoint.
 #[derive(Debug)]
 pub struct CapturedLog {
     pub(crate) entry: LogEntry,
@@ -77,11 +76,11 @@ pub struct CapturedLog {
 }
 
 impl Checkpoint {
-    /// Rolls the journal and notes what has changed. The caller holds the only right to a
-    /// checkpoint.
+    /// Rolls the journal and records which logs changed. The caller ensures that no other
+    /// checkpoint is running.
     pub(crate) fn begin(directory: Arc<Directory>, progress: Arc<Progress>) -> Result<Self> {
         let begun = Begun::new(&directory, &progress)?;
-        // What is let go of from here on may be taken by this checkpoint or by the next.
+        // Segments released from now on are retired by this checkpoint or the next.
         directory.has_leaving.store(false, Ordering::Release);
         let synced_group = directory.journal.synced_group();
         let registry = directory.registry();
@@ -129,8 +128,8 @@ impl Checkpoint {
         self.sync_segments_as_due(|_, all| all)
     }
 
-    /// The same, piece by piece: `due` is told how many segments are done and how many there are,
-    /// may take its time, and says how many to sync next, all at once.
+    /// The same, in steps. `due` receives the number of synced segments and the total. It may
+    /// block, and returns how many to sync concurrently next.
     ///
     /// # Errors
     /// As [`Checkpoint::sync_segments`].
@@ -146,9 +145,8 @@ impl Checkpoint {
         }
     }
 
-    /// Writes the checkpoint and makes it the newest. Logs that are not in `captured` keep what the
-    /// last checkpoint says of them. Blocks. Files that no kept checkpoint or journal names any
-    /// more are pooled or removed.
+    /// Writes the checkpoint and makes it the newest. Logs not in `captured` keep their previous
+    /// entries. Blocks. Files that are no longer referenced are pooled or removed.
     ///
     /// # Errors
     /// [`Error::Invalid`] when a log of [`Checkpoint::changed`] is neither captured nor deleted; a
@@ -178,13 +176,13 @@ impl Checkpoint {
         }
         let kept = self.progress.advance(number, journal, covered_bytes);
         if let Err(error) = self.clean_up(number, kept) {
-            // All of it is rubbish that the next start removes.
+            // The next start removes the leftover files.
             tracing::warn!(%error, "files that are not needed any more could not be removed");
         }
         Ok(())
     }
 
-    /// Gives a log's snapshot its place: in the entry, or in a file of its own.
+    /// Stores a log's snapshot inline or in a separate file.
     fn place(&self, mut captured: CapturedLog) -> Result<CapturedLog> {
         let snapshot = std::mem::take(&mut captured.snapshot);
         let entry = &mut captured.entry;
@@ -195,7 +193,7 @@ impl Checkpoint {
         let crc = crc32fast::hash(&snapshot);
         let path = snapshot_path(entry.log, entry.applied.index, crc);
         let fs = &*self.directory.fs;
-        // One that is there is the same: index and CRC are in its name.
+        // An existing file is identical, because its name contains the index and CRC.
         if fs.len(&path)? != Some(snapshot.len() as u64) {
             write_with_reserve(&self.directory, || write_whole(fs, &path, &snapshot))?;
         }
@@ -257,8 +255,7 @@ impl Checkpoint {
         }
     }
 
-    /// Removes what only checkpoints before the kept two, or the journal before the older one's
-    /// position, name.
+    /// Removes files that neither the two retained checkpoints nor their journal reference.
     fn clean_up(&self, number: u64, older: Start) -> Result<()> {
         let directory = &self.directory;
         let fs = &*directory.fs;
@@ -324,8 +321,7 @@ impl Drop for Checkpoint {
 }
 
 impl Begun {
-    /// Rolls the journal, or takes up where an attempt that was given up had rolled it, unless too
-    /// much was written since.
+    /// Rolls the journal, or reuses the position of an aborted attempt if little was written since.
     fn new(directory: &Directory, progress: &Progress) -> Result<Self> {
         let written_bytes = directory.journal.written_bytes();
         let is_recent = |begun: &Self| {
@@ -374,9 +370,8 @@ pub(crate) fn remove_log_directory(fs: &dyn fs::Fs, path: &Path) -> fs::Result<(
     Ok(())
 }
 
-/// Runs a write of a new file that may use the space set aside for it. What fails otherwise is
-/// final for the directory, unless it passes by itself: the file does not count then, and is
-/// written anew.
+/// Writes a new file, using reserved space if needed. After a transient error the file is ignored
+/// and written again later; any other error poisons the directory.
 fn write_with_reserve(directory: &Directory, write: impl Fn() -> fs::Result<()>) -> Result<()> {
     directory.with_reserve(write).map_err(|error| {
         if error.is_no_space() {

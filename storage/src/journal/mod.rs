@@ -1,15 +1,14 @@
-//! The journal of one data directory: what makes all of its logs durable with one sync.
+//! The journal: a write-ahead log that makes all logs of a data directory durable with one sync.
 //!
-//! A turn of a shard writes its frames to their segments, into the page cache only, and hands one
-//! buffer of records to the journal. The journal writes all that has gathered as one group and
-//! syncs once. While one group syncs, the next gathers: there is no timer.
+//! In each turn, a shard writes frames to their segments (page cache only) and submits one buffer
+//! of records to the journal. The journal writes all queued buffers as one *group* and syncs once
+//! (group commit). The next group accumulates during the sync; there is no timer.
 //!
-//! Groups are written one after the other, the next only when the last one's sync has ended. So a
-//! record is never on disk without those before it: a hard state that says "committed up to 7"
-//! stands in the same group as frame 7 or in a later one.
+//! A group is written only after the previous one is synced, so a record is never durable without
+//! its predecessors. A hard state with commit index 7 is in the same group as frame 7 or a later
+//! one.
 //!
-//! Left out: where the frames go when they are read back (recovery), and when the journal may be
-//! forgotten (checkpoint).
+//! Replay is in `recovery`; `checkpoint` decides when journal files may be deleted.
 
 mod buffer;
 mod file;

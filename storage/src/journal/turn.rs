@@ -6,7 +6,7 @@ use crate::LogId;
 use crate::frame::EncodedFrame;
 use crate::segment::Generation;
 
-/// Numbers what was submitted. Tickets are done in order: when one is done, so are all before it.
+/// The sequence number of a submitted turn. Tickets become durable ("done") in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -30,19 +30,18 @@ impl Turn {
         }
     }
 
-    /// Whether nothing was written in this turn that the journal must hold before anybody is
-    /// answered.
+    /// Whether this turn has no records that must be durable before a response is sent.
     pub fn is_empty(&self) -> bool {
         !self.needs_sync
     }
 
-    /// Adds a record that must be durable before anybody is answered.
+    /// Adds a record that must be durable before a response is sent.
     pub(crate) fn add(&mut self, record: &Record) {
         record.encode(&mut self.records.copied);
         self.needs_sync = true;
     }
 
-    /// Adds a record that may go to disk with whatever goes next.
+    /// Adds a record that needs no sync of its own.
     pub(crate) fn add_lazily(&mut self, record: &Record) {
         record.encode(&mut self.records.copied);
     }
@@ -59,7 +58,7 @@ impl Turn {
         self.needs_sync = true;
     }
 
-    /// Counts bytes that were written past the journal; the next checkpoint has to sync them.
+    /// Counts bytes that bypassed the journal; the next checkpoint must sync them.
     pub(crate) fn count_cached(&mut self, bytes: u64) {
         self.cached_bytes += bytes;
     }

@@ -1,12 +1,11 @@
-//! Taking over a log from elsewhere: frames first, then the state that makes them valid.
+//! Staging and installing a copy of another replica's log.
 //!
-//! A replica that lacks frames which no other sends one by one any more gets them in bulk. They are
-//! written to segments that nothing names yet, past the journal, by any thread, while the log goes
-//! on as it was. When all are there and synced, one record of the journal makes them, and the state
-//! of the group after the last of them, take the place of what the log held. A crash before that
-//! leaves files that the next start removes.
+//! A replica that cannot catch up entry by entry receives frames in bulk. Any thread can write them
+//! to unreferenced segments, bypassing the journal, while the log stays in use. Once all are
+//! synced, one journal record replaces the log's contents with these frames and the group's state
+//! after them. A crash before that leaves files that the next start removes.
 //!
-//! The segments have generations that were set aside for them, so that they meet no others.
+//! Staged segments use reserved generations, so they cannot collide with others.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,15 +25,15 @@ use crate::segment::{
 };
 use crate::{Format, Offset, RaftIndex, Term};
 
-/// Segments of one take-over at most. So many generations are used up by each, whether it comes to
-/// its end or not.
+/// The maximum number of segments in a copy. Each copy, even an aborted one, consumes this many
+/// generations.
 const MAX_SEGMENTS: u32 = 1 << 14;
 /// Bytes after which what was written is due to be synced.
 const SYNC_BYTES: u64 = 32 << 20;
 /// Where a batch has its own checksum, and from where on that covers it.
 const BATCH_CHECKSUM: std::ops::Range<usize> = 17..21;
 
-/// Where frames that are taken over begin.
+/// The start of the staged frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StagedFrom {
     /// The index of the first frame.
@@ -47,8 +46,7 @@ pub struct StagedFrom {
     pub cleaned: Cleaned,
 }
 
-/// Frames on their way into a log. What is not installed is removed when it is dropped, or by the
-/// next start.
+/// Frames being staged for a log. Unless installed, they are removed on drop or by the next start.
 #[derive(Debug)]
 pub struct Staging {
     directory: Arc<Directory>,
@@ -66,11 +64,11 @@ pub struct Staging {
     unsynced_bytes: u64,
 }
 
-/// Frames that are all there, and durable.
+/// A complete, durable set of staged frames.
 #[derive(Debug)]
 pub struct Staged(Staging);
 
-/// Segments with frames that the disk should have soon.
+/// Staged segments that are due for a sync.
 #[derive(Debug)]
 pub struct Unsynced {
     segments: Vec<Arc<Segment>>,
@@ -78,16 +76,15 @@ pub struct Unsynced {
 }
 
 impl Log {
-    /// Begins to take over frames, the first of which stands at `from`. Other threads may write
-    /// them. What the log appends meanwhile goes to new segments.
+    /// Starts staging frames at `from`. Other threads may write them. Meanwhile the log appends to
+    /// new segments.
     ///
     /// # Errors
     /// [`Error::Invalid`] when that was begun too often, [`Error::Damaged`], [`Error::Poisoned`].
     pub fn stage(&mut self, from: StagedFrom) -> Result<Staging> {
         self.check_writable()?;
         let generations = self.reserve_generations(MAX_SEGMENTS)?;
-        // Nothing follows in the segment that is written now: its generation is not the last one
-        // any more.
+        // The active segment no longer has the newest generation, so it must be sealed.
         self.seal_active();
 
         let start = LogStart {
@@ -205,8 +202,7 @@ impl Staging {
             active
                 .make_ready()
                 .map_err(|error| self.shared.read_error(error))?;
-            // What was written in part cannot be cut off here: whoever needs the frames begins
-            // again.
+            // A partial write cannot be truncated here, so the caller must restart the copy.
             active.append(&encoded).map_err(|error| match error {
                 segment::Error::Io(error) => Error::Io(error),
                 error => self.shared.read_error(error),
@@ -221,9 +217,9 @@ impl Staging {
         Ok(())
     }
 
-    /// What was written since the last time, once it is so much that it should be synced. More may
-    /// be written meanwhile, until there is so much again: then whoever writes waits for the disk.
-    /// What is never synced so is by [`Staging::finish`].
+    /// Returns the dirty segments once enough was written to warrant a sync. Writing may continue
+    /// during that sync, but should wait for it when the next is due. [`Staging::finish`] syncs the
+    /// rest.
     pub fn unsynced(&mut self) -> Option<Unsynced> {
         if self.unsynced_bytes < SYNC_BYTES {
             return None;

@@ -1,11 +1,11 @@
-//! What is said about a log: how it is kept, and the state of its group that goes with it.
+//! A log's configuration, and the Raft state stored with it.
 
 use bytes::Bytes;
 
 use crate::segment::Hole;
 use crate::{Offset, RaftIndex, Term};
 
-/// How a log is kept.
+/// A log's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSpec {
     /// Its directory, relative to the data directory, of plain names: `topics/<topic
@@ -17,7 +17,7 @@ pub struct LogSpec {
     pub write_caching: bool,
 }
 
-/// What Raft must not forget. Term and vote never go back.
+/// Raft's persistent state. Term and vote never regress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The newest term this replica knows.
@@ -28,8 +28,7 @@ pub struct HardState {
     pub commit: RaftIndex,
 }
 
-/// The applied state of a log's group, all of it as of one index. Storage keeps it and looks into
-/// none of it.
+/// The applied state of a log's group at one index. It is opaque to storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedState {
     /// The last applied index; 0 before the first.
@@ -62,7 +61,7 @@ pub struct SegmentInfo {
     pub sealed: bool,
 }
 
-/// What recovery could not give back. The log answers reads of the rest and refuses appends until
+/// Data that recovery could not restore. The log serves reads of the rest and rejects appends until
 /// it is repaired or rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
@@ -73,7 +72,7 @@ pub struct Damage {
     pub unknown_tail: bool,
     /// Whether term, vote or commit may have been lost: the replica must not vote under its id.
     pub hard_state_in_doubt: bool,
-    /// What was found, for a person.
+    /// A human-readable description.
     pub reason: String,
 }
 

@@ -1,15 +1,13 @@
-//! Files that nothing names.
+//! Unreferenced files and directories.
 //!
-//! A segment that neither checkpoint nor journal names does not exist; its file is removed, and not
-//! used again, because nobody knows how much of its space it still has. A directory that belongs to
-//! no log may be anybody's: it is reported and kept. Only the directories of logs that were deleted
-//! go.
+//! A segment file that neither the checkpoint nor the journal references is removed. It is not
+//! recycled, because its allocated size is unknown. A directory that belongs to no log may not be
+//! ours, so it is reported and kept. Only the directories of deleted logs are removed.
 //!
-//! A directory without a log is of one of two kinds. If all of the journal was there, its log was
-//! never created as far as anybody was told: the crash came first, and whoever creates the log
-//! again may have its files removed ([`remove_remains`]). If something was lost, that may have been
-//! the creation of a log with records: such a directory is marked, so that later starts, which find
-//! no damage any more, still know ([`mark`]).
+//! If the journal was intact, a directory without a log stems from a creation that was never
+//! acknowledged, and creating the log again may remove its files ([`remove_remains`]). If metadata
+//! was lost, the directory may hold the records of a log whose creation was lost. It is then marked
+//! ([`mark`]) for later starts, which will no longer see the damage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -29,7 +27,7 @@ const MARK_TEXT: &[u8] =
     b"The journal was damaged when this directory was found, and nothing is left that says whose \
         it is.\n";
 
-/// What checkpoint and journal name.
+/// The paths that the checkpoint and journal reference.
 #[derive(Debug)]
 pub(crate) struct Named {
     segments: BTreeSet<PathBuf>,
@@ -65,7 +63,7 @@ impl Named {
     }
 }
 
-/// Removes what is not named, and returns the directories that belong to no log.
+/// Removes unreferenced files and returns the directories that belong to no log.
 ///
 /// # Errors
 /// When a directory cannot be read or a file not be removed.
@@ -81,8 +79,8 @@ pub(crate) fn remove(directory: &Directory, named: &Named) -> fs::Result<Vec<Str
     find_all_unknown(fs, named)
 }
 
-/// Marks the directories that belong to no log. To be called where something was lost, before
-/// anything hides that.
+/// Marks the directories that belong to no log. Call it after metadata was lost, before a new
+/// checkpoint hides the loss.
 ///
 /// # Errors
 /// When a mark cannot be made durable: the start must be tried again.
@@ -159,7 +157,7 @@ fn remove_segments(
     Ok(())
 }
 
-/// Finds directories without directories in them that are no log's.
+/// Finds non-empty leaf directories that belong to no log.
 fn find_unknown(
     fs: &dyn Fs,
     path: &Path,
