@@ -93,6 +93,7 @@ impl Stage for Cluster {
             "stick" => self.stick(command.number(0)?, true),
             "unstick" => self.stick(command.number(0)?, false),
             "members" => self.change_members(command),
+            "members-since" => self.members_since(command),
             "deliver" => self.deliver(command),
             "drop" => self.drop_messages(command),
             "reverse" => {

@@ -56,6 +56,14 @@ impl Cluster {
         Ok(said)
     }
 
+    /// `members-since 4`: the index that others must have committed to know its members.
+    pub(super) fn members_since(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
+        let (number, group) = (command.number(0)?, GroupId(group(command)?));
+        let status = self.running(number)?.shard.status(group);
+        let since = status.ok_or("no such group")?.members_since;
+        Ok(vec![format!("{number}: members since {since}")])
+    }
+
     /// `asleep 1 2 3`: who of them sleeps.
     pub(super) fn asleep(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
         let group = GroupId(group(command)?);
