@@ -446,8 +446,8 @@ const EMPTY_NAMES: &[&str] = &[
     "util", "utils", "common", "helper", "helpers", "manager", "misc", "stuff",
 ];
 
-/// Lines before the tests that no file exceeds; about 500 is a sign to split already.
-const MAX_LINES_BEFORE_TESTS: usize = 600;
+/// Lines before the tests that no file exceeds.
+const MAX_LINES_BEFORE_TESTS: usize = 500;
 
 /// The limit for files in `tests` and `testing` folders.
 const MAX_LINES_OF_TEST_CODE: usize = 700;
