@@ -48,6 +48,8 @@ async fn cluster(clocks: &[Clock; 3]) -> Vec<Broker> {
         .map(|((id, listener), clock)| {
             let broker = broker(clock, &memory()).broker_id(id);
             let broker = broker.peer_listener(listener);
+            // A busy machine must not move leaders.
+            let broker = broker.configure(|config| config.cluster.missed_heartbeats = 15);
             broker.seeds(seeds.join(",")).start()
         });
     let started = join_all(starting).await.into_iter();

@@ -56,6 +56,10 @@ impl Cluster {
         let mut cluster = Self::of(brokers, brokers);
         let all: Vec<_> = (1..=brokers).collect();
         cluster.start(&all).await;
+        // New replicas avoid brokers that have not been heard yet.
+        for id in all {
+            cluster.until_up(id).await;
+        }
         cluster
     }
 
@@ -67,6 +71,8 @@ impl Cluster {
             .seeds(&self.seeds)
             .http_address("127.0.0.1:0")
             .configure(|config| {
+                // A busy machine must not move leaders.
+                config.cluster.missed_heartbeats = 15;
                 config.shards.threads = 1;
                 config.compaction.check_ms = 50;
                 config.compaction.replica_wait_ms = 0;

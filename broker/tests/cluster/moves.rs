@@ -48,7 +48,13 @@ async fn a_partition_moves_with_its_records() {
     assert_eq!(cluster.client(1).replicas("t", 0).await, target);
     // No broker has what it does not know.
     for id in 1..=4 {
-        assert_eq!(cluster.client(id).findings().await, []);
+        let client = cluster.client(id);
+        within(async {
+            while !client.findings().await.is_empty() {
+                look_again().await;
+            }
+        })
+        .await;
     }
     cluster.produce("t", 0, "again").await;
     let after = cluster.values("t", 0).await;

@@ -46,7 +46,7 @@ fn wait_until_all_has_expired(scene: &Scene, load: &Load, places: &[Place]) {
 #[test]
 fn a_broker_that_missed_more_than_the_others_keep_catches_up_and_counts() {
     let mut scene = Scene::new();
-    let places = scene.topic_with("events", 2, &[("retention.bytes", "131072")]);
+    let places = scene.topic_with("events", 2, BROKERS, &[("retention.bytes", "131072")]);
     let load = scene.bulk_load(places.clone());
     // Each is away once, and is needed when another one is gone after that.
     for away in scene.cluster.numbers() {

@@ -128,6 +128,10 @@ impl Hurt {
         let mut brokers = scene.cluster.numbers();
         let victim = brokers.find(|broker| ![leader, controller].contains(broker));
         let victim = victim.unwrap();
+        // The other two may have acknowledged everything without it.
+        scene.wait_for("records to damage", || {
+            held(&scene, victim, places[0], Offset(200))
+        });
         Self {
             scene,
             places,
@@ -244,6 +248,8 @@ fn what_a_damaged_journal_held_is_rebuilt() {
     // Nothing is in a checkpoint: everything of the last run is in the journal only.
     let setup = setup().set("storage.checkpoint_interval_bytes", 1 << 30);
     let mut hurt = Hurt::on(Scene::around(Cluster::started(&setup, BROKERS).unwrap()));
+    // Enough for several files, so that the one in the middle is not the last.
+    wait_for_acks_in(&hurt.load, &hurt.places, 200);
     let victim = hurt.victim;
     hurt.scene.cluster.kill(victim).unwrap();
     hurt.wait_for_acks();

@@ -53,14 +53,7 @@ fn client_of(scene: &Scene, broker: u32) -> Client {
 fn fill(scene: &Scene) -> Vec<String> {
     let client = client_of(scene, 1);
     let admin = client.admin();
-    let mut router = scene.router();
-    scene.wait_for("a topic", || {
-        let api = router.any();
-        scene
-            .runtime
-            .block_on(api.create_topic("events", 1, 4, &[]))
-            .ok()
-    });
+    scene.topic_with("events", 1, 4, &[]);
     let values: Vec<_> = (0..RECORDS)
         .map(|number| format!("record {number}"))
         .collect();

@@ -68,6 +68,7 @@ fn moves_end_whoever_is_killed_meanwhile() {
             targets.push(brokers);
         }
         scene.begin_moves(&admin, &moves);
+        load.hurry();
         // A leader, a target or somebody else.
         let victim = if round % 2 == 0 {
             scene.leader(places[0])
@@ -99,6 +100,7 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
         let target = vec![before[0], before[1], new];
         let moving = Moves::new().partition(TOPIC, 0, &target);
         scene.begin_moves(&admin, &moving);
+        load.hurry();
         let victim = scene.leader(places[0]);
         // It may be over already. Of what was not answered in time nobody knows whether it was
         // done.
@@ -120,7 +122,7 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
 
 #[test]
 fn a_broker_is_decommissioned_under_load() {
-    let mut scene = scene();
+    let mut scene = Scene::steady(BROKERS);
     let places = scene.topic(TOPIC, 4);
     let load = scene.load(places.clone());
     let admin = scene.admin();
@@ -130,10 +132,12 @@ fn a_broker_is_decommissioned_under_load() {
         .runtime
         .block_on(admin.reassign(Reassignment::decommission(leaving)));
     assert_eq!(moved.unwrap().len(), 3);
+    load.hurry();
     // One of the others restarts meanwhile.
     let other = (1..=BROKERS).find(|id| *id != leaving).unwrap();
     scene.cluster.kill(other).unwrap();
     scene.cluster.start(other).unwrap();
+    wait_for_acks_in(&load, &places, 20);
     scene.until_removed(&admin, leaving);
     scene.ends_as_removed(leaving);
     wait_for_acks_in(&load, &places, 20);
@@ -158,6 +162,7 @@ fn a_broker_that_lost_its_disk_is_replaced_under_load() {
             allowed.ok()
         });
         scene.cluster.start(lost).unwrap();
+        wait_for_acks_in(&load, &places, 20);
         scene.wait_for("all replicas in sync", || {
             let described = scene.runtime.block_on(admin.describe_topic(TOPIC)).ok()?;
             let mut partitions = described.partitions.iter();

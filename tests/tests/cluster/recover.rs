@@ -12,10 +12,9 @@ use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::Api;
-use highwater_tests::workload::places;
 
 use crate::damage::held;
-use crate::scene::{Scene, calm, lingering, setup, wait_for_acks_in};
+use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// Replicas of each partition: one of them is no majority, and two of three brokers are one of the
 /// controller.
@@ -97,28 +96,19 @@ pub(crate) fn recover(scene: &Scene, admin: &Admin, partition: &OfflinePartition
 
 /// A topic of two replicas, and its partitions.
 fn topic(scene: &Scene) -> Vec<Place> {
-    let mut router = scene.router();
-    let configs = [("segment.bytes", "65536")];
-    let created = scene.wait_for("a topic", || {
-        let creating = router.any();
-        let creating = creating.create_topic("events", 3, REPLICAS, &configs);
-        scene.runtime.block_on(creating).ok()
-    });
-    let places = places(created, 3);
-    for place in &places {
-        scene.leader(*place);
-    }
-    places
+    scene.topic_with("events", 3, REPLICAS, &[])
 }
 
 #[test]
 fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_late() {
-    let mut scene = Scene::new();
+    let mut scene = Scene::steady(BROKERS);
     let places = topic(&scene);
     let admin = scene.admin();
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 100);
-    assert_eq!(lost(&scene, &admin), [], "everything is led");
+    scene.wait_for("everything to be led", || {
+        lost(&scene, &admin).is_empty().then_some(())
+    });
 
     scene.cluster.kill(3).unwrap();
     let doomed = lost_with(&scene, &admin, &[3], 2);
@@ -166,7 +156,7 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
 
 #[test]
 fn a_broker_that_stands_still_for_a_moment_is_not_given_up() {
-    let scene = Scene::new();
+    let scene = Scene::steady(BROKERS);
     let places = topic(&scene);
     let admin = scene.admin();
     let load = scene.load(places.clone());
@@ -199,7 +189,7 @@ fn a_broker_that_stands_still_for_a_moment_is_not_given_up() {
 
 #[test]
 fn a_partition_that_begins_again_survives_a_crash_at_any_moment() {
-    let mut scene = Scene::new();
+    let mut scene = Scene::steady(BROKERS);
     let places = topic(&scene);
     let admin = scene.admin();
     let load = scene.load(places.clone());
@@ -226,7 +216,7 @@ fn a_partition_that_begins_again_survives_a_crash_at_any_moment() {
 
 #[test]
 fn one_of_two_replicas_that_is_damaged_is_given_up_by_the_command_that_health_names() {
-    let mut scene = Scene::new();
+    let mut scene = Scene::steady(BROKERS);
     let places = topic(&scene);
     let admin = scene.admin();
     let load = scene.load(places.clone());

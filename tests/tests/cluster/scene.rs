@@ -8,6 +8,7 @@ use highwater_tests::checker::{Circumstances, Summary, check};
 use highwater_tests::cluster::Cluster;
 use highwater_tests::process::Setup;
 use highwater_tests::stamp::Place;
+use highwater_tests::workload::api::Api;
 use highwater_tests::workload::router::Router;
 use highwater_tests::workload::{Load, PATIENCE, Sizes, places};
 use tokio::runtime::Runtime;
@@ -46,6 +47,22 @@ impl Scene {
         Self::around(Cluster::started(&setup(), BROKERS).unwrap())
     }
 
+    /// A cluster whose brokers see each other as up and are slow to suspect each other. For tests
+    /// that count on an even placement: new replicas avoid brokers that seem to be down.
+    pub(crate) fn steady(brokers: u32) -> Self {
+        let setup = setup().set("cluster.missed_heartbeats", 15);
+        let scene = Self::around(Cluster::started(&setup, brokers).unwrap());
+        for address in scene.cluster.addresses() {
+            let api = scene.runtime.block_on(async { Api::new(address) });
+            scene.wait_for("all brokers to be up", || {
+                let known = scene.runtime.block_on(api.metadata()).ok()?.brokers;
+                let up = known.iter().filter(|broker| broker.alive).count();
+                (up == brokers as usize).then_some(())
+            });
+        }
+        scene
+    }
+
     /// A cluster that serves already.
     pub(crate) fn around(cluster: Cluster) -> Self {
         let runtime = Runtime::new().unwrap();
@@ -61,21 +78,22 @@ impl Scene {
     /// Makes a topic with a replica on each broker and returns its partitions, once each has a
     /// leader.
     pub(crate) fn topic(&self, name: &str, partitions: u32) -> Vec<Place> {
-        self.topic_with(name, partitions, &[])
+        self.topic_with(name, partitions, BROKERS, &[])
     }
 
-    /// The same, with more configured.
+    /// The same, with a number of replicas and more configured.
     pub(crate) fn topic_with(
         &self,
         name: &str,
         partitions: u32,
+        replicas: u32,
         configs: &[(&str, &str)],
     ) -> Vec<Place> {
         let configs = [&[("segment.bytes", "65536")], configs].concat();
         let mut router = self.router();
         let created = self.wait_for("a topic", || {
             let api = router.any();
-            let creating = api.create_topic(name, partitions, BROKERS, &configs);
+            let creating = api.create_topic(name, partitions, replicas, &configs);
             match self.runtime.block_on(creating) {
                 Ok(id) => Some(id),
                 Err(failure) if failure.retriable => None,

@@ -148,6 +148,7 @@ fn a_controller_that_is_cut_off_says_so_instead_of_telling_what_was_true() {
         let metadata = scene.runtime.block_on(router.any().metadata()).ok()?;
         metadata.controller_broker_id
     });
+    wait_until_seen(&scene, controller, &["before".to_owned()].into());
     scene.cluster.network().isolate(controller);
     create(&scene, "after");
     let _context = scene.runtime.enter();

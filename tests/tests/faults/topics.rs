@@ -227,10 +227,12 @@ fn the_files_of_deleted_topics_go_also_when_the_broker_is_killed() {
         })
     };
     wait_until("every partition has records", || {
+        load.hurry();
         doomed.concat().iter().all(has_records)
     });
     // The load goes on over the deletion: its clients meet topics that are gone.
     for at in 0..4 {
+        load.hurry();
         let name = format!("doomed-{at}");
         scene.call(|| scene.api.delete_topic(&name)).unwrap();
     }

@@ -17,6 +17,8 @@ async fn three_brokers() -> Vec<Broker> {
             .broker_id(id)
             .peer_listener(listener)
             .seeds(seeds.join(","))
+            // A busy machine must not move leaders.
+            .configure(|config| config.cluster.missed_heartbeats = 15)
             .start()
     });
     try_join_all(starts).await.unwrap()

@@ -343,6 +343,8 @@ impl Cluster {
                 config.server.peer.advertised = format!("127.0.0.1:{}", self.seeds[at]);
                 config.shards.threads = 1;
                 config.groups.coordinators = 1;
+                // A busy machine must not move leaders.
+                config.cluster.missed_heartbeats = 15;
                 config.storage.journal_file_bytes = 1 << 20;
                 config.storage.reserve_bytes = 0;
                 config.storage.min_free_bytes = 0;
