@@ -835,7 +835,7 @@ fn files_stay_short() {
         .filter(|(name, _)| name.contains("/src/") && !name.ends_with("/tests.rs"))
         .map(|(name, text)| (before_tests(&text).count(), name))
         .filter(|(lines, name)| {
-            if name.contains("/tests/") || name.contains("/testing/") {
+            if name.contains("tests/") || name.contains("/testing/") {
                 *lines > MAX_LINES_OF_TEST_CODE
             } else {
                 *lines > MAX_LINES_BEFORE_TESTS

@@ -54,9 +54,8 @@ pub(super) fn two_in_turn(stage: &mut Stage) -> Result<Suffered> {
     })
 }
 
-/// "When the controllers are gone for good". Where the seeds come back with empty disks, as any
-/// configuration management has it, they must not found another cluster beside the broker that is
-/// left.
+/// "When the controllers are permanently lost". Seeds that come back with empty disks must not
+/// found another cluster beside the broker that is left.
 pub(super) fn majority(stage: &mut Stage, is_started_empty: bool) -> Result<Suffered> {
     let left = stage.any_broker();
     let gone: Vec<_> = (1..=BROKERS).filter(|broker| *broker != left).collect();
