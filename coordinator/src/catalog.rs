@@ -1,4 +1,4 @@
-//! The topics of the cluster, as far as groups need them.
+//! The topic metadata that groups need: names, ids, partition counts and racks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use highwater_proto::{PartitionIndex, TopicId};
 pub struct CatalogTopic {
     /// Its name.
     pub name: String,
-    /// Of each partition, by number, the racks that have a replica of it.
+    /// For each partition, in index order, the racks that have a replica of it.
     pub racks: Vec<BTreeSet<String>>,
 }
 
@@ -29,7 +29,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// The topics of this version of the metadata.
+    /// Creates the catalog for one metadata version.
     pub fn new(version: u64, topics: impl IntoIterator<Item = (TopicId, CatalogTopic)>) -> Self {
         let topics: BTreeMap<_, _> = topics.into_iter().collect();
         let by_name = topics

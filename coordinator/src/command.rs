@@ -19,7 +19,7 @@ use super::tasks::{TaskId, Tasks};
 use super::transaction;
 use super::view::{GroupSummary, GroupView};
 
-/// A request to the leader of a coordinator.
+/// A request to the Raft leader of a coordinator.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// A member joins, stays, or leaves.
@@ -40,9 +40,9 @@ pub enum Command {
     Describe {
         /// The group.
         group: Arc<str>,
-        /// The leader's clock.
+        /// Arrival time on the leader's monotonic clock.
         at: Duration,
-        /// The topics as the broker knows them.
+        /// The broker's current topic metadata.
         catalog: Arc<Catalog>,
     },
     /// List all groups.
@@ -56,30 +56,30 @@ pub enum Command {
     },
     /// Remove members that have timed out. The time comes from the leader's clock, not the log.
     Tick {
-        /// The leader's clock.
+        /// The current time on the leader's monotonic clock.
         at: Duration,
-        /// Whether the time of day can be trusted.
+        /// Whether the wall clock can be trusted.
         trusts_clock: bool,
     },
-    /// Timeouts have ended. Those that do not apply any more are ignored.
+    /// Act on expired timeouts. Those that do not apply any more are ignored.
     Expire {
         /// Members that timed out.
         members: Vec<ExpiredMember>,
-        /// Classic groups that have waited long enough for joins or syncs.
+        /// The ids of classic groups whose deadline for joins or syncs has passed.
         rebalances: Vec<Arc<str>>,
     },
-    /// The topics may have changed.
+    /// Recompute the targets of groups whose subscribed topics have changed.
     Refresh {
-        /// The topics now.
+        /// The broker's current topic metadata.
         catalog: Arc<Catalog>,
     },
     /// Delete the offsets of groups that have been empty for the retention time.
     ExpireOffsets {
         /// The retention time.
         retention_ms: u64,
-        /// When the clock was verified.
+        /// When the wall clock was last verified. Nothing expires unless that was just now.
         trusted: Timestamp,
-        /// The topics as the broker knows them.
+        /// The broker's current topic metadata.
         catalog: Arc<Catalog>,
     },
 }
@@ -110,7 +110,7 @@ pub struct Heartbeat {
     pub instance: Option<Arc<str>>,
     /// Its rack.
     pub rack: Option<String>,
-    /// The name of its client.
+    /// Its client id.
     pub client_id: String,
     /// The IP address of its client; empty if it is not known.
     pub client_host: String,
@@ -126,15 +126,15 @@ pub struct Heartbeat {
     pub readable: Option<Arc<Scope>>,
     /// Its preferred assignor.
     pub assignor: Option<Assignor>,
-    /// Its stages; taken together with `subscription`.
+    /// Its stream processing stages. They are ignored if `subscription` is `None`.
     pub tasks: Tasks,
-    /// The tasks whose state it has, with how many records each copy is behind.
+    /// The tasks whose state it stores locally, each with that copy's lag in records.
     pub task_lags: BTreeMap<TaskId, u64>,
-    /// Everything that it owns.
+    /// All partitions that it owns.
     pub owned: BTreeSet<TopicIdPartition>,
     /// The owned partitions that the application has paused.
     pub paused: BTreeSet<TopicIdPartition>,
-    /// The topics as the broker knows them.
+    /// The broker's current topic metadata.
     pub catalog: Arc<Catalog>,
     /// Arrival time on the leader's monotonic clock, whose origin precedes the broker's start.
     pub at: Duration,
@@ -164,8 +164,8 @@ pub struct Commit {
     pub items: Vec<CommitItem>,
 }
 
-/// Offsets that a Kafka client commits. All are kept or none, and a member that knows the current
-/// generation or epoch may commit any partition.
+/// Offsets that a Kafka client commits. All are accepted or none, and a member that knows the
+/// current generation or epoch may commit any partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaCommit {
     /// The group.
@@ -176,9 +176,9 @@ pub struct KafkaCommit {
     pub generation: i32,
     /// The offsets. Of several for one partition, the last counts.
     pub items: Vec<CommitItem>,
-    /// Partitions that are to have no committed offset.
+    /// Partitions whose committed offset is deleted.
     pub cleared: Vec<TopicIdPartition>,
-    /// When it came, by the leader's monotonic clock.
+    /// Arrival time on the leader's monotonic clock.
     pub at: Duration,
 }
 
@@ -200,7 +200,7 @@ pub struct DeleteOffsets {
     pub group: Arc<str>,
     /// The partitions.
     pub partitions: Vec<TopicIdPartition>,
-    /// The topics as the broker knows them.
+    /// The broker's current topic metadata.
     pub catalog: Arc<Catalog>,
 }
 
@@ -229,7 +229,7 @@ pub struct ExpiredMember {
 pub enum Response {
     /// Success, with no data.
     Done,
-    /// One entry's worth is done; repeat the command for the rest.
+    /// Part of the work is done, as much as fits in one log entry. Repeat the command for the rest.
     More,
     /// The member is in the group.
     Member {

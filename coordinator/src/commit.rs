@@ -14,7 +14,7 @@ use super::member::Epoch;
 /// Decides which offsets of a commit are accepted, and why the others are not.
 ///
 /// # Errors
-/// Why none of them does.
+/// Why the whole commit is rejected.
 pub(super) fn decide(
     group: Option<&Group>,
     commit: Commit,
@@ -181,10 +181,10 @@ pub(super) fn delete(
     Ok((change, refusals))
 }
 
-/// Whether a member may ask for offsets in the epoch that it knows. Any classic member may.
+/// Checks that a member may fetch offsets with the epoch that it sent. Any classic member may.
 ///
 /// # Errors
-/// It is none, or none in this epoch.
+/// The member is unknown or has left temporarily, or its epoch is fenced.
 pub(super) fn check_asker(group: Option<&Group>, fetch: &FetchOffsets) -> Result<(), Error> {
     let Some((member, epoch)) = &fetch.member else {
         return Ok(());

@@ -7,10 +7,10 @@ use super::group::Group;
 /// The kind of client that sends a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// It lists everything that it owns in each heartbeat.
+    /// Highwater's gRPC client. It lists all owned partitions in each heartbeat.
     Native,
-    /// It leaves out unchanged fields, may subscribe to nothing, has one heartbeat in flight at a
-    /// time, and lists partitions only after it has finished taking them up.
+    /// A Kafka client. It omits unchanged fields, may subscribe to nothing, has one heartbeat in
+    /// flight at a time, and lists a partition as owned only after it has processed the assignment.
     Kafka(Omitted),
 }
 

@@ -15,38 +15,38 @@ pub enum Error {
     /// The group does not know the member.
     #[error("the group has no member of this id: it was removed, or never joined. Join again")]
     UnknownMember,
-    /// The member knows an epoch that it was not given, or no longer has what it says to own.
+    /// The member's epoch is neither its current one nor one that it may still use.
     #[error(
         "the member is at epoch {current} and the request says {asked}: give everything up and \
          join again"
     )]
     FencedEpoch {
-        /// Said.
+        /// The epoch in the request.
         asked: Epoch,
-        /// In force.
+        /// The member's current epoch.
         current: Epoch,
     },
-    /// The member left for a while.
+    /// The static member has left temporarily.
     #[error("the static member has left temporarily and must join again")]
     Away,
-    /// The member says to own what it was not given.
+    /// The member claims to own a partition that is not assigned to it.
     #[error(
         "the member says to own a partition that it does not have: give everything up and join \
          again"
     )]
     NotItsPartition,
-    /// The member had lost the partition and was given it again since the epoch that it names.
+    /// The member's epoch predates its current assignment of the partition.
     #[error(
         "the member has the partition only since epoch {since}, the commit is of epoch {asked}: \
          send a heartbeat and commit again"
     )]
     StaleEpoch {
-        /// Said.
+        /// The epoch in the request.
         asked: Epoch,
-        /// When it was given.
+        /// The epoch of the assignment.
         since: Epoch,
     },
-    /// A commit for what the member does not have.
+    /// The commit is for a partition that the member does not own.
     #[error("the partition is no longer assigned to this member")]
     NotAssigned,
     /// Another member has the instance id.
@@ -54,7 +54,7 @@ pub enum Error {
         "the instance id belongs to another member: two processes use it, or this one was replaced"
     )]
     FencedInstance,
-    /// The instance id's member has not left.
+    /// The member that holds the instance id has not left.
     #[error(
         "the instance id is in use: the member that has it must leave, or its session must end"
     )]
@@ -68,12 +68,12 @@ pub enum Error {
     /// A classic member names another generation than the group's.
     #[error("the group is in generation {current} and the request says {asked}: join again")]
     IllegalGeneration {
-        /// The request's.
+        /// The generation in the request.
         asked: i32,
-        /// The group's.
+        /// The group's generation.
         current: i32,
     },
-    /// A classic group is between two assignments.
+    /// The classic group is rebalancing.
     #[error("the group is rebalancing: try again after joining and syncing")]
     Rebalancing,
     /// The group is full.
@@ -82,22 +82,22 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
-    /// The coordinator has as many groups as it may have.
+    /// The coordinator has reached its limit of groups.
     #[error("the coordinator has reached groups.max_groups ({limit}): delete unused groups")]
     TooManyGroups {
         /// The limit.
         limit: usize,
     },
-    /// The coordinator holds as much as its snapshot may.
+    /// The coordinator's state has reached the snapshot size limit.
     #[error(
         "the coordinator's groups and offsets take {bytes} bytes, and with this they would exceed \
          the {limit} that it can replicate: delete unused groups and offsets (highwater group \
          delete, group offset-delete)"
     )]
     NoRoom {
-        /// What they take.
+        /// The current size.
         bytes: usize,
-        /// What they may.
+        /// The maximum size.
         limit: usize,
     },
     /// The group has members.
@@ -109,10 +109,10 @@ pub enum Error {
     /// A member of the group reads the topic.
     #[error("a member of the group is subscribed to the topic: its offsets are in use")]
     Subscribed,
-    /// The topics that this broker knows are older than those the group saw.
+    /// This broker's topic metadata is older than the version that the group has seen.
     #[error("this broker does not know the newest topics yet: try again")]
     MetadataBehind,
-    /// A field is not as it must be.
+    /// A field of the request is invalid.
     #[error("{problem}")]
     Invalid {
         /// Which, and why.
@@ -121,13 +121,13 @@ pub enum Error {
     /// A step of a transaction is refused.
     #[error(transparent)]
     Transaction(#[from] crate::transaction::Error),
-    /// The Raft layer turned the command away.
+    /// The Raft layer refused the command.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }
 
 impl Error {
-    /// The reason that clients are told.
+    /// The reason reported to clients.
     pub fn reason(&self) -> Reason {
         match self {
             Self::UnknownGroup => Reason::GroupIdNotFound,

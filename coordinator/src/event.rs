@@ -19,7 +19,7 @@ pub(super) struct Event {
     pub(super) change: Change,
 }
 
-/// What changes of the group.
+/// The change that an event makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// Sets a higher epoch, and the subscribed topics with their partition counts at this metadata
@@ -31,7 +31,7 @@ pub(super) enum Change {
     },
     /// Adds a member or updates its metadata.
     MemberSet(Arc<Member>),
-    /// A member is gone since this time.
+    /// Removes a member at this time.
     MemberRemoved { member: Arc<str>, at_ms: i64 },
     /// Sets a member's target assignment.
     TargetSet {
@@ -50,10 +50,10 @@ pub(super) enum Change {
     },
     /// Offsets are deleted.
     OffsetsRemoved(Vec<TopicIdPartition>),
-    /// If the group has no members: offsets that were committed at this time or before are
-    /// forgotten, and with the last of them the group.
+    /// If the group is empty, deletes the offsets committed at or before this time. The group is
+    /// deleted if no offset remains.
     OffsetsExpired { committed_until_ms: i64 },
-    /// The group and its offsets are gone.
+    /// Deletes the group and its offsets.
     Removed,
     /// A classic group changes at this time.
     Classic { at_ms: i64, change: ClassicChange },
@@ -62,7 +62,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// The time of the commit or departure, if it has one.
+    /// The wall-clock time of an offset commit, a member removal or a classic group's change.
     pub(super) fn dated_ms(&self) -> Option<i64> {
         match self {
             Self::OffsetsCommitted { at_ms, .. }
@@ -72,7 +72,7 @@ impl Change {
         }
     }
 
-    /// The owner that it leaves without an unfinished transaction.
+    /// The transaction owner that has no unfinished transaction after this change, if any.
     pub(super) fn idle_owner(&self) -> Option<&Owner> {
         match self {
             Self::Transaction(TransactionChange::Set(owner, Some(new))) => {
@@ -82,8 +82,9 @@ impl Change {
         }
     }
 
-    /// Whether it can be news for a waiting request. The changes that every member makes during a
-    /// rebalance are not: waking all members for each would take quadratic time.
+    /// Whether it must wake the requests that wait for the group. The changes that every member
+    /// makes during a classic rebalance do not: waking all members for each would take quadratic
+    /// time.
     pub(super) fn ends_waits(&self) -> bool {
         match self {
             Self::Classic { change, .. } => {

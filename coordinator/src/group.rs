@@ -11,15 +11,16 @@ use super::member::{CurrentAssignment, Epoch, MemberRecord};
 
 /// The membership of one group.
 ///
-/// Invariants: `owners` says exactly who holds what; `instances` names exactly the members that
-/// have an instance id; `empty_since_ms` is there exactly when there are no members; no epoch in it
-/// is above `epoch`; a group with `classic` has no member records.
+/// Invariants: `owners` maps exactly the assigned and revoking partitions to their members;
+/// `instances` maps exactly the static members' instance ids to their member ids; `empty_since_ms`
+/// is set exactly when there are no members; no member epoch is above `epoch`; a group with
+/// `classic` has no member records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Group {
     pub(super) epoch: Epoch,
     /// The metadata version used to resolve the subscriptions.
     pub(super) catalog_version: u64,
-    /// The topics that some member reads, with their numbers of partitions.
+    /// The subscribed topics with their partition counts.
     pub(super) topics: Arc<BTreeMap<TopicId, u32>>,
     pub(super) records: BTreeMap<Arc<str>, MemberRecord>,
     pub(super) instances: BTreeMap<Arc<str>, Arc<str>>,
@@ -30,7 +31,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// A group without members since this time.
+    /// Creates a group that counts as empty since `at_ms`.
     pub(super) fn new(at_ms: i64) -> Self {
         Self {
             epoch: Epoch(0),

@@ -1,4 +1,4 @@
-//! A group while a command is decided: what the events so far make of it.
+//! A working copy of a group, used while one command is decided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use super::group::Group;
 use super::member::{Member, MemberRecord};
 use super::subscription::Resolver;
 
-/// A group and the events that a decision has come to. The group is copied with the first of them.
+/// The events that a decision has produced so far, and the group with those events applied. The
+/// group is copied on the first event.
 pub(super) struct GroupUpdate {
     id: Arc<str>,
     group: Arc<Group>,
@@ -20,7 +21,7 @@ pub(super) struct GroupUpdate {
 }
 
 impl GroupUpdate {
-    /// Begins with a group as the next decision must see it; `None`: there is none yet.
+    /// Starts from the group's state including pending proposals; `None` for a new group.
     pub(super) fn new(id: &Arc<str>, group: Option<&Arc<Group>>) -> Self {
         Self {
             id: Arc::clone(id),
@@ -41,6 +42,7 @@ impl GroupUpdate {
         self.events
     }
 
+    /// Applies a change to the working copy and adds its event.
     pub(super) fn record(&mut self, change: Change) {
         Arc::make_mut(&mut self.group)
             .apply(&change)
@@ -51,7 +53,7 @@ impl GroupUpdate {
         });
     }
 
-    /// Sets what a member says of itself, if that is anything new.
+    /// Adds a member or updates its metadata. Records no event if nothing differs.
     pub(super) fn set_member(&mut self, member: Member) {
         let known = self.group.record(&member.id).map(|record| &record.member);
         if known.is_none_or(|known| **known != member) {
@@ -59,8 +61,8 @@ impl GroupUpdate {
         }
     }
 
-    /// Finds all members' topics again if `catalog` is newer than what the group saw. Whether any
-    /// of them, or their partitions, are others.
+    /// Resolves all subscriptions again if `catalog` is newer than the group's version. Returns
+    /// whether any member's topics, or any partition count, changed.
     pub(super) fn look_up(&mut self, catalog: &Catalog) -> bool {
         if catalog.version() <= self.group.catalog_version {
             return false;
@@ -88,8 +90,8 @@ impl GroupUpdate {
         has_changed || self.group.topics.iter().any(is_other)
     }
 
-    /// Gives the group a new epoch and a new target. Without a `catalog`, or with an old one, the
-    /// topics are those that it saw last.
+    /// Bumps the group epoch and computes a new target assignment. If `catalog` is missing or
+    /// outdated, the group's last known topics are used.
     pub(super) fn retarget(&mut self, catalog: Option<&Catalog>) {
         if let Some(catalog) = catalog {
             self.look_up(catalog);
@@ -159,7 +161,7 @@ fn subscription(record: &MemberRecord) -> MemberSubscription<'_> {
     }
 }
 
-/// The assignor that most members want; of two that as many want, the first.
+/// The assignor that most members prefer. A tie goes to the one declared first in [`Assignor`].
 pub(super) fn assignor_of(group: &Group) -> Assignor {
     let mut votes = BTreeMap::<_, usize>::new();
     for assignor in group

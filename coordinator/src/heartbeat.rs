@@ -83,7 +83,7 @@ pub(super) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], n
     }
 }
 
-/// The member that a heartbeat is from.
+/// Finds the member that sent a heartbeat, and checks its instance id.
 fn find<'a>(group: &'a Group, heartbeat: &Heartbeat) -> Result<&'a MemberRecord, Error> {
     let record = group
         .record(&heartbeat.member)
@@ -232,7 +232,7 @@ fn tasks_of(heartbeat: &Heartbeat) -> Tasks {
         .with_copies(&heartbeat.task_lags)
 }
 
-/// Runs the assignor again if a member's copies of state have come, gone or caught up.
+/// Runs the assignor again if a member's local state copies, or their lag classes, have changed.
 fn note_copies(update: &mut GroupUpdate, member: &Member, heartbeat: &Heartbeat) {
     let tasks = member.tasks.with_copies(&heartbeat.task_lags);
     if tasks != member.tasks {

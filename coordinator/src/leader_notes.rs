@@ -1,4 +1,6 @@
-//! Paused partitions and recently removed members, kept by the leader for display only. They are
+//! Diagnostics for group descriptions: paused partitions, and members that recently timed out.
+//!
+//! The coordinator's Raft leader keeps them in memory, and no decision depends on them. They are
 //! not replicated, so a new leader starts without them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -10,39 +12,41 @@ use highwater_proto::TopicIdPartition;
 use super::command::Expiry;
 use super::view::PausedPartition;
 
-/// Removed members that are remembered, of all groups together.
+/// Maximum removed members that are remembered, across all groups.
 const MAX_REMOVED: usize = 1_000;
 
+/// A group id and a member id.
 type Who = (Arc<str>, Arc<str>);
 
 /// A member that was removed after a timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovedMember {
-    /// Its id.
+    /// The member id.
     pub id: Arc<str>,
-    /// Its instance id.
+    /// The instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// The name of its client.
+    /// The client id.
     pub client_id: String,
     /// Which timeout expired.
     pub expiry: Expiry,
-    /// When, in milliseconds since the Unix epoch.
+    /// When it was removed, in milliseconds since the Unix epoch.
     pub at_ms: i64,
-    /// The partitions it owned.
+    /// The partitions that it owned at that time. Empty for a member of a classic group.
     pub had: Vec<TopicIdPartition>,
 }
 
-/// The leader's observations of members.
+/// The paused partitions and removed members of all groups of one coordinator.
 #[derive(Debug, Default)]
 pub(super) struct LeaderNotes {
     /// Each member's paused partitions, with the time they were first reported.
     paused: HashMap<Who, BTreeMap<TopicIdPartition, Duration>>,
-    /// Removed members with their groups, oldest first.
+    /// Removed members, each with its group id, oldest first.
     removed: VecDeque<(Arc<str>, RemovedMember)>,
 }
 
 impl LeaderNotes {
-    /// Records the partitions that a member reports as paused, possibly none.
+    /// Replaces a member's paused partitions with those in the heartbeat that arrived at `at`. A
+    /// partition that stays paused keeps the time of its first report.
     pub(super) fn heard(
         &mut self,
         group: &Arc<str>,
@@ -62,17 +66,19 @@ impl LeaderNotes {
         }
     }
 
-    /// Drops all reports, which may be stale after another leader's term.
+    /// Drops the paused partitions of all members: they may be stale after another leader's term.
     pub(super) fn forget_paused(&mut self) {
         self.paused.clear();
     }
 
-    /// A member is gone.
+    /// Drops the paused partitions of a member that is not in its group any more.
     pub(super) fn forget(&mut self, group: &Arc<str>, member: &Arc<str>) {
         self.paused.remove(&(Arc::clone(group), Arc::clone(member)));
     }
 
-    /// Records a removal after a timeout. Repeats count once.
+    /// Adds a member that timed out to the list of removed members, and drops its paused
+    /// partitions. This replaces an earlier entry for the same member, or evicts the oldest entry
+    /// of a full list.
     pub(super) fn remove(&mut self, group: &Arc<str>, removed: RemovedMember) {
         self.forget(group, &removed.id);
         self.removed
@@ -83,7 +89,8 @@ impl LeaderNotes {
         self.removed.push_back((Arc::clone(group), removed));
     }
 
-    /// The owned partitions that a member has paused, as of the given time.
+    /// The partitions that a member has paused among `has`, its assigned partitions. Each comes
+    /// with the time between its first report and `at`.
     pub(super) fn paused(
         &self,
         group: &Arc<str>,
@@ -103,7 +110,7 @@ impl LeaderNotes {
         paused.collect()
     }
 
-    /// Members of a group that were removed, the last one first.
+    /// The removed members of a group, most recent first.
     pub(super) fn removed(&self, group: &str) -> impl Iterator<Item = &RemovedMember> {
         let newest_first = self.removed.iter().rev();
         newest_first.filter_map(move |(of, removed)| (**of == *group).then_some(removed))

@@ -1,8 +1,10 @@
 //! Consumer groups: membership, partition assignment and committed offsets.
 //!
 //! Groups are spread by a hash of their id over a few Raft groups, the *coordinators*.
-//! [`CoordinatorMachine`] holds the rules of one and is pure; [`CoordinatorReplica`] is the shell
-//! that a shard runs, with the clocks that only a leader has.
+//! [`CoordinatorMachine`] holds the rules of one and is pure. [`CoordinatorReplica`] wraps it for a
+//! *shard*, the thread that runs a broker's Raft replicas, and adds the timers that only the Raft
+//! leader keeps. "The leader" in this crate is that Raft leader, unless the text is about the
+//! member that leads a classic group.
 //!
 //! The protocol is that of KIP-848. Each change of members, subscriptions or topics gives the group
 //! a new *target* assignment, computed immediately by an [`Assignor`]. Each member converges on its

@@ -49,7 +49,7 @@ pub struct Limits {
     pub max_bytes: usize,
     /// `groups.initial_rebalance_delay_ms`: how long a new classic group waits for more members.
     pub initial_rebalance_delay_ms: u32,
-    /// `transactions.max_ids`: transactional ids and lanes of one coordinator.
+    /// `transactions.max_ids`: transaction [owners](Owner) of one coordinator.
     pub max_owners: usize,
     /// `transactions.max_partitions`: partitions and groups in one transaction.
     pub max_participants: usize,
@@ -68,7 +68,7 @@ impl Default for Limits {
     }
 }
 
-/// The members of a group with this term's proposals.
+/// A group's membership as it will be once this term's pending proposals are applied.
 #[derive(Debug)]
 struct Projected {
     /// `None`: the group is deleted.
@@ -88,8 +88,8 @@ struct Proposal {
 
 /// The groups of one coordinator: applied state, this term's proposals, and the rules.
 ///
-/// Invariant: `projected` has exactly the groups whose members a proposal changes, as all proposals
-/// leave them.
+/// Invariant: `projected` has exactly the groups whose membership a pending proposal changes, in
+/// their state after all proposals. Decisions use this projected state.
 #[derive(Debug)]
 pub struct CoordinatorMachine {
     applied: State,
@@ -97,7 +97,7 @@ pub struct CoordinatorMachine {
     projected: HashMap<Arc<str>, Projected>,
     /// The transactions that proposals change or remove, each with the last such proposal.
     projected_transactions: BTreeMap<Owner, (Option<Arc<Transaction>>, RaftIndex)>,
-    /// The latest commit or departure time seen by this replica. Not part of the state.
+    /// The latest time of an offset commit or member removal seen here. Not replicated.
     latest_ms: i64,
     limits: Limits,
 }
@@ -105,10 +105,10 @@ pub struct CoordinatorMachine {
 type Decided = Result<Decision<Response>, Error>;
 
 impl CoordinatorMachine {
-    /// The machine whose applied state is `snapshot`; no bytes mean no groups.
+    /// Restores a machine from `snapshot`. An empty snapshot gives one without groups.
     ///
     /// # Errors
-    /// [`BadSnapshot`] when no known version wrote it.
+    /// [`BadSnapshot`] if the snapshot is malformed or of an unknown version.
     pub fn new(snapshot: &[u8], limits: Limits) -> Result<Self, BadSnapshot> {
         let applied = snapshot::decode(snapshot)?;
         Ok(Self {
@@ -124,13 +124,13 @@ impl CoordinatorMachine {
     /// See [`Machine::restore`](highwater_consensus::machine::Machine::restore).
     ///
     /// # Errors
-    /// [`BadSnapshot`] when no known version wrote it; the state stays.
+    /// [`BadSnapshot`] if it is malformed or of an unknown version. The state is unchanged.
     pub fn restore(&mut self, snapshot: &[u8]) -> Result<(), BadSnapshot> {
         *self = Self::new(snapshot, self.limits)?;
         Ok(())
     }
 
-    /// Members and their session timeouts, as the next decision sees them.
+    /// Each member's group id, member id and session timeout, including pending proposals.
     pub(super) fn sessions(&self) -> Vec<(Arc<str>, Arc<str>, u32)> {
         let mut sessions = Vec::new();
         for (id, group) in self.groups() {
@@ -152,28 +152,28 @@ impl CoordinatorMachine {
         sessions
     }
 
-    /// A member, as the next decision sees it.
+    /// A member's record, including pending proposals.
     pub(super) fn record(&self, group: &str, member: &str) -> Option<&MemberRecord> {
         self.view(group)?.record(member)
     }
 
-    /// The latest time of a commit or a departure that is known here, in milliseconds since the
-    /// Unix epoch.
+    /// The latest time of an offset commit or member removal that this replica has seen, in
+    /// milliseconds since the Unix epoch.
     pub(super) fn latest_ms(&self) -> i64 {
         self.latest_ms
     }
 
-    /// Numbers of groups and members that are applied.
+    /// The numbers of groups and members in the applied state.
     pub(super) fn counts(&self) -> (usize, usize) {
         (self.applied.groups.len(), self.applied.members)
     }
 
-    /// The transactions that are applied.
+    /// The transactions in the applied state.
     pub(super) fn applied_transactions(&self) -> &Table {
         &self.applied.transactions
     }
 
-    /// The groups that are applied.
+    /// The group ids in the applied state.
     pub(super) fn applied_groups(&self) -> impl Iterator<Item = &Arc<str>> {
         self.applied.groups.keys()
     }
@@ -270,7 +270,7 @@ impl CoordinatorMachine {
         Ok(answer_now(Response::Offsets(offsets)))
     }
 
-    /// A group as the next decision must see it.
+    /// A group's state, including pending proposals.
     fn view(&self, group: &str) -> Option<&Group> {
         self.shared(group).map(AsRef::as_ref)
     }
@@ -282,7 +282,7 @@ impl CoordinatorMachine {
         }
     }
 
-    /// All groups as the next decision must see them, by id where they are applied.
+    /// All groups, including pending proposals: applied groups in id order, then new ones.
     fn groups(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Group>)> {
         let applied = self.applied.groups.keys();
         let new = self
@@ -473,8 +473,8 @@ impl CoordinatorMachine {
     }
 }
 
-/// What an entry adds to a snapshot at most: a member's target is stored twice, as target and as
-/// assignment, and an offset with the time of its commit.
+/// Upper bound on the bytes that an entry adds to a snapshot: a member's target is stored twice, as
+/// target and as assignment, and an offset is stored with its commit time.
 fn growth_bytes(entry: &NewEntry) -> usize {
     entry.data.len() * 4
 }

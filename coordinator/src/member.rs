@@ -10,8 +10,8 @@ use super::assignor::Assignor;
 use super::subscription::Subscription;
 use super::tasks::Tasks;
 
-/// A counter of a group's changes, starting at 0. A member's epoch is that of the last change that
-/// assigned it anything.
+/// A counter of a group's changes, starting at 0. A member's epoch is the group epoch at which it
+/// was last assigned partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
@@ -57,7 +57,7 @@ pub(super) struct CurrentAssignment {
     pub(super) epoch: Epoch,
     /// The epoch that it has confirmed; a response with a newer one may have been lost.
     pub(super) known_epoch: Epoch,
-    /// It is a static member that left and may be back.
+    /// Whether it is a static member that has left temporarily.
     pub(super) is_away: bool,
     /// The partitions it may read, each with the epoch of its assignment.
     pub(super) assigned: BTreeMap<TopicIdPartition, Epoch>,

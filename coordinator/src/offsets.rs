@@ -1,4 +1,4 @@
-//! How far a group has come.
+//! The committed offsets of a group.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::size;
 pub struct CommittedOffset {
     /// Offset of the next record to read.
     pub offset: u64,
-    /// Leader epoch of the record before it, where said.
+    /// Leader epoch of the record before it, if the client sent one.
     pub leader_epoch: Option<u64>,
-    /// The text kept beside it.
+    /// Text stored with the offset.
     pub metadata: String,
     /// When it was committed, in milliseconds since the Unix epoch.
     pub committed_at_ms: i64,
@@ -22,7 +22,7 @@ pub struct CommittedOffset {
 
 /// The committed offsets of one group.
 ///
-/// Invariant: `bytes` is what they take in a snapshot at most.
+/// Invariant: `bytes` is an upper bound on their size in a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
     by_partition: BTreeMap<TopicIdPartition, CommittedOffset>,
@@ -59,12 +59,13 @@ impl Offsets {
         self.by_partition.len()
     }
 
-    /// What they take in a snapshot at most.
+    /// Upper bound on their size in a snapshot.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether committing this takes more room than there is in its place.
+    /// Whether this commit would enlarge the snapshot: the partition is new, or its metadata is
+    /// longer.
     pub(super) fn grow_with(&self, partition: TopicIdPartition, metadata: &str) -> bool {
         let before = self.get(partition);
         before.is_none_or(|before| metadata.len() > before.metadata.len())
@@ -90,7 +91,7 @@ impl Offsets {
         }
     }
 
-    /// Forgets what was committed at this time or before.
+    /// Deletes the offsets committed at or before this time.
     pub(super) fn expire(&mut self, committed_until_ms: i64) {
         self.by_partition.retain(|_, offset| {
             let stays = offset.committed_at_ms > committed_until_ms;
@@ -101,7 +102,7 @@ impl Offsets {
         });
     }
 
-    /// Whether anything was committed at this time or before.
+    /// Whether any offset was committed at or before this time.
     pub(super) fn has_any_until(&self, committed_until_ms: i64) -> bool {
         let mut offsets = self.by_partition.values();
         offsets.any(|offset| offset.committed_at_ms <= committed_until_ms)

@@ -1,4 +1,7 @@
-//! What a coordinator's replica publishes to other threads: its groups, and when they change.
+//! The state that a coordinator replica shares with other threads, and change notifications.
+//!
+//! The replica runs on one thread, its shard, which writes here through the `show_*` methods.
+//! Request handlers and metrics read here without sending that thread a command.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -8,19 +11,19 @@ use tokio::sync::Notify;
 
 use crate::transaction::PublishedTransactions;
 
-/// The watchers of each group, each with a unique id.
+/// The watchers of each group id or transaction key, each with a unique watch id.
 type Watchers = HashMap<Arc<str>, Vec<(u64, Arc<Notify>)>>;
 
-/// What others see of a coordinator's replica without asking its shard.
+/// The part of a coordinator replica's applied state that any thread can read.
 #[derive(Debug, Default)]
 pub struct CoordinatorView {
-    /// Its transactions.
+    /// The unfinished transactions and their staged offsets.
     pub transactions: PublishedTransactions,
     groups: AtomicUsize,
     members: AtomicUsize,
     next_watch: AtomicU64,
     watchers: Mutex<Watchers>,
-    /// The group ids, for requests made while there is no leader.
+    /// The group ids, for requests made while the coordinator has no Raft leader.
     ids: Mutex<BTreeSet<Arc<str>>>,
 }
 
@@ -35,22 +38,26 @@ impl CoordinatorView {
         self.members.load(Ordering::Relaxed)
     }
 
-    /// The groups known locally, even without a leader. The latest changes may be missing.
+    /// The ids of the groups that this replica has applied. They are available without a Raft
+    /// leader, but the latest changes may be missing.
     pub fn ids(&self) -> Vec<String> {
         let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
         ids.iter().map(ToString::to_string).collect()
     }
 
+    /// Publishes the numbers of groups and members.
     pub(super) fn show_counts(&self, (groups, members): (usize, usize)) {
         self.groups.store(groups, Ordering::Relaxed);
         self.members.store(members, Ordering::Relaxed);
     }
 
+    /// Replaces all published group ids, after a snapshot was loaded.
     pub(super) fn show_ids(&self, ids: BTreeSet<Arc<str>>) {
         *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = ids;
     }
 
-    /// Publishes whether each of these groups exists.
+    /// Adds each group id that is paired with `true` to the published ids, and removes the rest of
+    /// the given ones.
     pub(super) fn show_groups<'a>(&self, groups: impl Iterator<Item = (&'a Arc<str>, bool)>) {
         let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
         for (group, is_there) in groups {
@@ -62,7 +69,11 @@ impl CoordinatorView {
         }
     }
 
-    /// Returns a watch that wakes on each later change of the group or its coordinator.
+    /// Returns a watch that wakes when the group's membership or this replica's Raft role changes.
+    ///
+    /// To wait for a transaction instead, pass a key from
+    /// [`Owner::watch_key`](crate::transaction::Owner::watch_key) or
+    /// [`Owner::delivery_key`](crate::transaction::Owner::delivery_key) as `group`.
     pub fn watch(self: &Arc<Self>, group: &Arc<str>) -> GroupWatch {
         let id = self.next_watch.fetch_add(1, Ordering::Relaxed);
         let changed = Arc::new(Notify::new());
@@ -78,7 +89,7 @@ impl CoordinatorView {
         }
     }
 
-    /// Wakes every task that [watches](Self::watch) one of these groups or keys.
+    /// Wakes every task that [watches](Self::watch) one of these group ids or transaction keys.
     pub fn wake(&self, groups: &[Arc<str>]) {
         let watchers = self.watchers();
         for group in groups {
@@ -95,12 +106,12 @@ impl CoordinatorView {
     }
 
     fn watchers(&self) -> MutexGuard<'_, Watchers> {
-        // Nobody leaves the map half changed.
+        // A panic cannot leave the map half changed, so a poisoned lock is safe to use.
         self.watchers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A subscription to the changes of a group.
+/// A registration for the changes of one group or transaction. Dropping it unregisters.
 #[derive(Debug)]
 pub struct GroupWatch {
     id: u64,
@@ -110,7 +121,8 @@ pub struct GroupWatch {
 }
 
 impl GroupWatch {
-    /// Waits until something changed since the last time, or since the watch began.
+    /// Waits for a change. Returns immediately if there was one since the previous call, or since
+    /// the watch was created.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -1,5 +1,5 @@
-//! Runs a coordinator's state machine on a shard, keeps the leader's timers and wakes requests that
-//! wait for a group.
+//! Runs a coordinator's state machine on a shard thread, keeps the Raft leader's timers, and wakes
+//! requests that wait for a group to change.
 
 mod description;
 
@@ -27,34 +27,35 @@ use super::published::CoordinatorView;
 use super::sessions::Sessions;
 use super::snapshot::BadSnapshot;
 
-/// A coordinator's machine, the clocks of its leader, and the view that it publishes.
+/// One Raft replica of a coordinator: the state machine, the timers that it keeps while it is the
+/// leader, and the view that it publishes to other threads.
 #[derive(Debug)]
 pub struct CoordinatorReplica {
     machine: CoordinatorMachine,
-    /// The leader's soft state; losing it affects only member timeouts.
+    /// The members' timers. They are not replicated; losing them only delays timeouts.
     sessions: Sessions,
-    /// Likewise, for the rebalances of classic groups.
+    /// The rebalance deadlines of classic groups, which are not replicated either.
     deadlines: Deadlines,
-    /// The latest time that a command brought.
+    /// The latest arrival time of a command, on the monotonic clock.
     time: Duration,
-    /// Soft state that is only displayed.
+    /// Diagnostics for group descriptions.
     notes: LeaderNotes,
     /// Whether the next command that carries a time restarts the timers.
     must_restart: bool,
-    /// Whether the time of day can be trusted, as the last tick said.
+    /// Whether the wall clock can be trusted, according to the last tick.
     trusts_clock: bool,
     /// Groups that changed since the last publication.
     changed: Vec<Arc<str>>,
-    /// Those of them that may have news for a waiting request.
+    /// The group ids and transaction keys whose watchers the next publication wakes.
     to_wake: Vec<Arc<str>>,
     view: Arc<CoordinatorView>,
 }
 
 impl CoordinatorReplica {
-    /// The replica whose applied state is `snapshot`.
+    /// Restores a replica from `snapshot`.
     ///
     /// # Errors
-    /// [`BadSnapshot`] when no known version wrote the snapshot.
+    /// [`BadSnapshot`] if the snapshot is malformed or of an unknown version.
     pub fn new(
         snapshot: &[u8],
         limits: Limits,
@@ -86,7 +87,7 @@ impl CoordinatorReplica {
             .show_ids(self.machine.applied_groups().cloned().collect());
     }
 
-    /// Brings the deadlines in line with all classic groups.
+    /// Updates the rebalance deadline of every classic group to match its phase.
     fn follow_rebalances(&mut self) {
         for (id, group) in self.machine.classic_groups() {
             self.deadlines.follow(id, Some(group), self.time);
@@ -207,8 +208,8 @@ impl CoordinatorReplica {
         ))
     }
 
-    /// The timestamp for commits and departures. With an untrusted clock it is never earlier than
-    /// the existing ones, so that correcting a slow clock does not expire them.
+    /// The timestamp for offset commits and member removals. With an untrusted clock it is never
+    /// earlier than the existing ones, so that correcting a slow clock does not expire offsets.
     fn dating(&self, now: Timestamp, trusts_clock: bool) -> Timestamp {
         if trusts_clock {
             return now;
@@ -301,7 +302,7 @@ impl Machine for CoordinatorReplica {
                     self.follow_rebalances();
                 }
                 News::Time(at) => self.time = self.time.max(at),
-                // If no member has joined, the group stays as it is and waits once more.
+                // If no member has rejoined, the group is unchanged and gets a new deadline.
                 News::TimedOut(id) => {
                     let group = self.machine.classic_group(&id);
                     self.deadlines.restart(&id, group, self.time);

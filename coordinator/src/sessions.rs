@@ -1,4 +1,4 @@
-//! The leader's timers: each member's session and revocation deadlines.
+//! The timers of the coordinator's Raft leader: each member's session and revocation deadlines.
 //!
 //! They are not replicated. A new leader restarts every session, so a leader change evicts no
 //! member, but delays the detection of dead ones.
@@ -15,6 +15,7 @@ const EXPIRED_AT_ONCE: usize = 512;
 /// Delay before an expired member is checked again, in case its removal was not written.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// A group id and a member id.
 type Who = (Arc<str>, Arc<str>);
 
 /// The timers of all members, on the leader's monotonic clock.
@@ -26,16 +27,20 @@ pub(super) struct Sessions {
     queue: BTreeSet<(Duration, Arc<str>, Arc<str>)>,
 }
 
+/// The timers of one member.
 #[derive(Debug)]
 struct Times {
+    /// When the member is checked next: its position in the queue.
     looked_at: Duration,
     session_ends: Duration,
+    /// The deadline for revoking partitions, if the member must revoke any.
     revoke_by: Option<Duration>,
     /// When to recheck a member that was reported as expired.
     retry_at: Option<Duration>,
 }
 
 impl Times {
+    /// The earliest time at which the member can expire or must be rechecked.
     fn next(&self) -> Duration {
         let ends = self
             .retry_at

@@ -1,5 +1,5 @@
-//! How large the parts of a coordinator's state are in its snapshot, at most: an upper bound that
-//! is cheap to keep while the state changes. `coordinator_snapshot.proto` says what is counted.
+//! Upper bounds on the snapshot size, in bytes, of each part of a coordinator's state. They are
+//! cheap to maintain as the state changes. `coordinator_snapshot.proto` defines the fields counted.
 
 use std::collections::BTreeSet;
 
@@ -24,12 +24,12 @@ pub(super) fn of_group(id: &str, group: &Group) -> usize {
     SMALL + text(id) + SMALL + 3 * NUMBER + topics
 }
 
-/// A member, with what it has and is to have.
+/// A member with its current and target assignments.
 pub(super) fn of_record(record: &MemberRecord) -> usize {
     SMALL + of_member(&record.member) + of_target(&record.target) + of_held(&record.held)
 }
 
-/// A committed offset with so many bytes of metadata.
+/// A committed offset with `metadata_bytes` of metadata.
 pub(super) fn of_offset(metadata_bytes: usize) -> usize {
     SMALL + TOPIC_ID + SMALL + 3 * NUMBER + SMALL + metadata_bytes
 }
@@ -68,7 +68,7 @@ pub(super) fn of_classic_members(group: &ClassicGroup) -> usize {
     ids.map(|id| of_classic_member(group, id)).sum()
 }
 
-/// The part of a classic group that a change can make or resize.
+/// The part of a classic group that a change can create or resize.
 pub(super) fn of_classic_part(group: &ClassicGroup, change: &Change) -> usize {
     let members = match change {
         Change::GenerationSet(_) | Change::Arrived(_) => 0,

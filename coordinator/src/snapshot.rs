@@ -19,7 +19,7 @@ pub(super) const CLASSIC_VERSION: u32 = 2;
 /// Version of a snapshot with state of feature level 3, likewise.
 pub(super) const LEVEL_3_VERSION: u32 = 3;
 
-/// A snapshot that no known version wrote.
+/// A snapshot that is malformed or of an unknown version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the coordinator's snapshot cannot be used: {reason}")]
 pub struct BadSnapshot {
@@ -27,7 +27,7 @@ pub struct BadSnapshot {
     pub reason: String,
 }
 
-/// The state as bytes; equal states give equal bytes.
+/// Encodes the state. Equal states give equal bytes.
 pub(super) fn encode(state: &State) -> Bytes {
     let encode_record = |record: &MemberRecord| wire::CoordinatedMemberState {
         member: Some(codec::encode_member(&record.member)),
@@ -70,7 +70,7 @@ pub(super) fn encode(state: &State) -> Bytes {
     snapshot.encode_to_vec().into()
 }
 
-/// The state that was encoded; no bytes mean one without groups.
+/// Decodes a snapshot. An empty one gives a state without groups.
 pub(super) fn decode(snapshot: &[u8]) -> Result<State, BadSnapshot> {
     if snapshot.is_empty() {
         return Ok(State::default());

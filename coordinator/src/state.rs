@@ -41,7 +41,8 @@ impl State {
         self.groups.get(group)
     }
 
-    /// The latest time of a commit or a departure that it knows; 0 where there is none.
+    /// The latest time at which an offset was committed or a group became empty; 0 if there is
+    /// none.
     pub(super) fn latest_ms(&self) -> i64 {
         let of_entry = |entry: &Entry| {
             let commits = entry
@@ -68,7 +69,7 @@ impl State {
                 commit.map_or(Ok(()), |change| self.apply_change(&Event { group, change }))
             }
             Change::Removed => {
-                // Its offsets may have expired, and it with them, after this was decided.
+                // The group may have expired with its offsets after this deletion was decided.
                 if let Some(removed) = self.groups.remove(&event.group) {
                     self.members -= removed.group.member_count();
                     self.bytes -= removed.bytes(&event.group);
@@ -96,7 +97,7 @@ impl State {
                 Ok(())
             }
             change => {
-                // A group that begins with a member was never without one.
+                // A group that a join creates is never empty, so its time does not matter.
                 let entry = self.entry(&event.group, change.dated_ms().unwrap_or(0));
                 let before = (entry.group.member_count(), touched(event, &entry.group));
                 let applied = Arc::make_mut(&mut entry.group).apply(change);

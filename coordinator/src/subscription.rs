@@ -1,4 +1,4 @@
-//! What a member wants to read, and which topics that is.
+//! Subscriptions, and how they resolve to topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,31 +11,32 @@ use super::catalog::Catalog;
 use super::command::{Heartbeat, HeartbeatKind};
 use super::group::Group;
 
-/// Bytes that a compiled expression may take. An expression that a person writes takes a few KiB;
-/// repetitions inside repetitions grow without end.
+/// Maximum size of a compiled regular expression. A typical one takes a few KiB, but nested
+/// repetitions can grow without bound.
 const MAX_COMPILED_BYTES: usize = 256 << 10;
 
-/// What a member wants to read: topics by name, and those whose whole name matches an expression.
+/// The topics that a member subscribes to: by name, and by a regular expression that must match the
+/// whole name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
-    /// Names.
+    /// The topic names.
     pub names: BTreeSet<String>,
-    /// An expression, which compiles.
+    /// The regular expression, already validated.
     pub regex: Option<String>,
-    /// The topics that the expression may find; `None`: all. The coordinator sets it.
+    /// The topics that access rules let the expression match; `None`: all. The coordinator sets it.
     pub readable: Option<Arc<Scope>>,
 }
 
 impl Subscription {
-    /// Whether it asks for nothing.
+    /// Whether it has neither names nor an expression.
     pub fn is_empty(&self) -> bool {
         self.names.is_empty() && self.regex.is_none()
     }
 
-    /// Whether its expression can be used.
+    /// Checks that the regular expression compiles within the size limit.
     ///
     /// # Errors
-    /// What is wrong with it, for a person.
+    /// A message for the user that says why it does not.
     pub fn check(&self) -> Result<(), String> {
         let Some(pattern) = &self.regex else {
             return Ok(());
@@ -49,8 +50,8 @@ impl Subscription {
     }
 }
 
-/// Limits a member's expression to the topics that it may read. A change of these counts as a new
-/// subscription, also when the heartbeat brings none.
+/// Limits a member's regular expression to the topics that it may read. A change of its permissions
+/// counts as a new subscription, even if the heartbeat carries none.
 pub(super) fn restrict(group: &Group, heartbeat: &mut Heartbeat) {
     if let (None, HeartbeatKind::Stay(_)) = (&heartbeat.subscription, heartbeat.presence)
         && let Some(record) = group.record(&heartbeat.member)
@@ -73,7 +74,7 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
         .build()
 }
 
-/// Finds the topics of subscriptions in one catalog. What an expression matches is found once.
+/// Resolves subscriptions to topic ids in one catalog. It caches the matches of each expression.
 pub(super) struct Resolver<'a> {
     catalog: &'a Catalog,
     matches: BTreeMap<String, BTreeSet<TopicId>>,

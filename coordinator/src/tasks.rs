@@ -1,4 +1,7 @@
-//! What the assignor `task` knows about a member: its stages, and its copies of their state.
+//! The input of the assignor `task` for one member: its stages and its local state copies.
+//!
+//! A *stage* is a set of co-partitioned topics that are processed together, like a sub-topology in
+//! Kafka Streams. A *task* is one partition number of a stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +11,7 @@ use highwater_proto::internal::v1 as wire;
 use super::catalog::Catalog;
 use super::wire::{decode_topic, encode_topic};
 
-/// A copy that is at most this many records behind is restored quickly enough to take over.
+/// A state copy that lags by at most this many records counts as caught up, so it can take over.
 const CAUGHT_UP_RECORDS: u64 = 10_000;
 
 /// The name of a stage and a partition number.
@@ -17,13 +20,13 @@ pub type TaskId = (String, u32);
 /// The stages of a member. Empty for members that use another assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tasks {
-    /// By name.
+    /// The stages by name.
     pub stages: BTreeMap<String, Stage>,
-    /// How many standbys the member wants for each task with state.
+    /// How many standby replicas the member wants for each stateful task.
     pub standbys: u32,
 }
 
-/// Topics that are processed together, partition number by partition number.
+/// Co-partitioned topics: their partitions with the same number are processed together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stage {
     pub(crate) names: BTreeSet<String>,
@@ -55,7 +58,7 @@ impl Stage {
 }
 
 impl Tasks {
-    /// The same with the topic ids of `catalog`.
+    /// Returns a copy with the topic names resolved to ids in `catalog`.
     pub(crate) fn resolved(&self, catalog: &Catalog) -> Self {
         self.changed(|_, stage| {
             stage.topics = stage
@@ -66,7 +69,7 @@ impl Tasks {
         })
     }
 
-    /// The same with the copies that a heartbeat reports, each with its lag in records.
+    /// Returns a copy with the state copies that a heartbeat reports, each with its lag in records.
     pub(crate) fn with_copies(&self, lags: &BTreeMap<TaskId, u64>) -> Self {
         self.changed(|name, stage| {
             let of_stage = lags.range((name.clone(), 0)..=(name.clone(), u32::MAX));
@@ -76,7 +79,7 @@ impl Tasks {
         })
     }
 
-    /// The same with other standby tasks.
+    /// Returns a copy whose standby tasks are `tasks`.
     pub(crate) fn with_standbys(&self, tasks: &BTreeSet<TaskId>) -> Self {
         self.changed(|name, stage| {
             let of_stage = tasks.range((name.clone(), 0)..=(name.clone(), u32::MAX));
@@ -147,8 +150,8 @@ impl Tasks {
     }
 }
 
-/// 0 for a copy that is caught up, and one more for each factor of ten. Only this is stored, so
-/// that most heartbeats write nothing to the log.
+/// Buckets a lag: 0 if caught up, and one more for each factor of ten. Only the bucket is stored,
+/// so that most heartbeats write nothing to the log.
 fn lag_class(records: u64) -> u32 {
     (records.saturating_sub(1) / CAUGHT_UP_RECORDS)
         .checked_ilog10()

@@ -1,4 +1,4 @@
-//! Groups as they are shown to people and programs.
+//! Descriptions and summaries of groups, as the admin APIs return them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub enum GroupKind {
     Classic(Generation),
 }
 
-/// What a member of a stable classic group exchanged with its leader.
+/// The bytes that a member of a stable classic group exchanged with the group leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicBytes {
     /// The member's metadata for the chosen protocol.
@@ -54,9 +54,9 @@ pub enum MemberState {
     Stable,
     /// It must revoke partitions.
     Revoking,
-    /// It waits for partitions that others hold, or for its next heartbeat to be given them.
+    /// It waits for other members to revoke partitions, or for its next heartbeat to receive them.
     Waiting,
-    /// It left and may be back.
+    /// It is a static member that has left temporarily.
     Away,
 }
 
@@ -67,7 +67,7 @@ pub struct MemberView {
     pub id: Arc<str>,
     /// Its instance id.
     pub instance: Option<Arc<str>>,
-    /// The name of its client.
+    /// Its client id.
     pub client_id: String,
     /// The IP address of its client; empty if it is not known.
     pub client_host: String,
@@ -87,7 +87,7 @@ pub struct MemberView {
     pub target: Vec<TopicIdPartition>,
     /// Its session timeout.
     pub session_timeout_ms: u32,
-    /// The assignor that it wants.
+    /// Its preferred assignor.
     pub assignor: Option<Assignor>,
     /// How long it may take to revoke partitions.
     pub rebalance_timeout_ms: u32,
@@ -95,7 +95,7 @@ pub struct MemberView {
     pub clock: Option<MemberClock>,
     /// The assigned partitions that it reported as paused.
     pub paused: Vec<PausedPartition>,
-    /// Present in a stable classic group.
+    /// Its metadata and assignment bytes, if it is in a stable classic group.
     pub classic: Option<ClassicBytes>,
 }
 
@@ -104,14 +104,14 @@ pub struct MemberView {
 pub struct PausedPartition {
     /// The partition.
     pub partition: TopicIdPartition,
-    /// Time since the member first reported it.
+    /// Time since the member first reported the partition as paused.
     pub told_ago: Duration,
 }
 
 /// A member's remaining timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberClock {
-    /// Until its session ends.
+    /// Time left until its session expires.
     pub session_ends_in: Duration,
     /// Time left to revoke partitions, if it must.
     pub revoke_ends_in: Option<Duration>,
@@ -132,7 +132,7 @@ pub struct GroupView {
     pub assignor: String,
     /// Its members, by id.
     pub members: Vec<MemberView>,
-    /// Since when it has none, in milliseconds since the Unix epoch.
+    /// When it became empty, in milliseconds since the Unix epoch; `None` if it has members.
     pub empty_since_ms: Option<i64>,
     /// Recently removed members that have not rejoined, newest first. Not replicated.
     pub removed: Vec<RemovedMember>,

@@ -22,10 +22,10 @@ use super::subscription::Subscription;
 use super::tasks::Tasks;
 use super::transaction;
 
-/// Form of the events and of the snapshot that this program writes and understands.
+/// The format version of the events and snapshots that this build writes and reads.
 pub(super) const VERSION: u32 = 1;
 
-/// The events of one entry as bytes.
+/// Encodes the events of one log entry.
 pub(super) fn encode(events: &[Event]) -> Bytes {
     let message = wire::CoordinatorEvents {
         version: VERSION,
@@ -34,7 +34,7 @@ pub(super) fn encode(events: &[Event]) -> Bytes {
     message.encode_to_vec().into()
 }
 
-/// The events of one entry. The error says what is not understood.
+/// Decodes the events of one log entry. The error says what is invalid.
 pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
     let message = wire::CoordinatorEvents::decode(data).map_err(|error| error.to_string())?;
     if message.version != VERSION {
@@ -286,7 +286,7 @@ pub(super) fn decode_offset(offset: wire::KeptOffset) -> Result<CommitItem, Stri
     })
 }
 
-/// An offset as it stands in a snapshot.
+/// Encodes a committed offset for a snapshot.
 pub(super) fn encode_committed(
     (partition, offset): (&TopicIdPartition, &CommittedOffset),
 ) -> wire::KeptOffset {
@@ -300,7 +300,7 @@ pub(super) fn encode_committed(
     }
 }
 
-/// An offset that stands in a snapshot.
+/// Decodes a committed offset from a snapshot.
 pub(super) fn decode_committed(
     kept: wire::KeptOffset,
 ) -> Result<(TopicIdPartition, CommittedOffset), String> {
@@ -309,7 +309,7 @@ pub(super) fn decode_committed(
     Ok((offset.partition, offset.committed(at_ms)))
 }
 
-/// Neighbours of one topic stand together.
+/// Encodes partitions, grouping consecutive ones of the same topic.
 pub(super) fn encode_indexes<'a>(
     partitions: impl Iterator<Item = &'a TopicIdPartition>,
 ) -> Vec<wire::IndexesOfTopic> {

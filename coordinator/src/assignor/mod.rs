@@ -20,12 +20,12 @@ use super::tasks::{TaskId, Tasks};
 /// An assignment strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assignor {
-    /// Each member has as many as any other, and as few as possible move.
+    /// Balances the partition counts of the members, and moves as few partitions as possible.
     #[default]
     Uniform,
     /// Contiguous ranges: the first members get the first partitions of each topic.
     Range,
-    /// For programs with state: whole tasks, which move when their next owner has caught up.
+    /// For stateful programs: assigns whole tasks, and moves one when its next owner has caught up.
     Task,
 }
 
@@ -69,13 +69,13 @@ impl FromStr for Assignor {
 /// Each member's target assignment.
 pub(super) type Targets = BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>;
 
-/// The tasks whose state each member is to keep without running them.
+/// Each member's standby tasks: it keeps their state up to date without running them.
 pub(super) type Standbys = BTreeMap<Arc<str>, BTreeSet<TaskId>>;
 
 /// A member as an assignor sees it.
 #[derive(Clone, Debug)]
 pub(super) struct MemberSubscription<'a> {
-    /// The topics that it wants.
+    /// The topics that it subscribes to.
     pub(super) topics: &'a BTreeSet<TopicId>,
     /// Its previous target.
     pub(super) target: &'a BTreeSet<TopicIdPartition>,
@@ -88,9 +88,9 @@ pub(super) struct MemberSubscription<'a> {
 /// An assignor's input.
 pub(super) struct AssignmentInput<'a> {
     pub(super) subscriptions: BTreeMap<Arc<str>, MemberSubscription<'a>>,
-    /// The topics that there are, with their numbers of partitions.
+    /// The subscribed topics that exist, with their partition counts.
     pub(super) topics: &'a BTreeMap<TopicId, u32>,
-    /// Where replicas are, if that is known.
+    /// The metadata with the racks of the replicas, if available.
     pub(super) catalog: Option<&'a Catalog>,
 }
 

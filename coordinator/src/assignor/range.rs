@@ -1,8 +1,8 @@
-//! Neighbours together: of each topic, the first members take the first partitions.
+//! The range assignor: each member gets a contiguous range of each topic's partitions.
 //!
-//! Members are taken in the same order for every topic, so members that read the same topics with
-//! equal numbers of partitions have the same partitions of each. Static members are ordered by
-//! their instance ids, which last.
+//! Members are sorted the same way for every topic, so members that subscribe to the same topics
+//! with equal partition counts get the same partitions of each. Static members are sorted by
+//! instance id, which survives a restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The assignor `task`, for programs with state. A task is a stage at one partition number.
 //!
-//! 1. Each task stays with its owner. One without an owner goes to whoever is least behind.
+//! 1. Each task stays with its owner. An unowned task goes to the member with the least state lag.
 //! 2. A balanced placement is derived from that: first of the tasks with state, then of all.
 //! 3. A task moves there only when its next owner has caught up. Until then that member is a
 //!    standby, and its reports of progress run the assignor again (the idea of KIP-441).
@@ -32,11 +32,11 @@ struct Task<'a> {
     stage: &'a SharedStage<'a>,
     number: u32,
     partitions: Vec<TopicIdPartition>,
-    /// Who was to run it so far.
+    /// The member whose previous target had the task.
     previous: Option<usize>,
-    /// Who runs it unless it can move.
+    /// The member that runs it until `goal` has caught up.
     holder: usize,
-    /// Who runs it in the balanced placement.
+    /// The member that runs it in the balanced placement.
     goal: usize,
 }
 
@@ -80,7 +80,7 @@ pub(super) fn assign(input: &AssignmentInput<'_>) -> (Targets, Standbys) {
         tasks.partition(|task| task.stage.keeps_state);
     let mut loads = vec![0; members.len()];
     for tasks in [&mut stateful, &mut stateless] {
-        // Tasks are given away in this order, which takes from all stages in turn.
+        // Tasks move in this order, which alternates between the stages.
         tasks.sort_by_key(|task| task.number);
         place(tasks, &mut loads);
         balance(tasks, &mut loads);
@@ -195,7 +195,7 @@ fn tasks_of<'a>(
     by_number.into_iter().map(task).collect()
 }
 
-/// Gives each task its holder.
+/// Sets each task's holder: its previous owner, or else the candidate with the least lag and load.
 fn place(tasks: &mut [Task<'_>], loads: &mut [usize]) {
     for previous in tasks.iter().filter_map(|task| task.previous) {
         loads[previous] += 1;
@@ -229,7 +229,8 @@ fn balance(tasks: &mut [Task<'_>], loads: &mut [usize]) {
         cheap.extend(prepared.map(|member| (task.lag(member), at, member)));
     }
     cheap.sort_unstable();
-    // Members above their share give first, so that no task moves only to make room for another.
+    // Members above their share give up tasks first, so that none moves only to make room for
+    // another.
     for keep in [share, 0] {
         for &(_, at, member) in &cheap {
             if loads[member] < share {
@@ -246,7 +247,7 @@ fn balance(tasks: &mut [Task<'_>], loads: &mut [usize]) {
     }
 }
 
-/// Moves a task's goal if that evens out the loads and leaves the giver at least `keep` tasks.
+/// Moves a task's goal if that evens out the loads and leaves the old goal at least `keep` tasks.
 fn try_move(task: &mut Task<'_>, to: usize, keep: usize, loads: &mut [usize]) -> bool {
     let helps = loads[task.goal] > keep.max(loads[to] + 1);
     if helps {

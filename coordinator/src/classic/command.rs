@@ -14,26 +14,27 @@ use crate::error::Error;
 pub struct Request {
     /// The group.
     pub group: Arc<str>,
-    /// What is asked.
+    /// The operation.
     pub action: Action,
-    /// When it came, by the monotonic clock of the coordinator's leader.
+    /// Arrival time on the monotonic clock of the coordinator's Raft leader.
     pub at: Duration,
 }
 
-/// What a member asks.
+/// The operation that a member requests.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// To be part of the next generation.
+    /// `JoinGroup`: become part of the next generation.
     Join(Join),
-    /// The answer to its parked join.
+    /// Ask again for the answer to a [parked](Answer::Parked) join.
     ResumeJoin(Identity),
-    /// Its assignment.
+    /// `SyncGroup`: get the member's assignment.
     Sync(SyncGroup),
-    /// The answer to its parked sync of this generation.
+    /// Ask again for the answer to a [parked](Answer::Parked) sync of this generation.
     ResumeSync(Identity, i32),
-    /// Whether this generation is still in force.
+    /// `Heartbeat`: renew the session, and check that this generation is current.
     Heartbeat(Identity, i32),
-    /// To remove these members. An instance id with an empty member id names a static member.
+    /// `LeaveGroup`: remove these members. An instance id with an empty member id names a static
+    /// member.
     Leave(Vec<Identity>),
 }
 
@@ -75,20 +76,21 @@ pub struct SyncGroup {
     pub identity: Identity,
     /// The generation that it joined.
     pub generation: i32,
-    /// The protocol type that it expects, if it says.
+    /// The protocol type that it expects, if it sent one.
     pub protocol_type: Option<String>,
-    /// The protocol that it expects, if it says.
+    /// The protocol that it expects, if it sent one.
     pub protocol: Option<String>,
-    /// From the leader: the assignments by member id.
+    /// From the group leader: the assignments by member id.
     pub assignments: BTreeMap<Arc<str>, Bytes>,
 }
 
 /// The answer to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The offered id is valid for one session timeout.
+    /// The client must join again with the offered id, which is valid for one session timeout.
     IdRequired,
-    /// Other members must act first. Resume when the group changes.
+    /// The answer depends on other members. The caller must resume the request when the group
+    /// changes.
     Parked {
         /// Resume after this time at the latest, to keep the session alive.
         resume_within: Duration,
@@ -97,11 +99,11 @@ pub enum Answer {
     Joined(Box<Joined>),
     /// The member's assignment.
     Assigned(Box<Assigned>),
-    /// The member's generation is in force.
+    /// The member's generation is current.
     Alive,
     /// The member must join again.
     Rebalancing,
-    /// For each member that was to leave, in order, why it could not.
+    /// The error of each leaving member, if any, in request order.
     Left(Vec<Option<Error>>),
 }
 
@@ -110,7 +112,7 @@ pub enum Answer {
 pub struct Joined {
     /// The generation.
     pub generation: Generation,
-    /// All members for the leader, none for the others.
+    /// All members if this goes to the group leader, otherwise empty.
     pub members: Vec<Arc<Profile>>,
     /// The old id of a static leader that came back to a stable group. It must not assign again.
     pub replaced_leader: Option<Arc<str>>,
@@ -121,7 +123,7 @@ pub struct Joined {
 pub struct Assigned {
     /// The generation that it belongs to.
     pub generation: Generation,
-    /// The leader's bytes.
+    /// The assignment as the group leader encoded it.
     pub assignment: Bytes,
 }
 

@@ -1,5 +1,5 @@
-//! The one look into the members' bytes: the topics and partitions of groups of consumers. They
-//! protect offsets that are in use, and show who reads what.
+//! Decodes the subscriptions and assignments of groups with the protocol type `consumer`; all other
+//! code treats them as opaque. They protect offsets that are in use, and appear in descriptions.
 
 use std::collections::BTreeSet;
 

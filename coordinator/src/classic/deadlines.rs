@@ -1,7 +1,7 @@
-//! When rebalances stop waiting for members.
+//! The deadlines after which a classic rebalance stops waiting for members.
 //!
-//! Like sessions, deadlines are measured by the monotonic clock of the coordinator's leader and are
-//! in no log. A new leader starts them again.
+//! Like sessions, deadlines are measured on the monotonic clock of the coordinator's Raft leader
+//! and are not replicated. A new leader restarts them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::group::{ClassicGroup, Phase};
 
-/// Groups that time out with one tick, so that its entry stays small.
+/// Maximum groups that time out per tick, to keep the log entry small.
 const DUE_AT_ONCE: usize = 256;
 
 /// The deadlines of the groups that wait for joins or syncs.
@@ -68,7 +68,7 @@ impl Deadlines {
         self.waits.insert(Arc::clone(id), wait);
     }
 
-    /// Starts a group's wait again.
+    /// Restarts a group's deadline.
     pub(crate) fn restart(&mut self, id: &Arc<str>, group: Option<&ClassicGroup>, now: Duration) {
         self.waits.remove(id);
         self.follow(id, group, now);
@@ -82,7 +82,7 @@ impl Deadlines {
             .collect()
     }
 
-    /// How much longer a group waits.
+    /// The time left until a group's deadline.
     pub(crate) fn left(&self, id: &str, now: Duration) -> Option<Duration> {
         Some(self.waits.get(id)?.ends.saturating_sub(now))
     }

@@ -14,11 +14,11 @@ pub enum Phase {
     /// It has no members.
     #[default]
     Empty,
-    /// Its first members wait for more, so that starting many costs one rebalance.
+    /// The initial rebalance delay: the first members wait for more, to avoid repeated rebalances.
     Gathering,
     /// It waits for all members to join again.
     Preparing,
-    /// It waits for the leader's assignments.
+    /// It waits for the group leader's assignments.
     Completing,
     /// The assignments are in force.
     Stable,
@@ -31,7 +31,7 @@ impl Phase {
     }
 }
 
-/// What all members of a group have in common.
+/// The group-wide state of one generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Generation {
     /// Counts the rebalances; 0 before the first.
@@ -55,7 +55,7 @@ pub struct Generation {
 pub struct Protocol {
     /// Its name.
     pub name: String,
-    /// What the member tells the leader if this protocol is chosen.
+    /// The metadata that the group leader receives if this protocol is chosen.
     pub metadata: Bytes,
 }
 
@@ -66,15 +66,15 @@ pub struct Profile {
     pub id: Arc<str>,
     /// Its instance id, if it is a static member.
     pub instance: Option<Arc<str>>,
-    /// The name of its client.
+    /// Its client id.
     pub client_id: String,
     /// The IP address of its client.
     pub client_host: String,
-    /// How long it may be silent.
+    /// Its session timeout.
     pub session_timeout_ms: u32,
     /// How long it may take to join again.
     pub rebalance_timeout_ms: u32,
-    /// The preferred one first.
+    /// The protocols that it supports, in order of preference.
     pub protocols: Vec<Protocol>,
 }
 
@@ -85,7 +85,7 @@ impl Profile {
         found.map(|protocol| &protocol.metadata)
     }
 
-    /// How its requests name it.
+    /// The ids by which its requests identify it.
     pub fn identity(&self) -> Identity {
         Identity {
             member: Arc::clone(&self.id),
@@ -100,7 +100,7 @@ pub(crate) struct Member {
     pub(crate) profile: Arc<Profile>,
     /// Kept until the next one replaces it, so that a full coordinator has room to rebalance.
     pub(crate) assignment: Bytes,
-    /// Whether its join is missing while joins are collected, and otherwise its sync.
+    /// Whether the group waits for its join, while joins are collected, or otherwise for its sync.
     pub(crate) is_awaited: bool,
 }
 
@@ -109,14 +109,14 @@ pub(crate) struct Member {
 pub(crate) enum Change {
     /// Entering `Preparing` or `Completing` makes all members awaited.
     GenerationSet(Generation),
-    /// An id was handed out, with its session timeout.
+    /// A member id was issued and has not joined yet (KIP-394), with its session timeout.
     PendingAdded(Arc<str>, u32),
     MemberSet(Member),
     /// A member sent the awaited join or sync.
     Arrived(Arc<str>),
-    /// A member or a pending id is gone.
+    /// Removes a member or a pending id.
     Removed(Arc<str>),
-    /// Members that are left out get no bytes.
+    /// Sets the assignments. Members that are not listed get an empty one.
     Assigned(BTreeMap<Arc<str>, Bytes>),
 }
 
@@ -135,7 +135,7 @@ pub(crate) struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    /// Applies a change. The error says why no correct coordinator wrote it.
+    /// Applies a change. The error says why it is invalid.
     pub(crate) fn apply(&mut self, change: &Change) -> Result<(), String> {
         let unknown = |id| format!("there is no member {id}");
         match change {

@@ -1,7 +1,7 @@
 //! Kafka's classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 //!
-//! The coordinator only brings the members together. One of them, the leader, computes the
-//! assignments, and what the members exchange is opaque here. A rebalance has two steps:
+//! The coordinator only synchronizes the members. One of them, the group leader, computes the
+//! assignments, and the bytes that the members exchange are opaque here. A rebalance has two steps:
 //!
 //! 1. *Preparing.* Heartbeats tell the members to join again. When all have, or the longest
 //!    rebalance timeout has passed, a new generation begins and the joins are answered.
@@ -13,8 +13,8 @@
 //! when the group changes and several times per session. A parked member therefore stays alive as
 //! long as its connection does.
 //!
-//! Left out: classic and KIP-848 members in one group. An empty group takes the protocol of the
-//! next member that joins, and keeps its offsets.
+//! Not supported: classic and KIP-848 members in one group. An empty group takes the protocol of
+//! the next member that joins, and keeps its offsets.
 
 mod command;
 pub(crate) mod consumer;

@@ -10,7 +10,7 @@ use crate::group_update::GroupUpdate;
 /// What a group looks like before its first classic event.
 static UNUSED: LazyLock<ClassicGroup> = LazyLock::new(ClassicGroup::default);
 
-/// A classic group while a command is decided.
+/// A working copy of a classic group, used while one command is decided.
 pub(crate) struct Rebalance<'a> {
     update: &'a mut GroupUpdate,
     now_ms: i64,
@@ -73,7 +73,7 @@ impl<'a> Rebalance<'a> {
         self.record(Change::Removed(Arc::clone(id)));
     }
 
-    /// Begins the next generation if there is nobody left to wait for.
+    /// Begins the next generation if no join is outstanding.
     pub(super) fn complete_if_ready(&mut self) {
         let group = self.group();
         if group.phase().is_joining() && group.members.is_empty() {
@@ -90,8 +90,8 @@ impl<'a> Rebalance<'a> {
         }
     }
 
-    /// Continues without the `silent` members and, if the group's deadline has passed, without
-    /// those whose join or sync is overdue.
+    /// Removes the `silent` members, whose sessions expired, and, if the group's deadline has
+    /// passed, those whose join or sync is overdue.
     pub(crate) fn expire<'b>(&mut self, silent: impl Iterator<Item = &'b Arc<str>>, is_due: bool) {
         let was_joining = self.group().phase().is_joining();
         let mut expired: Vec<_> = silent.cloned().collect();

@@ -12,7 +12,7 @@ use crate::group_update::GroupUpdate;
 use crate::heartbeat;
 use crate::machine::Limits;
 
-/// Decides a request. `update` holds the events afterwards; on an error they do not count.
+/// Decides a request and adds the events to `update`, which must be discarded on error.
 pub(crate) fn decide(
     update: &mut GroupUpdate,
     action: Action,

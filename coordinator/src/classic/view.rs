@@ -1,4 +1,4 @@
-//! Classic members in the form that the members of all groups are shown in.
+//! Describes classic members in the same form as KIP-848 members.
 
 use std::sync::Arc;
 

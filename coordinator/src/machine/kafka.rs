@@ -13,12 +13,12 @@ use crate::group_update::GroupUpdate;
 use crate::{commit, size};
 
 impl CoordinatorMachine {
-    /// A classic group, as the next decision sees it.
+    /// A classic group, including pending proposals.
     pub(crate) fn classic_group(&self, id: &str) -> Option<&ClassicGroup> {
         self.view(id)?.classic.as_ref()
     }
 
-    /// All classic groups, as the next decision sees them.
+    /// All classic groups, including pending proposals.
     pub(crate) fn classic_groups(&self) -> impl Iterator<Item = (&Arc<str>, &ClassicGroup)> {
         self.groups()
             .filter_map(|(id, group)| Some((id, group.classic.as_ref()?)))

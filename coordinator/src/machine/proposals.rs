@@ -1,4 +1,5 @@
-//! The way of an entry: proposed and projected onto its groups, then applied or retracted.
+//! The life cycle of a log entry: it is proposed, then applied or retracted. In between, its effect
+//! is *projected* onto a copy of its groups, so that later decisions take it into account.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ impl CoordinatorMachine {
         });
     }
 
-    /// The groups whose members the last proposal changes.
+    /// The groups whose membership the last proposal changes.
     pub(crate) fn last_proposed_groups(&self) -> BTreeSet<&Arc<str>> {
         let events = self
             .proposals
@@ -79,8 +80,8 @@ impl CoordinatorMachine {
                         .group
                         .get_or_insert_with(|| Arc::new(Group::new(*at_ms)));
                 }
-                // Whether the group goes with its offsets is known when it is applied. Until then
-                // it is one without members.
+                // Only `apply` knows whether the group is deleted with its last offsets. Until then
+                // it counts as an empty group.
                 Change::OffsetsExpired { .. } | Change::OffsetsRemoved(_) => {}
                 change => {
                     let at_ms = change.dated_ms().unwrap_or(0);
@@ -119,8 +120,8 @@ impl CoordinatorMachine {
     /// Returns the events.
     ///
     /// # Errors
-    /// [`InvalidEntry`] when no correct coordinator of a known version wrote the entry; the state
-    /// is then good for nothing.
+    /// [`InvalidEntry`] if no correct coordinator of a known version could have written the entry.
+    /// The state is unusable afterwards.
     pub(crate) fn apply(&mut self, entry: &CommittedEntry) -> Result<Vec<Event>, InvalidEntry> {
         let invalid = |reason| InvalidEntry {
             index: entry.index,
@@ -155,8 +156,8 @@ impl CoordinatorMachine {
         Ok(events)
     }
 
-    /// Whether the members that the log gave a group are those that were decided on. A group
-    /// without members may have gone with its offsets.
+    /// Whether a group's applied membership equals the projected one. An empty group may have been
+    /// deleted with its last offsets.
     fn is_as_projected(&self, group: &str, projected: Option<Projected>) -> bool {
         let decided = projected.and_then(|projected| projected.group);
         let applied = self.applied.get(group).map(|entry| &entry.group);

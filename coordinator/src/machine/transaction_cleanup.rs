@@ -1,4 +1,4 @@
-//! Cleaning up after producers that are gone: orphans in partitions, and unused owners.
+//! Cleanup after producers that have stopped: orphaned transactions in partitions, and idle owners.
 
 use std::collections::HashMap;
 
@@ -11,14 +11,14 @@ use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::transaction::table::Change;
 use crate::transaction::{Answer, Owner, Transaction};
 
-/// How long requests are assumed to be repeated or delayed at most.
+/// The assumed maximum time for which a request can be retried or delayed.
 const LATE_REQUEST_MS: u64 = 15 * 60_000;
 /// How long an unused transactional id is kept while more than three quarters of the limit are in
 /// use. Some programs take a new id for each transaction.
 const CROWDED_RETENTION_MS: u64 = 3_600_000;
 
 impl CoordinatorMachine {
-    /// Claims the open transactions that will get a marker from here.
+    /// Reports which of these open transactions will get a marker from this coordinator.
     ///
     /// A batch of a parallel commit whose entry was lost is in a partition that the coordinator
     /// does not know about. Its producer might still repeat that commit, so the partition must not
@@ -53,7 +53,8 @@ impl CoordinatorMachine {
         (Answer::Claimed(claimed), events)
     }
 
-    /// Forgets some of what is due. Answers [`Answer::Unchanged`] if nothing is.
+    /// Deletes a limited number of expired owners, and of producers that groups remember for staged
+    /// offsets. Answers [`Answer::Unchanged`] if none has expired.
     pub(super) fn expire_owners(
         &self,
         retention_ms: u64,

@@ -1,4 +1,4 @@
-//! Decisions about transactions, and how they meet the groups of the same coordinator.
+//! Decisions about transactions, including their effects on the groups of the same coordinator.
 
 use std::collections::BTreeSet;
 use std::ops::RangeBounds;
@@ -18,7 +18,7 @@ use crate::transaction::{
 };
 use crate::{Error, commit};
 
-/// An answer, and the events that make it true.
+/// An answer, and the events that must be committed before it is sent.
 pub(super) type Verdict = (Answer, Vec<Event>);
 
 impl CoordinatorMachine {
@@ -49,10 +49,10 @@ impl CoordinatorMachine {
             } => Ok(self.expire_owners(retention_ms, trusted, now)),
         };
         let (answer, events) = match verdict {
-            // The caller asks again, so this refusal need not wait for a commit.
+            // The caller retries, so this refusal need not wait for a Raft commit.
             Err(error @ Error::Transaction(transaction::Error::Concurrent)) => return Err(error),
             Err(error) => (Answer::Refused(error), Vec::new()),
-            // It promises nothing: the end is checked again.
+            // A successful check guarantees nothing: the actual end is checked again.
             Ok((answer @ Answer::Number(_), _)) if is_check => {
                 return Ok(answer_now(Response::Transaction(answer)));
             }
@@ -65,7 +65,7 @@ impl CoordinatorMachine {
         Ok(decision)
     }
 
-    /// An owner's transaction as the next decision must see it.
+    /// An owner's transaction, including pending proposals.
     fn transaction(&self, owner: &Owner) -> Option<&Arc<Transaction>> {
         match self.projected_transactions.get(owner) {
             Some((transaction, _)) => transaction.as_ref(),
@@ -73,7 +73,7 @@ impl CoordinatorMachine {
         }
     }
 
-    /// The same for a range of owners.
+    /// The transactions of a range of owners, including pending proposals.
     pub(super) fn transactions(
         &self,
         owners: impl RangeBounds<Owner> + Clone,
@@ -140,7 +140,7 @@ impl CoordinatorMachine {
                 next.complete(outcome, now_ms);
                 Answer::Done
             }
-            // A step of the broker that comes too late.
+            // A late step from the broker: the transaction has already moved past it.
             _ => Answer::Unchanged,
         };
         self.check_participants(before, next.participants.count())?;
@@ -150,7 +150,8 @@ impl CoordinatorMachine {
         Ok((answer, events))
     }
 
-    /// Partitions are enlisted one at a time, so this must not copy or write those that are there.
+    /// Adds participants. Partitions are enlisted one at a time, so this must not copy or write the
+    /// existing ones.
     fn enlist(
         &self,
         owner: &Owner,
@@ -217,7 +218,7 @@ impl CoordinatorMachine {
         Ok(answer)
     }
 
-    /// Refuses a lane whose member is not in its group.
+    /// Refuses an [`Owner::Member`] whose member is not in its group or has left temporarily.
     pub(super) fn check_membership(&self, owner: &Owner) -> Result<(), Error> {
         let Owner::Member { group, member, .. } = owner else {
             return Ok(());

@@ -89,7 +89,7 @@ impl CoordinatorReplica {
     }
 }
 
-/// A member that is about to be removed, as it is remembered.
+/// Builds the entry that group descriptions show for a member that timed out.
 fn removed(expired: &ExpiredMember, record: &MemberRecord, now: Timestamp) -> RemovedMember {
     RemovedMember {
         id: Arc::clone(&record.member.id),

@@ -1,4 +1,4 @@
-//! What a coordinator can be asked about transactions, and what it answers.
+//! A coordinator's transaction commands and their answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub enum Command {
     },
     /// Commit or drop the staged offsets of a group.
     EndInGroup(Arc<str>, Marker),
-    /// Say which of these transactions, each open in a partition, this coordinator is going to end.
+    /// Report which of these transactions, each open in a partition, this coordinator will end.
     Claim(Vec<(Producer, TopicIdPartition)>),
     /// Describe one owner's transaction.
     Describe(Owner),
@@ -36,7 +36,7 @@ pub enum Command {
     Expire {
         /// How long a transactional id is kept.
         retention_ms: u64,
-        /// When the clock was found to be right.
+        /// When the wall clock was last verified.
         trusted: Timestamp,
     },
 }
@@ -44,7 +44,7 @@ pub enum Command {
 /// A step of an owner's transaction.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// Start a producer, and fence the one before.
+    /// Initialize a producer, and fence the owner's previous one.
     Init(Init),
     /// Add participants, and begin the transaction if none is open.
     Enlist(Producer, Participants),
@@ -52,7 +52,8 @@ pub enum Action {
     Verify(Producer, Participants),
     /// Commit or abort.
     End(End),
-    /// Check an end without making it. Answers [`Answer::Number`] unless it was made before.
+    /// Validate a commit or abort without performing it. Answers [`Answer::Number`] unless the
+    /// transaction has already been ended.
     CheckEnd(End),
     /// Abort the transaction with this number if it is open, and end its epoch.
     Abort(u64),
@@ -62,7 +63,7 @@ pub enum Action {
     Complete(u64),
 }
 
-/// The start of a producer.
+/// A request to initialize a producer, like Kafka's `InitProducerId`.
 #[derive(Clone, Copy, Debug)]
 pub struct Init {
     /// The identity of a producer that continues after an error.
@@ -84,12 +85,12 @@ pub enum Protocol {
     V2,
 }
 
-/// The end of a transaction.
+/// A request to commit or abort a transaction, like Kafka's `EndTxn`.
 #[derive(Clone, Debug)]
 pub struct End {
     /// The producer id and epoch of the transaction.
     pub producer: Producer,
-    /// What the producer wants.
+    /// Whether to commit or abort.
     pub outcome: Outcome,
     /// Which rules apply.
     pub protocol: Protocol,
@@ -97,16 +98,16 @@ pub struct End {
     pub spare_id: Option<ProducerId>,
     /// Offsets of the member that owns the transaction.
     pub offsets: Option<Commit>,
-    /// The batches that make this a parallel commit, each as the sequence after it.
+    /// For a parallel commit, the sequence number that follows the last batch in each partition.
     pub awaited: BTreeMap<TopicIdPartition, Sequence>,
 }
 
 /// Offsets of a transaction, and the rules by which their sender is checked.
 #[derive(Clone, Debug)]
 pub enum OffsetsToStage {
-    /// Those of the gRPC API.
+    /// Checked by the rules of the gRPC API.
     Native(Commit),
-    /// Kafka's.
+    /// Checked by Kafka's rules.
     Kafka(KafkaCommit),
 }
 
@@ -131,7 +132,7 @@ pub enum Answer {
 }
 
 impl End {
-    /// An end without offsets and batches.
+    /// Creates a request without offsets that is not a parallel commit.
     pub fn new(producer: Producer, outcome: Outcome, protocol: Protocol) -> Self {
         Self {
             producer,

@@ -1,9 +1,10 @@
 //! Transactions: a two-phase commit whose decision is an entry in the coordinator's log.
 //!
-//! An [`Owner`], which is a transactional id or a lane of a group member, has one producer and at
-//! most one unfinished [`Transaction`]. Partitions and groups are *enlisted* in it before they
+//! An [`Owner`] is a transactional id, or a *lane*: one of a group member's independent series of
+//! transactions. It has one producer and at most one unfinished [`Transaction`]. Partitions and
+//! groups are *enlisted* in it (Kafka's `AddPartitionsToTxn` and `AddOffsetsToTxn`) before they
 //! accept its data. Once the decision is committed, the broker delivers a marker to each of them
-//! and then has the transaction completed. Only then can the next one begin.
+//! and then marks the transaction complete. Only then can the next one begin.
 //!
 //! ```text
 //! Empty, Complete --enlist--> Ongoing --end, abort--> Prepare --markers--> Complete
@@ -16,13 +17,13 @@
 //! epoch, with [`Protocol::V1`] a delayed request can still reach the next transaction.
 //!
 //! A *parallel commit* writes its last batches while the coordinator writes [`Phase::Staging`] with
-//! a list of them. The transaction is committed exactly if all of them are stored, so nothing but
-//! that finding may decide it.
+//! a list of them. The transaction is committed if and only if all of them are stored, so only a
+//! check of those batches may decide it.
 //!
 //! A member's offsets are committed in the entry of the decision. All other offsets are *staged* at
 //! their group's coordinator until the marker arrives there.
 //!
-//! Left out: taking part in an external two-phase commit (KIP-939).
+//! Not supported: taking part in an external two-phase commit (KIP-939).
 
 mod command;
 mod published;

@@ -34,7 +34,7 @@ struct Content {
 }
 
 impl PublishedTransactions {
-    /// The unfinished transactions that are in a wanted phase.
+    /// The unfinished transactions whose phase satisfies `is_wanted`.
     pub fn unfinished(&self, is_wanted: impl Fn(Phase) -> bool) -> Vec<(Owner, Arc<Transaction>)> {
         let content = self.content();
         let wanted = content
@@ -70,7 +70,7 @@ impl PublishedTransactions {
         table.events().for_each(|event| self.show(&event, table));
     }
 
-    /// Follows an event that has been applied to `table`.
+    /// Publishes the effect of an event that has been applied to `table`.
     pub(crate) fn show(&self, Event { group, change }: &Event, table: &Table) {
         match change {
             event::Change::Transaction(Change::Set(owner, Some(new)))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{Sequence, TopicIdPartition};
 
-/// Whom a transaction belongs to.
+/// The identity that a series of transactions belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Owner {
     /// A transactional id.
@@ -56,9 +56,9 @@ pub struct Participants {
 pub struct Transaction {
     /// The current producer id and epoch.
     pub producer: Producer,
-    /// The ones before, as long as their holder may ask for the current ones.
+    /// The previous producer id and epoch, while their holder may still ask for the current ones.
     pub(crate) previous: Option<Producer>,
-    /// Those of the batches of the transaction that was ended last.
+    /// The producer id and epoch in the batches of the most recently ended transaction.
     pub(crate) writer: Producer,
     /// Whether the producer uses the gRPC API, which has empty and parallel commits.
     pub(crate) is_native: bool,
@@ -68,12 +68,12 @@ pub struct Transaction {
     pub number: u64,
     /// The state.
     pub phase: Phase,
-    /// Who needs a marker.
+    /// The partitions and groups that need a marker.
     pub participants: Participants,
-    /// The batches of a parallel commit, each as the sequence after it.
+    /// For a parallel commit, the sequence number that follows the last batch in each partition.
     pub awaited: BTreeMap<TopicIdPartition, Sequence>,
-    /// When the transaction began, or since when there is none, in milliseconds since the Unix
-    /// epoch.
+    /// When the transaction began or, if none is unfinished, when the owner became idle, in
+    /// milliseconds since the Unix epoch.
     pub since_ms: i64,
 }
 
@@ -91,7 +91,7 @@ impl Owner {
         format!("\0{self}").into()
     }
 
-    /// The same for the moment when all markers of one transaction are delivered.
+    /// The key under which to watch for the delivery of all markers of transaction `number`.
     pub fn delivery_key(&self, number: u64) -> Arc<str> {
         format!("\0{self}\0{number}").into()
     }

@@ -17,7 +17,7 @@ pub enum Error {
     /// The owner has another producer id, or none.
     #[error("the producer id has expired or belongs to another owner: initialize a new producer")]
     UnknownProducer,
-    /// The epoch is over.
+    /// The producer's epoch is outdated.
     #[error(
         "the producer's epoch is over: another producer has taken over, or the request is late"
     )]
@@ -28,7 +28,7 @@ pub enum Error {
          left the group: run it again"
     )]
     Aborted,
-    /// The transaction before is not complete.
+    /// The previous transaction is not complete.
     #[error("the previous transaction is still being completed: try again")]
     Concurrent,
     /// A partition or group was not added.
@@ -48,7 +48,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The reason that clients are told.
+    /// The reason reported to clients.
     pub fn reason(&self) -> Reason {
         match self {
             Self::UnknownOwner => Reason::TransactionalIdNotFound,
@@ -126,7 +126,7 @@ impl Transaction {
     }
 
     pub(crate) fn verify(&self, producer: Producer, asked: &Participants) -> Result<Answer, Error> {
-        // A batch that meets an ending transaction is late. It must not wait for the next one.
+        // A batch that arrives while the transaction ends is late. It must not join the next one.
         self.check_producer(producer)?;
         if self.phase == Phase::Ongoing && self.participants.includes(asked) {
             return Ok(Answer::Number(self.number));
@@ -204,7 +204,7 @@ impl Transaction {
         }
     }
 
-    /// Tells the current identity, which gets a new producer id if its epochs are used up.
+    /// Answers with the current producer id and epoch, taking a new id if the epochs are exhausted.
     fn hand_out(&mut self, spare_id: Option<ProducerId>) -> Result<Answer, Error> {
         if self.producer.is_exhausted() {
             self.producer = Producer::new(spare_id.ok_or(Error::Fenced)?.0, 0);

@@ -14,7 +14,7 @@ use crate::size;
 /// The staged offsets of one group with their producers, oldest first.
 type Queue = Vec<(ProducerId, CommitItem)>;
 
-/// What an event changes. Its group is the owner's name, or the group of the offsets.
+/// A change to the table. The event's `group` is the owner's name, or the group of the offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// The owner has this state from now on, or is forgotten. For a transaction that stays open, it
@@ -53,7 +53,7 @@ pub(crate) struct Table {
     /// By group and producer. Each producer in `queues` has an entry.
     pub(crate) stagers: BTreeMap<(Arc<str>, ProducerId), Stager>,
     queues: BTreeMap<Arc<str>, Queue>,
-    /// What they take in a snapshot at most.
+    /// Upper bound on the table's size in a snapshot.
     pub(crate) bytes: usize,
 }
 
@@ -124,7 +124,7 @@ impl Table {
         None
     }
 
-    /// Drops the staged offsets that a change of their group replaces: the later one counts.
+    /// Drops the staged offsets that a later change of their group supersedes.
     pub(crate) fn supersede(&mut self, Event { group, change }: &Event) {
         match change {
             event::Change::OffsetsCommitted { offsets, .. } if self.queues.contains_key(group) => {

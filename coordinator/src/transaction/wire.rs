@@ -1,4 +1,4 @@
-//! Transactions as protobuf messages: in the log, and in the steps that other brokers ask for.
+//! Transactions as protobuf messages: in the log, and in *steps*, the requests from other brokers.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const PHASES: [(Phase, WirePhase); 7] = [
     (Phase::Complete(Outcome::Abort), WirePhase::CompleteAbort),
 ];
 
-/// The step by which participants make sure that they are in a transaction.
+/// The step by which participants enlist in a transaction, or verify that they are enlisted.
 pub fn enlist_step(
     owner: &Owner,
     producer: Producer,
@@ -57,7 +57,7 @@ pub fn stage_offsets_step(producer_id: ProducerId, number: u64, commit: Commit) 
     })
 }
 
-/// The command that a step stands for.
+/// Decodes a step into a command.
 ///
 /// # Errors
 /// What is wrong with the step.
