@@ -1,4 +1,4 @@
-//! Changes of a policy: what is asked for, what is stored, and what is answered.
+//! Policy changes: how they are requested, stored and answered.
 
 use crate::{Quota, QuotaKind, Rule, RuleFilter, User, UserAction};
 
@@ -13,7 +13,7 @@ pub enum Change {
     Quota(QuotaChange),
 }
 
-/// Rules to remove and to add in one step, so that nobody is refused in between.
+/// Rules to remove and to add atomically, so that no client is refused in between.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RulesChange {
     /// Removes the rules that any of these selects, unless they are in `add`.
@@ -31,7 +31,7 @@ pub struct QuotaChange {
     pub remove: Vec<QuotaKind>,
 }
 
-/// Who asks for a change. It is stored with the change.
+/// The requester of a change. It is stored with the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Actor {
     /// The client's principal.

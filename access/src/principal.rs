@@ -1,4 +1,4 @@
-//! Who a client is.
+//! The identity of a client.
 
 use core::net::IpAddr;
 use std::borrow::Borrow;
@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use crate::error::{Error, check_name, shown};
 use crate::named_enum::named_enum;
 
-/// The principal of rules that apply to everybody, anonymous clients included.
+/// The wildcard principal. Its rules apply to all clients, including anonymous ones.
 pub(crate) const EVERYBODY: &str = "User:*";
 const ANONYMOUS: &str = "User:ANONYMOUS";
 

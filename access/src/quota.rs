@@ -1,4 +1,4 @@
-//! Quotas: who is limited in what, and which limit applies to a client.
+//! Quotas: their subjects, their kinds, and which limit applies to a client.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -170,7 +170,7 @@ pub struct AppliedQuota {
 pub struct Quotas(pub(crate) BTreeMap<QuotaEntity, Limits>);
 
 impl Quotas {
-    /// Whether nobody is limited.
+    /// Whether no quota is set.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

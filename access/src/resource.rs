@@ -1,4 +1,4 @@
-//! What rules protect, and what can be done with it.
+//! The resources that rules protect, and the operations on them.
 
 use std::fmt;
 

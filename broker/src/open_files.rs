@@ -13,12 +13,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Handles that connections leave to everything else, where the limit is not so low that this would
 /// be more than [`KEPT_PART`] of it.
 const KEPT_FILES: u64 = 128;
-/// What part of the limit is kept at most.
+/// The kept handles are at most the limit divided by this.
 const KEPT_PART: u64 = 8;
-/// What part of what is kept connections of other brokers leave, too.
+/// Connections from other brokers must leave the kept handles divided by this.
 const KEPT_FROM_BROKERS_PART: u64 = 4;
 
-/// Who wants a connection.
+/// The kind of caller that asks for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
     /// A client, or a probe.

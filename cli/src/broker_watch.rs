@@ -148,7 +148,7 @@ struct Judge {
     /// When all was well last: something was done, nothing was owed yet, or a broker answered.
     well_at: Instant,
     asked_at: Option<Instant>,
-    /// Since when it is not, where the user was told.
+    /// When the problem began, if the user was notified of it.
     told_since: Option<Instant>,
     /// Whether the user was notified of a refusal since then.
     knows_refusal: bool,

@@ -1,4 +1,4 @@
-//! What a user reads when something failed: what, why, and what to do about it.
+//! Error messages for users: the failure, its cause, and advice.
 
 use std::fmt;
 

@@ -76,7 +76,7 @@ impl Selection {
         Ok(known.filter(is_match).collect())
     }
 
-    /// The names that are none of those that exist; expressions may match nothing.
+    /// The given names that do not exist. Expressions may match nothing.
     pub(crate) fn unknown<'a>(&'a self, known: &[&str]) -> Vec<&'a str> {
         let known: HashSet<&str> = known.iter().copied().collect();
         let names = self.names.iter().map(String::as_str);
@@ -88,7 +88,7 @@ impl Selection {
     fn expressions(&self) -> Result<Vec<Regex>, Failure> {
         let expression = |text: &String| {
             Regex::new(&format!("^(?:{text})$")).map_err(|error| {
-                // The last line says what is wrong; those before it draw what was made of the text.
+                // The last line states the problem; the earlier ones only show the pattern.
                 let error = error.to_string();
                 let why = error.lines().last().unwrap_or_default();
                 let why = why.trim_start_matches("error: ");

@@ -166,7 +166,7 @@ async fn clean<T>(
     Ok(meanwhile)
 }
 
-/// What a broker has used, and what its cleaner has read.
+/// A broker's resource usage, and the amount that its cleaner has read.
 struct Usage {
     cpu_seconds: f64,
     read_bytes: f64,

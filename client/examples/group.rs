@@ -39,7 +39,7 @@ async fn main() -> anyhow::Result<()> {
         }
     }
     drop(work);
-    // What was processed is committed, and the others go on with these partitions at once.
+    // Commits the processed records. The other members take over the partitions at once.
     consumer.close().await?;
     Ok(())
 }

@@ -66,7 +66,7 @@ enum Event {
 /// What is seen of all members.
 #[derive(Default)]
 struct Seen {
-    /// Who reads what, and since when.
+    /// The member that reads each partition, and since when.
     readers: BTreeMap<u32, (usize, Instant)>,
     /// Partitions that members gave away or lost.
     given_up: u64,

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use highwater_storage::NewFrame;
 
-/// Counts of one shard, which only grow, and whether it goes on; to be read from anywhere.
+/// One shard's monotonic counters, and whether it makes progress. Any thread may read them.
 #[derive(Debug, Default)]
 pub struct ShardCounters {
     turns: AtomicU64,

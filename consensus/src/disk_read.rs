@@ -1,9 +1,9 @@
 //! Reading entries for a follower that is behind, where that may have to wait for the disk.
 //!
-//! A shard's thread waits for no disk: what is not in memory is read by one of few threads of its
-//! own, and comes back as an operation. Raft goes on without it and asks again when the follower is
-//! heard of, so a read may be lost at any place: where too many wait, or when its shard takes no
-//! more.
+//! A shard's thread never waits for the disk: entries that are not in memory are read by a small
+//! thread pool, and come back as an operation. Raft continues without them and asks again at the
+//! follower's next message. So a read may be dropped at any point: when too many are waiting, or
+//! when its shard accepts no more operations.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ pub struct DiskRead {
     pub(super) to: RaftIndex,
     /// Payload bytes at most, but for the first entry.
     pub(super) max_bytes: u64,
-    /// Shows whoever waits for the read that it is still on its way.
+    /// Shows the waiting replica that the read is still in progress.
     pub(super) ticket: Arc<()>,
 }
 

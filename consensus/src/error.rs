@@ -33,7 +33,7 @@ pub enum Error {
         /// The replica to start.
         replica: ReplicaId,
     },
-    /// The members are none that a group can have.
+    /// The membership is invalid.
     #[error("{reason}")]
     Members {
         /// The rule.

@@ -1,4 +1,4 @@
-//! What a failure says of what a replica holds: what helps depends on it.
+//! Classifies a failure by its effect on the replica's data, which determines the remedy.
 
 use highwater_storage::{Error as StorageError, Scope};
 
@@ -14,8 +14,8 @@ pub enum FailureKind {
     /// The disk failed under what all logs of the data directory need: nothing is written there any
     /// more.
     DirectoryFailed,
-    /// Its rules do not go on. What it holds is well, and any other replica may fail at the same
-    /// place.
+    /// Its state machine cannot proceed. Its data is intact, and any other replica may fail at the
+    /// same place.
     Stuck,
     /// It was stopped.
     Stopped,

@@ -49,7 +49,7 @@ pub(super) struct FairQueue<M: Machine> {
     /// The last ticket of the round before.
     previous_round: Ticket,
     round_ends: Instant,
-    /// Who sent last, and when.
+    /// The most recent sender, and when it sent.
     last_sender: Option<(SenderId, Instant)>,
     contended_until: Instant,
 }
@@ -107,8 +107,8 @@ impl<M: Machine> FairQueue<M> {
         senders.flat_map(|sender| sender.held).collect()
     }
 
-    /// When held requests can go on at the latest; `None` if there are none. The end of a sync can
-    /// make that earlier.
+    /// The latest time at which held requests can proceed; `None` if there are none. The end of a
+    /// sync can make that earlier.
     pub(super) fn due(&self, synced: Ticket, now: Instant) -> Option<Instant> {
         let holds = self.senders.values().any(|sender| !sender.held.is_empty());
         let is_over = synced >= self.previous_round;

@@ -27,7 +27,7 @@ pub struct Instruments {
 }
 
 impl Default for Instruments {
-    /// Measurements that nobody reads.
+    /// Measurements that are not exported.
     fn default() -> Self {
         let histogram =
             || Histogram::with_opts(HistogramOpts::new("unread", "unread")).expect("a valid name");

@@ -1,4 +1,4 @@
-//! Who belongs to a group: voters and learners, and how they change.
+//! A group's membership: voters and learners, and how they change.
 
 use bytes::Bytes;
 use highwater_storage::AppliedState;
@@ -46,13 +46,13 @@ impl Members {
             .unwrap_or_default()
     }
 
-    /// Everybody, some twice while a change is under way.
+    /// All members; some appear twice during a membership change.
     pub(super) fn all(&self) -> impl Iterator<Item = ReplicaId> {
         let all = self.voters.iter().chain(&self.learners);
         all.chain(&self.outgoing).copied()
     }
 
-    /// Whether `replica` is the only member: nobody to wait for, nobody to tell.
+    /// Whether `replica` is the only member, so it has no peer to wait for or to notify.
     pub fn is_alone(&self, replica: ReplicaId) -> bool {
         self.voters == [replica] && self.learners.is_empty() && self.outgoing.is_empty()
     }
@@ -88,12 +88,12 @@ impl Members {
         }
     }
 
-    /// The form in which storage keeps the members that a replica begins with: those of a new
-    /// group, or nobody, where it joins a group whose first members are not known any more.
+    /// Encodes a replica's initial members for storage: those of a new group, or none if it joins a
+    /// group whose initial members are not known any more.
     ///
     /// # Errors
-    /// [`Error::Members`] when there is no voter but somebody else, or somebody is named twice or
-    /// is 0, or a joint configuration is given.
+    /// [`Error::Members`] if there are members but no voter, an id is repeated or is 0, or the
+    /// configuration is joint.
     pub(super) fn encode(&self) -> Result<Bytes, Error> {
         if *self == Self::default() {
             return encode(&ConfState::default());

@@ -19,16 +19,16 @@ pub struct PeerMessage {
 /// A replica that leads its group and serves: it has applied an entry of its own term, so nothing
 /// that was committed before is missing in what it shows.
 ///
-/// Of two leaderships of one group that with the higher term is the newer; a term has one leader at
-/// most, and of two that name it the one that came later counts. Nobody says that a leadership
-/// ended: the next one does.
+/// Of two leaderships of one group, the one with the higher term is newer. A term has at most one
+/// leader, and of two announcements for it the later one counts. The end of a leadership is not
+/// announced: the next one implies it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// The group.
     pub group: GroupId,
     /// The term that it leads.
     pub term: Term,
-    /// Who leads.
+    /// The leading replica.
     pub replica: ReplicaId,
     /// The voters that keep up with the leader, the leader among them, in order.
     pub in_sync: Vec<ReplicaId>,
@@ -39,9 +39,9 @@ pub trait PeerTransport: Send {
     /// Sends the messages, or loses them: Raft repeats what matters. Must not block.
     fn send(&mut self, messages: Vec<PeerMessage>);
 
-    /// Tells this broker and its peers of replicas here that began to lead and serve, or whose
-    /// voters in sync changed. Said once: a peer that connects later has to be told by whoever
-    /// keeps them. Must not block.
+    /// Notifies this broker and its peers of local replicas that began to lead and serve, or whose
+    /// in-sync voters changed. Each is announced once, so the implementation must keep them for
+    /// peers that connect later. Must not block.
     fn announce(&mut self, leaderships: Vec<Leadership>);
 
     /// Has frames pulled from other brokers, or loses what it is asked for: a leader offers its

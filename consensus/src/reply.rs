@@ -31,8 +31,8 @@ enum Way<M: Machine> {
 }
 
 impl<M: Machine> Reply<M> {
-    /// A reply to one waiting caller, and where that caller waits. Who stops waiting loses the
-    /// answer, nothing else.
+    /// A reply to one waiting caller, and the receiver that the caller waits on. Dropping the
+    /// receiver loses only the answer.
     pub fn once() -> (Self, oneshot::Receiver<Outcome<M>>) {
         let (sender, receiver) = oneshot::channel();
         (Self(Some(Way::Once(sender))), receiver)
@@ -55,7 +55,7 @@ impl<M: Machine> Reply<M> {
 
     fn deliver(&mut self, outcome: Outcome<M>) {
         match self.0.take() {
-            // The caller may be gone; nobody else wants the answer then.
+            // The caller may be gone; the answer is then discarded.
             Some(Way::Once(sender)) => drop(sender.send(outcome)),
             Some(Way::Tagged { sink, tag }) => sink.answer(tag, outcome),
             None => {}

@@ -29,12 +29,12 @@ pub enum Acks {
     /// When the entries are committed, which is when a majority of the voters has them on disk, and
     /// applied.
     Quorum {
-        /// Voters, the leader among them, that must have the entries on disk; with no more than a
-        /// majority nothing is added. In a joint configuration the number counts in both halves.
-        /// Where fewer voters are in sync the command is refused as
-        /// [`Refusal::NotEnoughReplicas`](super::machine::Refusal::NotEnoughReplicas), before it
-        /// wrote anything, or afterwards. An answer that repeats an earlier one, which is applied
-        /// already, waits for nobody.
+        /// How many voters, including the leader, must have the entries on disk. A number up to the
+        /// majority has no effect. In a joint configuration the number counts in both halves. If
+        /// fewer voters are in sync, the command is refused as
+        /// [`Refusal::NotEnoughReplicas`](super::machine::Refusal::NotEnoughReplicas), before or
+        /// after it wrote anything. An answer that repeats an earlier, already applied one does not
+        /// wait.
         min_in_sync: usize,
     },
 }

@@ -322,8 +322,8 @@ impl<M: Machine> Shards<M> {
 }
 
 impl<M: Machine> ShardThreads<M> {
-    /// Stops everything: makes a last checkpoint, ends the shards (what they still hold is
-    /// answered), and syncs what is left. Blocks.
+    /// Stops everything: makes a last checkpoint, ends the shards, which answer their pending
+    /// requests, and syncs the remaining data. Blocks.
     pub fn stop(self) {
         let Self {
             shards,

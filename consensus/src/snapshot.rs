@@ -116,7 +116,7 @@ fn is_valid(members: &ConfState) -> bool {
         && (is_joint || !members.auto_leave)
 }
 
-/// Whether nobody is named twice, and nobody is 0.
+/// Whether the ids are distinct and not 0.
 fn is_plain(ids: &[u64]) -> bool {
     let mut sorted = ids.to_vec();
     sorted.sort_unstable();

@@ -3,8 +3,8 @@
 //! Entries that Raft handed over stay in memory, in the *tail*, until they are applied. So the hot
 //! path (append, replicate, commit, apply) never reads the log, and the driver stays free of
 //! writes: the shard puts the same entries into the log right after. Everything older is read from
-//! the log, which may have to wait for the disk. Raft is told to wait only where its context allows
-//! that; then the wanted range stands in [`LogStorage::take_fetches`].
+//! the log, which may have to wait for the disk. Raft is asked to wait only if its context allows
+//! that; [`LogStorage::take_fetches`] then returns the wanted range.
 //!
 //! Snapshots are created by the machine's owner. Raft first gets "temporarily unavailable", and
 //! [`LogStorage::take_wanted`] lists the followers that need one. Raft then retries while
@@ -156,7 +156,7 @@ impl LogStorage {
         }
     }
 
-    /// The ranges that Raft was told to wait for since the last call.
+    /// The ranges that Raft was asked to wait for since the last call.
     pub(super) fn take_fetches(&mut self) -> Vec<Fetch> {
         self.fetches.take()
     }

@@ -9,7 +9,7 @@ use super::reply::Reply;
 
 /// The callers of one leadership of one group, by the index they wait for.
 ///
-/// When leadership ends nobody stays, so an index never means an entry of another term.
+/// All waiters are removed when leadership ends, so an index never means another term's entry.
 pub(super) struct Waiters<M: Machine> {
     /// For their index to be applied.
     applied: Queue<M>,
@@ -76,7 +76,7 @@ impl<M: Machine> Waiters<M> {
         self.applied.answer(applied);
     }
 
-    /// Whether anybody waits for [`Waiters::synced`].
+    /// Whether any request waits for [`Waiters::synced`].
     pub(super) fn await_sync(&self) -> bool {
         !self.synced.0.is_empty()
     }
@@ -86,7 +86,7 @@ impl<M: Machine> Waiters<M> {
         self.synced.answer(synced);
     }
 
-    /// Whether anybody waits for [`Waiters::held`].
+    /// Whether any request waits for [`Waiters::held`].
     pub(super) fn await_holders(&self) -> bool {
         !self.held.0.is_empty()
     }
@@ -107,7 +107,7 @@ impl<M: Machine> Waiters<M> {
         self.held.0 = still;
     }
 
-    /// Only `in_sync` voters keep up: who waits for more is told so.
+    /// Fails the waiters that need more than the `in_sync` voters that keep up.
     pub(super) fn fall_short(&mut self, in_sync: usize) {
         let (short, enough) = std::mem::take(&mut self.held.0)
             .into_iter()

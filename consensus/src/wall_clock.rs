@@ -1,5 +1,5 @@
-//! The door to the time: the time of day, for what is shown to people, stored with records and
-//! counted by retention; and beside it the steady time that has passed, which nobody can set.
+//! The source of time: the wall clock, for times that are displayed, stored with records and used
+//! by retention; and the monotonic clock, which cannot be set.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -45,8 +45,8 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// Sets the time of day on by so many milliseconds, or back, though no time passes: as somebody
-    /// does who sets a clock.
+    /// Moves the wall clock forward or back by `by_ms` while no time passes, as if an operator had
+    /// set it.
     pub fn set_on_ms(&self, by_ms: i64) {
         self.shift.of_day.fetch_add(by_ms, Ordering::SeqCst);
     }

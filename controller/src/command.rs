@@ -22,7 +22,7 @@ pub enum Command {
         /// The feature level that it begins with. A cluster that has one keeps it.
         feature_level: u32,
         /// The broker that holds the controller group's first replica. It is registered with the
-        /// founding, so that nobody else is taken for it.
+        /// founding, so that no other broker is mistaken for it.
         founder: Registration,
     },
     /// Continue under a new cluster id after the controller's majority is permanently lost. Only
@@ -75,7 +75,7 @@ pub enum Command {
     AlterPolicy {
         /// The change.
         change: Box<Change>,
-        /// Who asks for it.
+        /// The requester.
         by: Actor,
         /// Random bytes, which become the mask key if this creates the first user.
         mask_key: Bytes,

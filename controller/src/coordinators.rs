@@ -1,9 +1,9 @@
 //! Where consumer groups are coordinated: the partitions of a topic that belongs to the broker,
 //! made when a group is first asked for.
 //!
-//! They are placed, replicated and moved as any topic's partitions are. What runs in them is
-//! another machine, clients do not see them, and nobody adds to them or deletes them: a group's
-//! coordinator is found by the number of partitions.
+//! They are placed, replicated and moved like any topic's partitions. They run a different state
+//! machine, are hidden from clients, and are never added to or deleted: a group's coordinator
+//! depends on the number of partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -277,7 +277,7 @@ fn describe_existing(name: &str, existing: &str) -> String {
 }
 
 impl Error {
-    /// The reason that clients are told.
+    /// The reason reported to clients.
     pub fn reason(&self) -> Reason {
         match self {
             Self::NotFounded => Reason::BrokerNotAvailable,

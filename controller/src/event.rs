@@ -90,11 +90,11 @@ pub(super) enum Event {
         broker: BrokerId,
         state: BrokerState,
     },
-    /// A broker is gone for good.
+    /// A broker is permanently removed.
     BrokerRemoved { broker: BrokerId },
     /// The data directory of a broker was set back to an old copy.
     BrokerSetBack { broker: BrokerId },
-    /// The cluster goes on as another one: the controller's majority was lost for good.
+    /// The cluster continues under a new id, after the controller permanently lost its majority.
     ClusterSucceeded { cluster_id: Uuid },
     /// Users, access rules or quotas changed.
     PolicyChanged { delta: Box<Delta>, by: Actor },
@@ -106,7 +106,7 @@ impl Event {
         !matches!(self, Self::ProducerIdsGranted { .. })
     }
 
-    /// The feature level that a program needs to go on after this event.
+    /// The feature level that a broker needs to apply this event.
     fn version(&self) -> u32 {
         match self {
             Self::FeatureLevelSet { level } => *level,

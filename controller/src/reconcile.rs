@@ -111,8 +111,8 @@ pub struct Plan {
     pub unknown: Vec<Location>,
 }
 
-/// Compares what `new` says with what is here. `old` is the image that was reconciled last, `None`
-/// at the start; it only says which configurations are in force already.
+/// Compares the image `new` with the local replicas. `old` is the image that was reconciled last,
+/// `None` at the start; it only says which configurations are in force already.
 pub fn reconcile(
     old: Option<&ClusterImage>,
     new: &ClusterImage,
@@ -141,7 +141,7 @@ pub fn reconcile(
 }
 
 impl Plan {
-    /// A live topic: start what is not running, and bring new configuration to what is.
+    /// For a live topic: starts the replicas that are not running, and reconfigures the others.
     fn keep(
         &mut self,
         old: Option<&ClusterImage>,
@@ -212,7 +212,7 @@ impl Plan {
         }
     }
 
-    /// Removed replicas: delete what is here, and report what is not.
+    /// For removed replicas: deletes those that are here, and reports those that are not.
     fn delete_removed(
         &mut self,
         new: &ClusterImage,

@@ -18,7 +18,7 @@ use crate::facts::{
 };
 use crate::question::{self, ANSWER_LIMIT, Silence};
 
-/// The brokers of the cluster, and what is going on among them.
+/// The brokers of the cluster, and the current activity among them.
 #[derive(Debug)]
 pub struct Brokers {
     /// Each broker's status or, if it did not answer, the health of its replicas.

@@ -8,15 +8,14 @@ use uuid::Uuid;
 use crate::ApiKey;
 use crate::schema::Field;
 
-/// What an allocation takes beside what was asked for, at most: thousands of short names are mostly
-/// that.
+/// Upper bound on the overhead of one allocation, which dominates for thousands of short names.
 const ALLOCATION: usize = 32;
 
-/// Why a frame is not a request that the broker can read. The connection cannot go on.
+/// Why a frame is not a request that the broker can read. The connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodeError {
-    /// The struct and the field, as in `MetadataRequest.topics`, or the API if it is none of its
-    /// fields.
+    /// The struct and the field, as in `MetadataRequest.topics`, or the API if the error is not in
+    /// a field.
     pub field: &'static str,
     /// What is wrong with it.
     pub problem: Problem,

@@ -110,7 +110,7 @@ impl RequestHeader {
     pub fn response<R: Response>(&self, response: &R) -> Result<Vec<Bytes>, EncodeError> {
         assert_eq!(R::API, self.api, "the type must be the header's");
         let is_api_versions = self.api == ApiKey::ApiVersions;
-        // Who asks in a version that the broker does not know can read version 0.
+        // A client that sends a version unknown to the broker can read version 0.
         let version = if is_api_versions && !self.is_supported() {
             0
         } else {

@@ -161,7 +161,7 @@ fn describe_out_of_range(offset: Offset, log_start: Offset, high_watermark: Offs
 }
 
 impl Error {
-    /// The reason that clients are told.
+    /// The reason reported to clients.
     pub fn reason(&self) -> Reason {
         match self {
             Self::MessageTooLarge { .. } => Reason::MessageTooLarge,

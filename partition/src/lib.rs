@@ -1,12 +1,12 @@
 //! A partition: the rules by which records get offsets, and what its readers see of it.
 //!
-//! The core is pure and has one subject per file: [`State`] is what the log says, `pending` what
-//! this term's leader has proposed beyond it, `producers` what is remembered of idempotent
-//! producers, and [`PartitionMachine`] decides on all three. [`retention`] says what may leave and
-//! when a segment ends, by the age that [`TimeMarks`] give the records. [`PartitionReplica`] is the
-//! shell around them: it is the [`Machine`](highwater_consensus::machine::Machine) that a shard
-//! runs, and it publishes into [`PartitionShared`], from which readers are served without asking
-//! the shard.
+//! The core is pure and has one subject per file: [`State`] is the applied state, `pending` holds
+//! this term's proposals beyond it, `producers` tracks idempotent producers, and
+//! [`PartitionMachine`] decides on all three. [`retention`] decides which records may be deleted
+//! and when a segment is rolled, by the age that [`TimeMarks`] give the records.
+//! [`PartitionReplica`] is the shell around them: it is the
+//! [`Machine`](highwater_consensus::machine::Machine) that a shard runs, and it publishes into
+//! [`PartitionShared`], from which readers are served without asking the shard.
 //!
 //! [`TransactionTable`] holds the open and aborted transactions.
 //!

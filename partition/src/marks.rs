@@ -50,8 +50,8 @@ impl TimeMarks {
         next_offset <= self.undated_below
     }
 
-    /// The time by which all records below `next_offset` were in the log. `None` before anybody
-    /// noted it.
+    /// The time by which all records below `next_offset` were in the log. `None` until a mark
+    /// records it.
     pub(super) fn appended_by(&self, next_offset: Offset) -> Option<Timestamp> {
         let place = self
             .marks

@@ -7,7 +7,7 @@ use highwater_storage::{FrameKind, LogReader, Offset};
 /// A record and its timestamp in milliseconds since the Unix epoch; -1: it has none.
 pub type RecordTime = (Offset, i64);
 
-/// Why a timestamp cannot be told.
+/// Why a timestamp cannot be determined.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The log cannot be read there.

@@ -15,7 +15,7 @@ pub struct Config {
     /// Bytes journaled or cached since the last checkpoint at which the next is due; at twice that,
     /// turns must wait. Bounds the time a start takes.
     pub checkpoint_interval_bytes: u64,
-    /// Free bytes of the disk below which produce is refused. Reads, trims and deletes go on.
+    /// Free disk bytes below which produce is refused. Reads, trims and deletes still work.
     pub min_free_bytes: u64,
     /// Bytes set aside at start for the journal and the checkpoints of a disk that others fill.
     pub reserve_bytes: u64,

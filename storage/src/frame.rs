@@ -355,7 +355,7 @@ pub fn frame_bytes(payload_len: u32) -> u64 {
     (HEADER_BYTES as u64 + u64::from(payload_len)).next_multiple_of(ALIGNMENT as u64)
 }
 
-/// Reads the header at the start of `bytes`, which go on to the end of the file or further than one
+/// Reads the header at the start of `bytes`, which extend to the end of the file or beyond one
 /// header.
 ///
 /// # Errors

@@ -1,10 +1,10 @@
 //! Accepting a loss: the last resort where no other replica has what is gone.
 //!
-//! A damaged log takes no records, because nothing that was committed may silently be missing. When
-//! there is nobody to get it from, a person can decide to go on without. [`Repair::plan`] reads
-//! everything and shows what is gone; [`Repair::execute`] puts a *lost* frame with the same indexes
-//! and offsets in each gap, so that no offset ever means another record, and the log takes records
-//! again.
+//! A damaged log accepts no records, because committed data must never be silently missing. If no
+//! other replica has the data, an operator can decide to continue without it. [`Repair::plan`]
+//! reads everything and shows what is gone; [`Repair::execute`] puts a *lost* frame with the same
+//! indexes and offsets in each gap, so that no offset ever means another record, and the log
+//! accepts records again.
 
 use std::fmt;
 use std::sync::Arc;

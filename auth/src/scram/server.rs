@@ -45,7 +45,7 @@ impl ClientFirst {
         })
     }
 
-    /// Who the client claims to be.
+    /// The user name that the client claims.
     pub fn user(&self) -> &str {
         &self.user
     }
@@ -64,7 +64,7 @@ impl Server {
         }
     }
 
-    /// Who the client claims to be.
+    /// The user name that the client claims.
     pub fn user(&self) -> &str {
         self.first.user()
     }

@@ -33,7 +33,7 @@ pub(crate) struct Authorizer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
-    /// Without `auth.methods` everybody may do everything.
+    /// Without `auth.methods`, every request is allowed.
     Open,
     /// `auth.enforce = false`: refusals are only reported.
     Reporting,
@@ -71,7 +71,7 @@ impl Authorizer {
         self.cluster.with_policy(Arc::clone)
     }
 
-    /// Whether anybody has a quota.
+    /// Whether any quota is set.
     pub(crate) fn has_quotas(&self) -> bool {
         self.cluster
             .with_policy(|policy| !policy.quotas().is_empty())

@@ -1,4 +1,4 @@
-//! Who makes a call, and the questions that operations ask about it.
+//! The caller of a request, and the access checks that operations make on it.
 
 use std::sync::{Arc, Weak};
 
@@ -53,7 +53,7 @@ impl Caller {
         }
     }
 
-    /// Who it is.
+    /// The caller's authenticated identity.
     pub(crate) fn login(&self) -> &Login {
         &self.login
     }

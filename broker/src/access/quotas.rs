@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::Caller;
 use crate::clients::{Client, lock};
 
-/// When a client that has too many connections is told to try again.
+/// The retry delay sent to a client that has too many connections.
 const RETRY_CONNECTION: Duration = Duration::from_secs(1);
 
 /// The state behind the quotas of one broker.
@@ -68,7 +68,7 @@ impl Caller {
         }
     }
 
-    /// The pause that a stream must make before it goes on, if any.
+    /// The pause that a stream must make before it continues, if any.
     pub(crate) fn pause(&self, kind: QuotaKind) -> Option<BoxFuture<'static, ()>> {
         let mut delay = Some(self.throttle(kind, 0)).filter(|delay| !delay.is_zero())?;
         let caller = self.clone();

@@ -147,7 +147,7 @@ impl ControllerClient {
     }
 
     /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
-    /// what it wrote through another broker. Without a controller, reads go on with what is known.
+    /// what it wrote through another broker. Without a controller, reads use the local metadata.
     pub(crate) async fn catch_up(&self) {
         if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
             debug!(%error, "answering from metadata that may be stale");

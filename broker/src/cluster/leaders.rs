@@ -1,5 +1,5 @@
-//! Who leads the partitions of the cluster, as far as this broker knows: by its own replicas, and
-//! by what leaders on other brokers announced.
+//! This broker's view of the partition leaders, from its own replicas and from the announcements of
+//! leaders on other brokers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::controller::{Command, Response};
 pub(crate) struct ProducerIds {
     controller: ControllerClient,
     broker: BrokerId,
-    /// Held while a block is fetched: who comes meanwhile waits for the same block.
+    /// Held while a block is fetched, so that concurrent callers wait for the same block.
     block: Mutex<std::ops::Range<i64>>,
 }
 

@@ -1,5 +1,5 @@
-//! Partitions that take no records, as far as this broker sees it, for metrics. Logs that failed
-//! and full disks are told of elsewhere.
+//! The partitions that accept no records as this broker sees them, for metrics. Failed logs and
+//! full disks are reported elsewhere.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(crate) const ELECTION_PATIENCE: Duration = Duration::from_secs(5);
 /// How many partitions take no records, by why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Unwritable {
-    /// Of the whole cluster, those of the coordinators among them: nobody leads them, or could.
+    /// Partitions of the whole cluster, including the coordinators', that cannot get a leader.
     pub(crate) leaderless: usize,
     /// Of those that are led here: fewer replicas keep up than `min.insync.replicas` wants.
     pub(crate) below_min_in_sync: usize,
@@ -48,8 +48,8 @@ impl Partitions {
     }
 }
 
-/// Whether nobody leads a partition, nor is about to: too few of its replicas are up, or they have
-/// not agreed for a while. `here` is the one on this broker.
+/// Whether a partition has no leader and is not about to get one: too few of its replicas are up,
+/// or elections have failed for a while. `here` is the replica on this broker.
 fn is_leaderless(leaders: &Leaders, partition: &Partition, here: Option<&HostedPartition>) -> bool {
     let replicas = &partition.replicas;
     let up = replicas
@@ -58,7 +58,7 @@ fn is_leaderless(leaders: &Leaders, partition: &Partition, here: Option<&HostedP
     if up.count() <= replicas.len() / 2 {
         return true;
     }
-    // The only replica leads as soon as somebody needs it.
+    // A sole replica becomes the leader on demand.
     let time = here.and_then(|here| here.shared.leaderless_for());
     replicas.len() > 1
         && time.is_some_and(|time| time >= ELECTION_PATIENCE)

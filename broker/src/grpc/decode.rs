@@ -7,10 +7,10 @@ use tonic::Request;
 use crate::access::Caller;
 use crate::ops::{Isolation, Named, PartitionName};
 
-/// Who makes the call. The gate has said so.
+/// The caller, as the gate identified it.
 ///
 /// # Errors
-/// `UNKNOWN_SERVER_ERROR` where it has not: nobody may do anything then.
+/// `UNKNOWN_SERVER_ERROR` if the gate has not identified one, so that nothing is allowed.
 pub(super) fn caller<T>(request: &Request<T>) -> Result<Caller, ApiError> {
     let caller = request.extensions().get::<Caller>().cloned();
     caller.ok_or_else(|| {

@@ -16,7 +16,7 @@ use crate::ops::{
     self, Asker, Dialect, Heartbeat, OffsetToCommit, Stability, Subscription, within,
 };
 
-/// What each connection is told that shares its member id with another one.
+/// The message sent to each connection that shares its member id with another one.
 const SHARED_ID: &str = "another connection uses this member id, so both read the same partitions \
     and records are processed twice; draw a random UUID as the member id of each process";
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 use super::{HealthFinding, HealthState, finding};
 use crate::tls::Age;
 
-/// Time before the end of a certificate from which on it is told of: enough for those who renew by
-/// hand.
+/// How long before its expiry a certificate is reported: enough time to renew it manually.
 const NOTICE: Duration = Duration::from_secs(14 * 86_400);
 
 /// That a certificate whose last second is `end` ends soon, or has ended, where that is so. Both

@@ -22,7 +22,7 @@ pub(crate) struct LogFinding<'a> {
 pub(crate) enum Trouble<'a> {
     /// What it held is damaged or lost, for this reason.
     Damaged(&'a str),
-    /// Something else keeps it from going on, for this reason.
+    /// It has stopped for another reason, given here.
     Failed(&'a str),
     /// It was given up with its data directory.
     Lost,

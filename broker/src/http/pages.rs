@@ -105,7 +105,7 @@ impl Pages {
         page(StatusCode::OK, PROMETHEUS, text)
     }
 
-    /// The page with what can be told per topic.
+    /// The page of per-topic metrics.
     pub(super) fn topics(&self) -> Response<Full<Bytes>> {
         let text = self
             .sources

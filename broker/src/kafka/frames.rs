@@ -133,7 +133,7 @@ pub(super) async fn charge(
     charged.ok().flatten().ok_or(Disconnect::NoMemory)
 }
 
-/// An encoded response. The default is none at all, for `acks=0`.
+/// An encoded response. The default sends nothing, for `acks=0`.
 #[derive(Debug, Default)]
 pub(super) struct Response {
     slices: Vec<Bytes>,

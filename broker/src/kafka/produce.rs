@@ -33,8 +33,8 @@ const RETRIED_WITHIN: Duration = Duration::from_secs(120);
 
 /// The batches of one connection that are on their way.
 ///
-/// Kafka's producers go on with their sequence when a partition has forgotten them. That is allowed
-/// only to a producer's oldest batch without an acknowledgement: a later one would overtake it.
+/// Kafka's producers continue their sequence when a partition has forgotten them. Only a producer's
+/// oldest unacknowledged batch may do that: a later one would overtake it.
 #[derive(Default)]
 pub(super) struct Pipeline {
     lanes: Lanes,

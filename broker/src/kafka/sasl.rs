@@ -191,7 +191,7 @@ impl<'a> Sasl<'a> {
     }
 }
 
-/// Whether anybody may send requests of this API.
+/// Whether this API may be used without authentication.
 pub(super) fn needs_no_login(api: ApiKey) -> bool {
     matches!(
         api,

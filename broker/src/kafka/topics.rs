@@ -64,7 +64,7 @@ async fn create_one(
     let topic = new_topic(topic, validate_only)?;
     let overrides = config_keys::check(&topic.configs).unwrap_or_default();
     let created = topics.create(&call.caller, topic).await.map_err(|error| {
-        // After TOPIC_ALREADY_EXISTS programs go on to use the name that they asked for.
+        // After TOPIC_ALREADY_EXISTS, programs use the name that they asked for.
         match error.metadata.contains_key(COLLIDING_TOPIC) {
             true => ApiError::new(Reason::InvalidTopic, error.message),
             false => error,

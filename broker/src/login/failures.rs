@@ -1,6 +1,6 @@
-//! Logins that fail: what the client is told, and how guessing is slowed down.
+//! Failed logins: the error that the client gets, and how guessing is slowed down.
 //!
-//! No user is ever locked out, because anybody could then lock out anybody.
+//! No user is ever locked out, because an attacker could then lock out any user.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ const MAX_ADDRESSES: usize = 10_000;
 /// A login that is refused.
 #[derive(Debug)]
 pub(super) struct Failure {
-    /// For metrics and the audit log. It may say more than the client is told.
+    /// For metrics and the audit log. It may reveal more than the client's error does.
     pub(super) cause: &'static str,
     pub(super) user: Option<String>,
     pub(super) error: Box<ApiError>,

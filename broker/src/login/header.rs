@@ -41,8 +41,8 @@ impl SessionToken {
         }
     }
 
-    /// Makes the token stand for `session`, and returns its text. The calls of an earlier session
-    /// go on if both have the same rights.
+    /// Binds the token to `session`, and returns its text. The calls of an earlier session continue
+    /// if both have the same rights.
     pub(crate) fn bind(&self, session: Arc<Session>) -> String {
         let key = self.token.fingerprint();
         let mut sessions = lock(&self.authenticator.sessions_by_token);

@@ -83,7 +83,7 @@ impl Session {
     }
 
     /// Takes over the expiry of `newer` if both have the same rights and password, and ends
-    /// otherwise. Returns whether this session goes on.
+    /// otherwise. Returns whether this session continues.
     pub(super) fn extend_by(&self, newer: &Self) -> bool {
         // A rotation gives a verifier an expiry, and it is still the same password.
         let [old, new] = [self, newer].map(|one| Some(&one.verifier.as_ref()?.stored_key));

@@ -21,8 +21,8 @@ use crate::health::{Health, HealthFinding, HealthState, finding};
 use crate::tls::Age;
 
 const REFRESH_MS: u64 = 5 * 60_000;
-/// The least time between two fetches, whatever they bring: otherwise anybody could flood the
-/// issuer by sending tokens with unknown keys.
+/// The minimum time between two fetches, whatever their result. Otherwise any client could flood
+/// the issuer by sending tokens with unknown keys.
 const PAUSE_MS: u64 = 10_000;
 /// Keys that cannot be fetched again are used for this long.
 const MAX_AGE_MS: u64 = 24 * 3_600_000;

@@ -4,7 +4,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::catalog::Catalog;
 
-/// Who is logged in, and who tried.
+/// Metrics of current logins and of login attempts.
 #[derive(Clone, Debug)]
 pub(crate) struct Logins {
     pub(crate) open: IntGaugeVec,

@@ -1,8 +1,8 @@
 //! Prometheus counters, gauges and histograms.
 //!
-//! What happens often is recorded where it happens, through a handle that was made at the start: no
-//! lock, no allocation and no search for a label. What can be read at any time (sizes, levels,
-//! health) is not here: the page for Prometheus reads it when somebody asks.
+//! Frequent events are recorded where they happen, through handles created at startup: no lock, no
+//! allocation and no label lookup. Gauges that can be read at any time (sizes, levels, health) are
+//! not here: the Prometheus page reads them at scrape time.
 
 mod access;
 mod buckets;

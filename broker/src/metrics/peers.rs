@@ -97,7 +97,7 @@ impl Peers {
 
 #[cfg(test)]
 impl Default for Peers {
-    /// Metrics that nobody reads.
+    /// Metrics that are not exported.
     fn default() -> Self {
         Self::new(&mut Catalog::default())
     }

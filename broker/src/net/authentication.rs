@@ -24,7 +24,7 @@ use crate::login::{Authenticator, Session, session_expired};
 /// Users who change their own password end their session, and must still get the answer.
 const ALTER_USER: &str = "/highwater.v1.AccessService/AlterUser";
 
-/// Whether anybody may call the method at this path.
+/// Whether the method at this path may be called without authentication.
 pub(super) fn needs_no_login(path: &str) -> bool {
     matches!(
         path,
@@ -78,7 +78,7 @@ where
                 .extensions_mut()
                 .insert(Verdict(Ok(Arc::clone(&session.login))));
             let may_change_password = request.uri().path() == ALTER_USER;
-            // Both directions end: a client that reads no answers could otherwise go on writing.
+            // Both directions end: a client that reads no answers could otherwise keep writing.
             let answer = gate.oneshot(request.map(|body| SessionBody::wrap(body, &session, Err)));
             if may_change_password {
                 return answer.await;

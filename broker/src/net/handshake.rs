@@ -144,8 +144,8 @@ async fn take_leave(stream: &mut TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads up to the client's first request: one that is told to go away before it has asked for
-/// anything learns that the connection was closed, and not why.
+/// Reads up to the client's first request. A client that is turned away before it has sent one
+/// learns only that the connection was closed, not why.
 async fn await_request(stream: &mut TcpStream) -> io::Result<()> {
     let mut words = BufReader::new(stream.take(LAST_BYTES));
     words.read_exact(&mut [0; PREFACE.len()]).await?;

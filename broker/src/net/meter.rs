@@ -57,7 +57,7 @@ enum Framing {
 pub(crate) enum Need {
     /// A message of so many bytes begins.
     Begin(u64),
-    /// The message that goes on holds more elements.
+    /// The current message has more elements.
     More(u64),
 }
 

@@ -14,7 +14,7 @@ use tonic::Status;
 use super::meter::{Measure, Meter, Need};
 use crate::budget::{Budget, Charge};
 
-/// The memory of the messages that have arrived and that nobody has taken over yet, oldest first.
+/// The memory charges of received messages that no handler has taken over yet, oldest first.
 ///
 /// A handler of a stream takes one for each message it reads and keeps it as long as it keeps the
 /// message. The rest is given back when the request ends.

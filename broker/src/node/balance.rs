@@ -166,7 +166,7 @@ impl Heirs {
 struct Misplaced {
     group: GroupId,
     term: Term,
-    /// Who should lead it.
+    /// The replica that should lead it.
     to: ReplicaId,
 }
 

@@ -214,7 +214,7 @@ impl Cleaner {
             .shared
             .compaction()
             .map(|status| status.clean_offset);
-        // Only a log that has made progress, but had more keys than fit, goes on at once.
+        // Only a log that made progress, but had more keys than fit, continues at once.
         if Some(self.survey(replica).clean_offset()) == clean_before || replica.setback.is_some() {
             replica.priority = None;
         }

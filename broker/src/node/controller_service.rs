@@ -105,8 +105,8 @@ impl Controller {
     }
 }
 
-/// What was told of a broker that says this of itself. Nothing may be left out of it but a number:
-/// what a start has lost counts with the first words of it that the controller hears.
+/// Checks a forwarded registration against the broker's own description. Only the start number may
+/// be dropped: the controller acts on a start's losses in the first registration that it gets.
 fn confirmed(
     mut told: Registration,
     described: &wire::DescribeResponse,

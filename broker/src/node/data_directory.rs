@@ -1,4 +1,4 @@
-//! The data directory at the start: what it holds, and what is wrong with it.
+//! Inspects the data directory at startup: its contents and its problems.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -30,8 +30,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long seeds are likely to start together.
 const STARTING_TOGETHER: Duration = Duration::from_secs(2);
-/// How long a broker listens before it founds a cluster: four heartbeats. Whoever knows it calls at
-/// least once in that time.
+/// How long a broker listens before it founds a cluster: four heartbeats. Any broker that knows it
+/// calls at least once in that time.
 const LISTENING: Duration = Duration::from_millis(400);
 /// What a start waits for is said again after this time.
 const REMINDER: Duration = Duration::from_secs(10);

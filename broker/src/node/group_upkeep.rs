@@ -25,7 +25,7 @@ const COMMAND_BYTES: usize = 64;
 /// How long a coordinator may take to answer. What it did not do by then is looked at again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 
-/// What a coordinator was told last while it was led here.
+/// The last updates sent to a coordinator while this broker led it.
 struct Told {
     term: Term,
     catalog_version: Option<u64>,

@@ -1,9 +1,9 @@
 //! Executes partition reassignments on the partition's leader.
 //!
-//! A change goes in two steps: the new replicas join the group as learners and catch up; one joint
+//! A change has two steps: the new replicas join the group as learners and catch up; one joint
 //! change then makes them voters and removes the old ones. So the number of voters never falls
-//! below the smaller of before and after. What to do is seen each time from the image and from the
-//! group's members, never from what was done before: leaders may change, crash and come back at any
+//! below the smaller of the old and new counts. The next step is always derived from the image and
+//! the group's members, never from earlier steps: leaders may change, crash and come back at any
 //! point.
 //!
 //! Three rules keep a stale leader from doing harm:
@@ -11,9 +11,9 @@
 //! - It acts on an image that it asked the controller for after it came to lead, and in that term
 //!   only. So it knows of every decision that an earlier leader acted on, and one that came before
 //!   the present leader's election never acts later.
-//! - It reports the members only after it heard from a majority that it still leads, with an image
-//!   that it saw before that. So what it reports of a cancelled change stays true: whoever leads
-//!   next has seen that it was cancelled.
+//! - It reports the members only after a majority confirmed that it still leads, with an image that
+//!   it saw before that. So its report of a cancelled change stays true: the next leader has seen
+//!   the cancellation.
 //! - It reports a change as made when every voter knows that the joint configuration is left.
 //!   Otherwise a voter that does not could only be elected with votes of replicas that are deleted.
 
@@ -126,7 +126,7 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
 }
 
 impl ReassignmentView<'_> {
-    /// Whether the members are these voters and nobody else.
+    /// Whether the members are exactly these voters.
     fn are(&self, voters: &BTreeSet<ReplicaId>) -> bool {
         let now: BTreeSet<_> = self.members.voters.iter().copied().collect();
         now == *voters && self.members.learners.is_empty() && self.members.outgoing.is_empty()

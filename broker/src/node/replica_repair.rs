@@ -1,10 +1,10 @@
 //! Has replicas of this broker rebuilt from the others when they are damaged or lost.
 //!
-//! Damage is found where a log is opened, where it is read, and where its leader counts on entries
-//! that are not there: the replica is then quarantined. One task looks at what is quarantined here,
-//! decides by [`repair_plan`] what helps, asks the controller for a new replica in place of one
-//! that can be rebuilt, and tells [`Health`] of all of them. The change of replicas does the rest,
-//! and deletes what is left of the old one at its end.
+//! Damage is found when a log is opened or read, or when its leader expects entries that are
+//! missing. The replica is then quarantined. One task examines this broker's quarantined replicas,
+//! chooses a remedy with [`repair_plan`], asks the controller to replace those that can be rebuilt,
+//! and reports all of them to [`Health`]. The reassignment does the rest, and finally deletes the
+//! remains of the old replica.
 
 mod repair_plan;
 

@@ -152,11 +152,11 @@ impl Running {
             .spawn_until(|stop| self.peers.clone().run(shards, cluster, stop));
     }
 
-    /// Founds the cluster, joins it, or is back in it as `me`. `readiness` is told what that waits
-    /// for.
+    /// Founds the cluster, joins it, or rejoins it as `me`. Reports to `readiness` what it is
+    /// waiting for.
     ///
     /// # Errors
-    /// What does not work, with what to do about it.
+    /// The step that failed, with advice on how to fix it.
     pub(super) async fn join(
         &self,
         recovered: &mut Recovered,

@@ -46,7 +46,7 @@ fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> 
         );
         finding(HealthState::Critical, OTHER_CLUSTER, message)
     });
-    // Of one that is told of already the address is known: that says more.
+    // One that is already reported has a known address, which is more useful.
     let is_told = |caller: &Stranger| answering.iter().any(|(id, _)| *id == caller.broker);
     let callers = callers
         .iter()

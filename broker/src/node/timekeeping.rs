@@ -32,8 +32,8 @@ pub(super) struct Timekeeping {
 }
 
 impl Timekeeping {
-    /// Works until `stop`. A note that is being written is finished: nobody can open the data
-    /// directory before.
+    /// Runs until `stop`. A note that is being written is finished first; the data directory cannot
+    /// be reopened until then.
     pub(super) async fn run(self, stop: CancellationToken) {
         let mut looks = every(INTERVAL);
         let mut noted_at = None;

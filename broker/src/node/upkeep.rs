@@ -1,6 +1,6 @@
-//! What happens by the clock: retention, the end of active segments, forgetting idempotent
-//! producers, and letting go of what idle partitions hold. While the clock is in doubt nothing goes
-//! for its age.
+//! Periodic work: retention, rolling active segments, expiring idempotent producers, and releasing
+//! the resources of idle partitions. While the clock is not trusted, nothing is deleted because of
+//! its age.
 
 use std::collections::HashMap;
 use std::sync::Arc;

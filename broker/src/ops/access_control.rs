@@ -107,7 +107,7 @@ impl AccessControl {
     /// Makes a change, and waits until the brokers that are up apply it.
     ///
     /// # Errors
-    /// What the caller may not do; what is wrong with the change; those of the controller.
+    /// The caller lacks permission, the change is invalid, or the controller fails.
     pub(crate) async fn alter(
         &self,
         caller: &Caller,

@@ -24,8 +24,8 @@ use crate::controller::ClusterImage;
 use crate::health::{Health, HealthFinding, HealthState, finding};
 use crate::peer::{Missing, Peers};
 
-/// Changes of leaders that come within this time after others were told are told together: after a
-/// start or a failure thousands of partitions elect at once, and each answer holds all of them.
+/// Leader changes within this time after an update are sent together: after a start or a failure
+/// thousands of partitions hold elections at once, and each answer lists all of them.
 const GATHER: Duration = Duration::from_millis(50);
 
 /// Tells of the cluster.
@@ -231,8 +231,8 @@ impl MetadataWatch {
                 return Ok(now);
             }
             let stop = self.stop.clone();
-            // What operators did is told at once, and the first change of a leader. More leaders
-            // may change at a time.
+            // Changes by operators are sent at once, and so is the first leader change. Further
+            // leader changes are batched.
             let gathered_at = self.sent_at + GATHER;
             let changed = async {
                 tokio::select! {

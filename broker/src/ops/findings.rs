@@ -3,7 +3,7 @@
 use crate::cluster::{ELECTION_PATIENCE, Partitions, UnderReplicated};
 use crate::health::{HealthFinding, HealthState, finding};
 
-/// What is to be said of partitions beside what their logs say.
+/// The health findings about partitions, other than those about their logs.
 pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> {
     let found = partitions.under_replicated();
     let findings = [

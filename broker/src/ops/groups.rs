@@ -143,7 +143,7 @@ impl Groups {
     /// The broker that coordinates a group, whether or not the group exists.
     ///
     /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE` while there is none that the caller can reach.
+    /// `COORDINATOR_NOT_AVAILABLE` while the caller can reach no coordinator.
     pub(crate) async fn coordinator(
         &self,
         caller: &Caller,

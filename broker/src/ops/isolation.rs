@@ -15,7 +15,7 @@ pub(crate) enum Isolation {
     Uncommitted,
 }
 
-/// Who drops control batches and aborted records.
+/// The side that drops control batches and aborted records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FilteredBy {
     Broker,

@@ -191,7 +191,7 @@ impl Reader {
                 let Some((base_offset, _)) = found.map_err(unreadable)? else {
                     return Ok(None);
                 };
-                // The search goes on where the records that were so late are trimmed.
+                // The search continues if the records with such late timestamps are trimmed.
                 let mut from = base_offset.max(log_start);
                 while from < high_watermark {
                     let batches = reader.read(from, high_watermark, 1).map_err(unreadable)?;

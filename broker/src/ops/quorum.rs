@@ -1,4 +1,4 @@
-//! The controller's Raft group: who votes, and how far each replica is.
+//! The controller's Raft group: its voters, and the progress of each replica.
 
 use std::time::Duration;
 

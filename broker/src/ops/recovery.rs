@@ -139,7 +139,7 @@ impl Recovery {
         let leaders = &self.partitions.leaders;
         let hosted = self.partitions.hosted.load();
         let Some(here) = hosted.replica(topic.id, index) else {
-            // Who has lost its own replica cannot tell, and must not keep the others from it.
+            // A broker that lost its own replica cannot judge, and must not block the others.
             let me = self.partitions.me();
             let mut lost = partition.replicas.iter();
             if lost.any(|at| at.broker == me && partition.lost.contains(&at.id))

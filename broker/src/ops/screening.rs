@@ -123,7 +123,7 @@ impl Screening {
                 self.deliver(lanes, sending);
                 continue;
             }
-            // Nobody closes the semaphore.
+            // The semaphore is never closed.
             let permit = Arc::clone(&self.threads).acquire_owned().await;
             let most = self.max_decompressed_bytes;
             let checking = tokio::task::spawn_blocking(move || {

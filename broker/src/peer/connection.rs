@@ -69,9 +69,9 @@ impl Ended {
         }
     }
 
-    /// Whether the other broker's process is not there as far as can be told, or belongs to no
-    /// cluster yet. With TLS, what fails after the connection was taken is more likely a
-    /// certificate: a handshake each moment would be a waste.
+    /// Whether the other broker's process appears not to be running, or belongs to no cluster yet.
+    /// With TLS, a failure after the connection was accepted is more likely a certificate problem,
+    /// so frequent handshakes would be wasted.
     fn may_start(&self, with_tls: bool) -> bool {
         match self {
             Self::Unreachable(error) => !with_tls || is_refused(error),
@@ -107,7 +107,7 @@ impl PeerConnection {
             if !matches!(ended, Ended::Broken(_)) {
                 failures += 1;
             }
-            // What the other broker says is told though it could not be reached before.
+            // A new refusal is reported even if the broker was already unreachable.
             let is_news = ended.refusal().is_some() && ended.refusal() != refusal;
             refusal = ended.refusal().or(refusal);
             if matches!(ended, Ended::Broken(_)) {
@@ -177,9 +177,9 @@ impl PeerConnection {
     fn connected(&self, address: &Address) {
         let broker = self.broker;
         self.shared.routes.found(broker, address);
-        // What is announced from here on is queued; what was before is in the table.
+        // Later announcements are queued; earlier ones are in the table.
         self.outbox.connected(|| self.shared.leaders.own());
-        // Whoever sees that there is a connection can send on it.
+        // Once the connection is visible, it can be used for sending.
         info!(%broker, %address, "connected to a broker");
         let connects = &self.shared.metrics.connects;
         connects.with_label_values(&[broker.to_string()]).inc();
@@ -281,7 +281,7 @@ fn chain(error: &(dyn Error + 'static)) -> String {
     texts.join(": ")
 }
 
-/// Whether nobody listens at the address.
+/// Whether no process listens at the address.
 fn is_refused(error: &(dyn Error + 'static)) -> bool {
     causes(error).any(|cause| {
         let cause = cause.downcast_ref::<io::Error>();

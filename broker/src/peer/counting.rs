@@ -1,9 +1,9 @@
 //! Counts what is inside messages of other brokers before they are decoded.
 //!
-//! An empty message inside another takes two bytes on the wire and some hundred in memory, so that
-//! a limit on bytes alone would let one message fill the memory. What brokers ask each other, and
-//! what they answer, comes in through a body that counts on the way, and that ends the call where a
-//! message holds more than any broker says.
+//! An empty nested message takes two bytes on the wire and some hundred in memory, so a limit on
+//! bytes alone would let one message fill the memory. Requests and responses between brokers
+//! therefore pass through a body that counts elements as they arrive, and ends the call if a
+//! message has more than any broker sends.
 
 use std::pin::Pin;
 use std::sync::Arc;

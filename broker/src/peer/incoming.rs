@@ -140,7 +140,7 @@ impl Incoming {
         Err(refused)
     }
 
-    /// Who sends on a stream that begins with `hello` and came in by a connection of this origin.
+    /// Identifies the sender of a stream from its `hello` and the origin of its connection.
     fn meet(
         &self,
         hello: Option<Hello>,

@@ -1,4 +1,4 @@
-//! Who leads each group, as the leaders themselves say.
+//! The leader of each group, as announced by the leaders themselves.
 //!
 //! A serving leader announces itself to every broker. Nothing is persisted: peers repeat their
 //! announcements when they connect to a restarted broker. Within a group the higher term wins.
@@ -21,7 +21,7 @@ const MAX_GROUPS: usize = 1 << 22;
 pub(crate) struct Leader {
     /// The term that it leads.
     pub(crate) term: Term,
-    /// Who leads.
+    /// The leading replica.
     pub(crate) replica: ReplicaId,
     /// The voters that keep up with it, itself among them, in order.
     pub(crate) in_sync: Arc<[ReplicaId]>,

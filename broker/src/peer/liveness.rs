@@ -247,7 +247,7 @@ impl Liveness {
         }
     }
 
-    /// To be called once per interval. What to send, and what changed.
+    /// Call once per interval. Returns the messages to send and the changes.
     pub(super) fn tick(
         &mut self,
         pulse: &Pulse,

@@ -1,4 +1,4 @@
-//! Who this broker is to the others.
+//! This broker's identity toward its peers.
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -44,7 +44,7 @@ impl Identity {
         }
     }
 
-    /// What this start asks to be registered with from here on. Others are told when they ask.
+    /// Sets the registration that this run requests from now on. Peers get it when they ask.
     pub(super) fn set_registration(&self, registration: Broker) {
         self.registration.store(Some(registration.into()));
     }
@@ -82,7 +82,7 @@ impl Identity {
         }
     }
 
-    /// Who sends on a stream that begins with `hello`.
+    /// Identifies the sender of a stream from its `hello`.
     ///
     /// # Errors
     /// UNAVAILABLE before this broker belongs to a cluster; PERMISSION_DENIED for a broker of

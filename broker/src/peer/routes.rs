@@ -18,8 +18,8 @@ use crate::raft::{GroupId, ReplicaId};
 /// Name of the listener that brokers use.
 pub(crate) const PEER_LISTENER: &str = "peer";
 
-/// Replicas of the controller group that are learned from messages and not known by an image. More
-/// come only from somebody who is no broker.
+/// Maximum replicas of the controller group that are learned from messages rather than from an
+/// image. Only a sender that is not a broker exceeds it.
 const MAX_LEARNED: usize = 1024;
 
 /// Addresses of a broker that are kept beside the one that the image has: that of the seeds, and

@@ -238,7 +238,7 @@ impl Lost {
 }
 
 impl Shared {
-    /// Who this broker is, and whether it has heard of a cluster while it belongs to none.
+    /// This broker's identity, and whether it has heard of a cluster while it belongs to none.
     pub(super) fn describe(&self) -> DescribeResponse {
         let described = self.identity.describe();
         let callers = self.strangers.callers();

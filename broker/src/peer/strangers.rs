@@ -46,7 +46,7 @@ impl Strangers {
         }
     }
 
-    /// Who has called since the start of the process, those that still do first.
+    /// The strangers that have called since the process started, those still calling first.
     pub(super) fn callers(&self) -> Vec<Stranger> {
         let callers = lock(&self.callers);
         let callers = callers.iter().map(|(broker, (cluster_id, at))| Stranger {
@@ -59,8 +59,8 @@ impl Strangers {
         callers
     }
 
-    /// At the address of `broker` somebody answers for this cluster; `None`: for this broker's own,
-    /// or for none.
+    /// Records that the address of `broker` answers for this cluster; `None` if it answers for the
+    /// local broker's own cluster, or for no cluster.
     pub(super) fn answered(&self, broker: BrokerId, cluster_id: Option<Uuid>) {
         let mut answering = lock(&self.answering);
         match cluster_id {

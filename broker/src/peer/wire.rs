@@ -1,10 +1,10 @@
 //! Raft messages as they cross the network.
 //!
-//! They are messages of our own: the parser of the crate `raft` never sees bytes of a peer. Entry
-//! data is neither copied here nor when it arrives: it is a slice of the network's buffer, and so
-//! is a snapshot's. What a peer may not send has no form here (proposals, what a replica says to
-//! itself) or is refused. Whether a message suits the state of its replica is for the group to
-//! judge; here is checked what can be known without one, bytes damaged on their way included.
+//! The format is our own, so the parser of the crate `raft` never sees a peer's bytes. Entry and
+//! snapshot data is copied neither here nor on arrival: it is a slice of the network buffer.
+//! Messages that a peer may not send (proposals, a replica's local messages) have no encoding or
+//! are refused. The group judges whether a message suits its replica's state; this module makes the
+//! checks that need no state, including that for corruption in transit.
 
 use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
@@ -120,7 +120,7 @@ pub(super) fn encode(message: PeerMessage) -> Result<v1::RaftMessage, Unsendable
 /// The message that a peer sent.
 ///
 /// # Errors
-/// [`Refused`] for what no correct broker sends, or what was damaged on its way.
+/// [`Refused`] if no correct broker would send it, or it was corrupted in transit.
 pub(super) fn decode(message: v1::RaftMessage, limits: &Limits) -> Result<PeerMessage, Refused> {
     let kind = kind_of(message.r#type()).ok_or(Refused::Kind)?;
     let (from, to) = (message.from_replica_id, message.to_replica_id);
@@ -183,7 +183,7 @@ pub(super) fn encode_entries(entries: Vec<Entry>) -> Option<Vec<v1::LogEntry>> {
 /// The entries that were sent of a log, the first of which stands at `first`.
 ///
 /// # Errors
-/// [`Refused`] for what no correct broker sends, or what was damaged on its way.
+/// [`Refused`] if no correct broker would send them, or they were corrupted in transit.
 pub(super) fn decode_entries(
     first: u64,
     entries: Vec<v1::LogEntry>,

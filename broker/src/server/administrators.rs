@@ -71,7 +71,7 @@ impl FirstAdmin {
         }
     }
 
-    /// Creates the user. If the cluster cannot store one soon, that goes on in the background.
+    /// Creates the user. If the cluster cannot store it soon, this continues in the background.
     pub(super) async fn create(self, access: AccessControl, stop: CancellationToken) {
         let creating = tokio::spawn(stop.run_until_cancelled_owned(self.keep_trying(access)));
         drop(tokio::time::timeout(START_WAIT, creating).await);

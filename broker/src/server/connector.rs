@@ -10,10 +10,10 @@ use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
-/// Bytes on their way in one direction of a connection; who sends more waits for the other side to
-/// read.
+/// Maximum bytes in flight in one direction of a connection. Beyond that, the sender waits for the
+/// other side to read.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Connections that wait to be accepted; who asks for more waits.
+/// Maximum connections that wait to be accepted. Further callers wait.
 const WAITING_CONNECTIONS: usize = 64;
 
 /// Connects to a broker in the same process. Clones lead to the same broker.

@@ -1,4 +1,4 @@
-//! Where connections come in: a broker's listeners, bound, and what others are told of them.
+//! A broker's bound listeners, and the addresses that it advertises for them.
 
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(super) struct Listeners {
     pub(super) kafka_address: Option<SocketAddr>,
     /// Where the named ones listen.
     pub(super) named: Vec<(String, SocketAddr)>,
-    /// What clients and other brokers are told.
+    /// The listeners as advertised to clients and other brokers.
     pub(super) advertised: Vec<controller::Listener>,
 }
 
@@ -219,7 +219,7 @@ fn name_of_no_port(config: &Config) -> String {
     format!("broker-{}.in-process", config.broker_id)
 }
 
-/// What others are told of the listeners that are not named ones.
+/// The advertised form of the listeners other than the named ones.
 fn advertised(config: &Config, addresses: Addresses) -> Vec<controller::Listener> {
     let server = &config.server;
     let client = addresses.client.map_or_else(

@@ -141,8 +141,7 @@ impl Material {
             identity.check(source.broker).map_err(wrong(CERTIFICATE))?;
         }
         let of_brokers = peers.clone();
-        // Without an authority for brokers there is no listener for them with TLS, and nobody is
-        // trusted.
+        // Without a CA for brokers there is no TLS listener for them, and no peer is trusted.
         let peers = peers.unwrap_or_else(RootCertStore::empty);
         let server = |versions, verifier, protocol| {
             let config = identity.server(versions, verifier, protocol);

@@ -56,7 +56,7 @@ impl fmt::Debug for Tls {
     }
 }
 
-/// Who comes in.
+/// The kind of peer that connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// Clients by gRPC, with a certificate if an authority for those is configured.
@@ -181,8 +181,9 @@ pub fn check(config: &Config) -> Result<Option<Error>, Error> {
     judge(&material, &source, UnixTime::now())
 }
 
-/// What is wrong with a certificate that a broker starts with: an error where that is certain and
-/// other brokers are to take it, otherwise an answer. To serve nobody at all would be worse.
+/// Checks the certificate that a broker starts with. A problem is an error if it is certain and
+/// other brokers must accept the certificate. Otherwise it is only returned, because serving no
+/// clients at all would be worse.
 fn judge(material: &Material, source: &Source, now: UnixTime) -> Result<Option<Error>, Error> {
     match material.check(source, now) {
         Ok(()) => Ok(None),

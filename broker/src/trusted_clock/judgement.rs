@@ -6,10 +6,10 @@
 //! them disagrees, the clock is in doubt, and deletion and expiry by age pause. That costs some
 //! disk space.
 //!
-//! Doubt ends when the clock went on without a jump for ten minutes in which a majority of the
+//! Doubt ends when the clock has run without a jump for ten minutes in which a majority of the
 //! brokers agreed with it, or for an hour in which no majority was heard. Agreement alone is not
-//! enough at once: brokers on one machine, or below one hypervisor, are wrong together. A clock
-//! that comes back to where it was trusted is trusted again.
+//! enough: brokers on one machine or one hypervisor are wrong together. A clock that returns to
+//! where it was trusted is trusted again.
 
 use std::collections::BTreeMap;
 

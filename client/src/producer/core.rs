@@ -1,5 +1,5 @@
-//! The rules of a producer: which batch is sent when, on what connection, and what its outcome
-//! means.
+//! The rules of a producer: which batch is sent when and on which connection, and how its outcome
+//! is handled.
 //!
 //! A pure state machine between the callers of `send`, who append, and the task that talks to
 //! brokers, which asks [`Core::poll`] what to do and reports the results. Time and randomness come

@@ -12,7 +12,7 @@ use super::Group;
 use crate::ReplicaId;
 use crate::request::FollowerStatus;
 
-/// What a leader remembers of its followers besides what Raft does.
+/// A leader's state about its followers, in addition to Raft's own.
 #[derive(Debug, Default)]
 pub(super) struct Followers {
     term: u64,

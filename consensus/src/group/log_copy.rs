@@ -159,7 +159,7 @@ impl Group {
         self.log_copy.sent.remove(&to.0);
     }
 
-    /// The brokers of these replicas are back. Whoever began anew has forgotten what it was sent.
+    /// The brokers of these replicas are back. One that restarted has lost the snapshot sent to it.
     pub(super) fn log_copies_lost(&mut self, back: &HashSet<ReplicaId>) {
         let lost: Vec<_> = self.log_copy.sent.keys().copied().map(ReplicaId).collect();
         for to in lost.into_iter().filter(|to| back.contains(to)) {

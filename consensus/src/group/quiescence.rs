@@ -1,16 +1,16 @@
 //! How an idle group of several voters quiesces, and what wakes it.
 //!
-//! A leader that has had nothing to do for a while begins to quiesce: its heartbeats carry a mark.
-//! A follower that has all that the leader has, durably, sends the mark back and quiesces: it
-//! counts no ticks. When all have sent it back, the leader quiesces too. From then on nobody ticks,
-//! sends or uses the processor.
+//! A leader that has been idle for a while begins to quiesce: its heartbeats carry a mark. A
+//! follower that has durably stored the leader's whole log sends the mark back and quiesces: it
+//! counts no ticks. When all have sent it back, the leader quiesces too. From then on no replica
+//! ticks, sends or uses the processor.
 //!
-//! Quiescence hides nothing that time would show, because others watch over the brokers: who hears
-//! that the broker of its leader is gone forgets the leader and campaigns, and a leader wakes when
-//! fewer than a quorum of its voters' brokers are up. Any message, proposal or read wakes too; a
-//! leader that is woken by a message calls all the others. What a quiescent leader does not know
-//! (that it was deposed) it could not know while active either: it acknowledges nothing without a
-//! majority.
+//! Quiescence hides no failure that a timeout would reveal, because broker liveness is monitored
+//! separately: a follower that learns that its leader's broker is down forgets the leader and
+//! campaigns, and a leader wakes when fewer than a quorum of its voters' brokers are up. Any
+//! message, proposal or read also wakes a replica; a leader that a message wakes contacts all the
+//! others. A quiescent leader may not know that it was deposed, but neither may an active one: it
+//! acknowledges nothing without a majority.
 //!
 //! Voters on brokers that are gone need not agree, nor have everything: the group wakes when they
 //! come back, if not of the news then because they know of no leader and campaign. A learner never
@@ -123,8 +123,8 @@ impl Group {
     /// stepped.
     pub(super) fn hear(&mut self, message: &mut Message) -> bool {
         if self.is_gone(ReplicaId(message.from)) {
-            // Its broker is back, or not gone yet and may begin anew before anybody hears of that:
-            // it has to be asked again whether it is quiescent.
+            // Its broker is back, or is still up and may restart unnoticed, so it must be asked
+            // again whether it is quiescent.
             self.quiescence.gone.retain(|id| id.0 != message.from);
             self.wake_all();
         }
@@ -182,8 +182,8 @@ impl Group {
         }
     }
 
-    /// Marks the heartbeats of a quiescing leader. Those of its last tick may leave when it is
-    /// quiescent already, and must wake nobody: it would not hear of that.
+    /// Marks the heartbeats of a quiescing leader. Those of its last tick may be sent when it is
+    /// already quiescent, and must not wake a follower: the leader would not notice.
     pub(super) fn ask_to_quiesce(&self, messages: &mut [Message]) {
         if matches!(self.quiescence.state, State::Active { .. }) {
             return;

@@ -1,4 +1,4 @@
-//! What Raft hands out, and what becomes of it: writes, messages, entries to apply.
+//! Handles Raft's output: writes, messages, and entries to apply.
 
 use highwater_storage::{HardState, RaftIndex, Term};
 use raft::Ready;

@@ -22,7 +22,7 @@ pub enum SourceRefusal {
     /// It is not on this broker, or failed.
     #[error("that replica is not here, or does not run")]
     NotHere,
-    /// Whoever asks is no member of the group as of what is applied here.
+    /// The requester is not a member of the group according to the state applied here.
     #[error("the replica that asks is no member of the group")]
     NoMember,
     /// Not everything that is wanted is applied here yet.

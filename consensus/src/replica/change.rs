@@ -17,7 +17,7 @@ pub(super) struct PendingChange {
 
 impl PendingChange {
     pub(super) fn answer(self, outcome: Result<Members, Error>) {
-        // Who asked may have gone; the change goes on.
+        // The requester may be gone; the change continues.
         drop(self.answer.send(outcome));
     }
 }
@@ -73,8 +73,8 @@ impl<M: Machine> GroupReplica<M> {
     /// The members changed at `index`: who asked for it hears when no joint configuration is in
     /// force any more.
     ///
-    /// A leader that is no voter any more steps down. Who followed it need not wait for an election
-    /// timeout.
+    /// A leader that is not a voter any more steps down. Its followers need not wait for an
+    /// election timeout.
     pub(super) fn members_changed(&mut self, index: RaftIndex) -> Result<(), Error> {
         let Consensus::Running(group) = &self.consensus else {
             return Ok(());

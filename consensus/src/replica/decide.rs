@@ -114,8 +114,8 @@ impl<M: Machine> GroupReplica<M> {
         self.waiters.add(index, until, reply, response);
     }
 
-    /// Whether there is room for `entries`, in Raft's memory and on the disk, and whether those who
-    /// are to have them are there. Trims, deletes and aborts go on with a full disk.
+    /// Whether there is room for `entries` in Raft's memory and on the disk, and whether the
+    /// replicas that must store them are available. A full disk admits trims, deletes and aborts.
     fn admit(
         &self,
         entries: &[NewEntry],
@@ -250,7 +250,7 @@ impl<M: Machine> GroupReplica<M> {
                 return Ok(false);
             }
         }
-        // Somebody needs the leader: if it is gone, this is how a follower that is quiescent finds
+        // A request needs the leader. If the leader is gone, this is how a quiescent follower finds
         // out.
         if let Consensus::Running(group) = &mut self.consensus {
             group.wake();

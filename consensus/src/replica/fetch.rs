@@ -53,7 +53,7 @@ impl DiskReads {
         Some(ticket)
     }
 
-    /// Who waited for a read; nobody for one of another life.
+    /// The contexts that waited for a read; none if an earlier incarnation started the read.
     fn finish(&mut self, ticket: &Arc<()>) -> Vec<GetEntriesContext> {
         let is_it = |waiting: &mut Waiting| waiting.ticket.ptr_eq(&Arc::downgrade(ticket));
         let finished = self.0.extract_if(.., is_it);
@@ -109,13 +109,13 @@ impl<M: Machine> GroupReplica<M> {
         let Consensus::Running(group) = &self.consensus else {
             return Ok(());
         };
-        // There may be more than when Raft asked, or less where somebody else leads by now.
+        // There may be more than when Raft asked, or less if another replica leads by now.
         read.to = group.log_end();
         if read.from >= read.to {
             return Ok(());
         }
         let cached = match group.log().read_cached(read.from, read.to, read.max_bytes) {
-            // Whoever reads it elsewhere may find what was missing.
+            // The read on a disk thread may succeed where this one failed.
             Err(error) if error.is_retriable() => Ok(None),
             cached => cached,
         };

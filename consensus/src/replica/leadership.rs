@@ -8,8 +8,8 @@ use crate::machine::{Machine, Refusal, Role};
 use crate::message::Leadership;
 
 impl<M: Machine> GroupReplica<M> {
-    /// Sees to a change of role before anything else happens: who lost leadership answers nobody
-    /// with success.
+    /// Handles a role change before anything else, so that a deposed leader never answers with
+    /// success.
     pub(super) fn observe_role(&mut self) {
         let Consensus::Running(group) = &self.consensus else {
             return;

@@ -37,8 +37,8 @@ impl Drop for LogCopy {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Has pulled what an offer needs. One offer is as good as a later one: what is under way goes
-    /// on.
+    /// Starts the log copy that an offer needs. One offer is as good as a later one, so a copy in
+    /// progress continues.
     pub(super) fn take_offer(
         &mut self,
         offer: Box<Message>,
@@ -77,7 +77,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// Tells whoever pulls where to pull from, or that nothing is needed any more.
+    /// Tells the copying task which source to pull from, or that the copy is not needed any more.
     pub(super) fn watch_log_copy(&mut self) {
         let Some(log_copy) = &self.log_copy else {
             return;

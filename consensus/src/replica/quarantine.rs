@@ -8,9 +8,9 @@ use crate::message::PeerMessage;
 use crate::{Error, FailureKind};
 
 impl<M: Machine> GroupReplica<M> {
-    /// Ends the replica's part in its group. What was proposed may have committed or not; what was
-    /// not is refused. Answers the room that refused commands held, and what a leader has to say to
-    /// the one who is to lead next.
+    /// Takes the replica out of its group. Proposed commands may or may not have committed; the
+    /// others are refused. Returns the memory that refused commands held, and a leader's message to
+    /// its successor.
     pub(crate) fn quarantine(&mut self, error: &Error) -> (Released, Option<PeerMessage>) {
         let mut released = Released::default();
         let Consensus::Running(group) = &self.consensus else {

@@ -132,7 +132,7 @@ fn give_back(
             applied,
             damage,
         }),
-        // Nobody will ever capture it: it must not stand in the way of checkpoints.
+        // It will never be captured, so it must not block checkpoints.
         None => store.delete_log(turn, log),
     }
 }

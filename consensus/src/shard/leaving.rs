@@ -11,7 +11,7 @@ pub(super) struct Leaving {
     /// The replicas that lead still, or led and know of no successor yet. The first few of them are
     /// handing over.
     slots: Vec<Slot>,
-    /// Of those that were asked for, the ones that nobody can take over.
+    /// Of the requested leaderships, those that no other replica can take over.
     staying: usize,
     /// Whether one has gone since the last was offered.
     has_room: bool,
@@ -85,7 +85,7 @@ impl<M: Machine> Shard<M> {
         self.replicas.get(slot).is_some_and(GroupReplica::leads)
     }
 
-    /// Whether a replica that led leads still, or knows of nobody who does: its vote may be needed.
+    /// Whether a former leader still leads, or knows no successor, so its vote may be needed.
     fn awaits_successor(&self, slot: Slot) -> bool {
         let replica = self.replicas.get(slot);
         replica.is_some_and(|replica| replica.leads() || replica.is_leaderless())
@@ -105,7 +105,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Offers a leadership to whoever is best prepared. False where nobody is.
+    /// Offers a leadership to the best prepared replica. Returns false if none is prepared.
     fn offer(&mut self, slot: Slot) -> bool {
         let mut is_leaving = false;
         self.with(slot, |replica| {

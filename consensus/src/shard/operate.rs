@@ -14,7 +14,7 @@ use crate::request::{FoundLog, ShardOperation, Started};
 use crate::{Error, GroupId, ReplicaId};
 
 impl<M: Machine> Shard<M> {
-    /// Carries out one operation. Whoever asked may have gone: then nobody hears the answer.
+    /// Carries out one operation. If the requester is gone, the answer is discarded.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
     pub(super) fn operate(&mut self, operation: ShardOperation<M>, context: &mut TurnContext<'_>) {
         match operation {
@@ -214,7 +214,7 @@ impl<M: Machine> Shard<M> {
         if self.is_stalled {
             self.with(slot, |replica| replica.disk_stalled(true));
         }
-        // What is committed is applied before anybody hears of the replica.
+        // Committed entries are applied before the replica becomes visible.
         self.drive_one(slot, context);
         self.with(slot, |_| Ok(()));
         Ok(Started { reader })
@@ -286,7 +286,7 @@ impl<M: Machine> Shard<M> {
                 Ok(log) => captured.extend(log),
                 Err(error) => {
                     self.quarantine(slot, &error);
-                    // The log goes on with the state that was captured before.
+                    // The log continues with the previously captured state.
                     let replica = self.replicas.get_mut(slot);
                     let retried = replica.map(|replica| replica.capture(&mut context.turn));
                     if let Some(Ok(Some(log))) = retried {

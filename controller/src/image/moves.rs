@@ -191,7 +191,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// A broker is gone for good. It reports nothing any more.
+    /// Removes a broker permanently. It reports nothing any more.
     pub(super) fn remove_broker(&mut self, id: BrokerId) -> Result<(), String> {
         if self.holds_replicas(id) {
             return Err(format!("broker {id} is removed and holds replicas"));
@@ -211,15 +211,15 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// A broker has another data directory: what its replicas had is gone, and so is what it had
-    /// yet to delete.
+    /// A broker has a new data directory: its replicas' data is gone, and so is the data that it
+    /// had yet to delete.
     pub(super) fn lose_replicas(&mut self, broker: BrokerId) {
         Arc::make_mut(&mut self.removed).retain(|_, removed| removed.broker != broker);
         self.lose_replicas_where(broker, |_| true);
     }
 
-    /// The data directory of a broker was set back to an old copy: its replicas lack what they
-    /// acknowledged since. Of what nobody else holds, the copy is all that is left.
+    /// A broker's data directory was replaced by an old copy, so its replicas lack the entries that
+    /// they acknowledged after it. For data that no other broker holds, only the copy is left.
     pub(super) fn set_back_broker(&mut self, broker: BrokerId) -> Result<(), String> {
         if self.broker(broker).is_none() {
             return Err(no_broker(broker));

@@ -1,4 +1,4 @@
-//! How a cluster goes on as another one.
+//! How a cluster continues under a new cluster id.
 
 use highwater_consensus::{GroupId, ReplicaId};
 use uuid::Uuid;
@@ -6,11 +6,11 @@ use uuid::Uuid;
 use super::{ClusterImage, NextIds};
 use highwater_proto::ProducerId;
 
-/// Ids that are left out: more than entries that are lost can have given to somebody.
+/// How many ids are skipped: more than the lost entries can have issued.
 const LEFT_OUT: u64 = 1_000_000_000;
 
 impl ClusterImage {
-    /// The cluster goes on as another one, with what this image knows. Entries after it may be
+    /// Continues the cluster under a new id, with the state of this image. Later entries may be
     /// lost.
     /// - Ids that those gave to groups, replicas or producers are in use, and are never given
     ///   again.

@@ -38,9 +38,9 @@ impl ClusterImage {
         Arc::make_mut(&mut self.reassigned).remove(&(topic_id, index));
         self.change_partition(topic_id, index, |partition| {
             partition.group = group;
-            // Its log holds the changes of members of the old group, which whoever begins with the
-            // first entry would make again. With no founders nobody does: who joins is told the
-            // members with a snapshot.
+            // Its log holds the old group's membership changes, which a replica that starts at the
+            // first entry would replay. Without founders no replica starts there: a new one gets
+            // the members from a snapshot.
             partition.founders.clear();
             if recovery.lost.contains(&survivor.broker) {
                 partition.founders.push(survivor.id);

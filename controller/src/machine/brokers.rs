@@ -43,9 +43,8 @@ impl ControllerMachine {
         Ok(propose(&[Event::BrokerRegistered(broker)], response))
     }
 
-    /// A start of a broker with the data directory that it is known by. What is said twice by the
-    /// same run changes nothing more; what an earlier run said, and came late, changes nothing at
-    /// all.
+    /// Registers a restart of a broker with its known data directory. A repeated registration by
+    /// the same run has no further effect, and a late one from an earlier run has none.
     fn register_again(&self, registration: Registration, known: &Broker) -> Decision<Response> {
         let start = registration.start;
         let is_repeated = start.run_id == known.start.run_id;

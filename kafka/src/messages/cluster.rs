@@ -1,4 +1,4 @@
-//! What a cluster consists of and what its brokers can do.
+//! Messages about a cluster's composition and its brokers' capabilities.
 
 use uuid::Uuid;
 
@@ -250,7 +250,7 @@ responses! {
 }
 
 requests! {
-    /// Takes a broker that is gone for good out of the cluster.
+    /// Removes a permanently stopped broker from the cluster.
     UnregisterBrokerRequest {
         broker_id: i32,
     }

@@ -8,7 +8,7 @@ requests! {
     /// Stores up to where a group has read.
     OffsetCommitRequest {
         group_id: String,
-        /// -1: who commits is no member.
+        /// -1 if the committing client is not a member.
         generation_id_or_member_epoch: i32 = -1,
         member_id: String,
         group_instance_id: Option<String> [7..],

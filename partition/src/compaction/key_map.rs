@@ -1,7 +1,7 @@
 //! The last offset of each key, in a fixed amount of memory.
 //!
 //! Keys are represented by their 128-bit SipHash. Two keys with one hash would lose a record, so
-//! the hash is keyed with a secret: nobody can prepare a collision, and among a billion keys one
+//! the hash is keyed with a secret: a collision cannot be crafted, and among a billion keys one
 //! happens by chance less than once in 10^20 passes.
 
 use highwater_storage::Offset;

@@ -78,7 +78,7 @@ pub struct Pass {
     log: LogReader,
     step_bytes: u64,
     as_of: RaftIndex,
-    /// The state that the log has unless somebody else changed it.
+    /// The state that the log has unless it was changed concurrently.
     expected: Cleaned,
     /// The end of what is to be mapped.
     dirty_end: Offset,

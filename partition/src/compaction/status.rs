@@ -1,4 +1,4 @@
-//! What operators are told about the compaction of a replica.
+//! The compaction status of a replica, as reported to operators.
 
 use std::fmt;
 
@@ -66,7 +66,7 @@ impl Activity {
         }
     }
 
-    /// Whether the log keeps growing until somebody acts.
+    /// Whether the log keeps growing until an operator acts.
     pub fn is_stuck(&self) -> bool {
         matches!(self, Self::Disabled | Self::Blocked(_) | Self::Failed(_))
     }

@@ -75,7 +75,7 @@ impl fmt::Display for Compression {
     }
 }
 
-/// A codec name that is none of ours.
+/// An unknown codec name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown compression {0:?}: use none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression(String);
@@ -326,7 +326,7 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// The next block of xerial's stream, which `rest` goes on behind.
+/// Takes the next block of a xerial stream, and advances `rest` past it.
 fn take_snappy_block<'a>(rest: &mut &'a [u8]) -> io::Result<&'a [u8]> {
     let (length, blocks) = rest.split_first_chunk::<4>().ok_or_else(cut_snappy)?;
     let length = u32::from_be_bytes(*length) as usize;

@@ -158,7 +158,7 @@ impl BatchBuilder {
     /// The batch of everything appended, with base offset 0 and no leader epoch. The builder is
     /// empty afterwards, also after an error.
     ///
-    /// Who compresses many batches keeps a [`Compressor`] and calls [`BatchBuilder::finish_with`]
+    /// To compress many batches, keep a [`Compressor`] and call [`BatchBuilder::finish_with`]
     /// instead.
     ///
     /// # Errors

@@ -19,9 +19,9 @@
 //! 61  ...    records                compressed as a whole when a codec is set
 //! ```
 //!
-//! A producer sends a record for each offset. What a log holds may have fewer: compaction takes
-//! records out and leaves their offsets, down to a batch that is a header alone. So offsets and
-//! records are counted apart, and reading goes on behind the offsets.
+//! A producer sends a record for each offset. A stored batch may have fewer: compaction removes
+//! records and keeps their offsets, down to a batch that is only a header. So offsets and records
+//! are counted separately, and reading continues after the batch's last offset.
 
 use bytes::Bytes;
 
@@ -109,7 +109,7 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Decodes the header at the start of `bytes`, which may go on behind the batch or end inside
+    /// Decodes the header at the start of `bytes`, which may extend beyond the batch or end inside
     /// it.
     ///
     /// # Errors

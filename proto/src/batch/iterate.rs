@@ -107,9 +107,8 @@ impl IntoIterator for &Headers {
     }
 }
 
-/// The records of one batch, in order. There may be fewer than the batch takes offsets, and none:
-/// whoever has read them goes on at [`BatchHeader::next_offset`]. What a control batch holds are no
-/// records, and none is given out.
+/// The records of one batch, in order. There may be fewer records than offsets, or none, so a
+/// reader continues at [`BatchHeader::next_offset`]. A control batch yields no records.
 ///
 /// Uncompressed records share the memory of the batch; compressed ones that of one decompressed
 /// copy. After an error the iterator ends.

@@ -1,5 +1,5 @@
-//! What a broker checks of a compressed batch before it takes it: that whoever reads it comes
-//! through.
+//! The check that a broker makes before it accepts a compressed batch: that consumers can decode it
+//! to the end.
 
 use super::compression::Pieces;
 use super::record::{self, Problem};

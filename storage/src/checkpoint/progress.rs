@@ -64,7 +64,7 @@ impl Progress {
         self.state().is_running = false;
     }
 
-    /// The checkpoint is given up; the next may go on with what it did.
+    /// Abandons the checkpoint. The next one may reuse its work.
     pub(crate) fn abandon(&self, begun: Begun) {
         let mut state = self.state();
         state.is_running = false;

@@ -1,10 +1,10 @@
 //! Appending frames to a log.
 //!
 //! An append that needs new files gets all of them before it writes a byte, so that a full disk
-//! leaves no trace. After that, what fails is final for the log; but for a disk that has no room
-//! for bytes in a file that is there, as where the file system writes nothing in place. Then all
-//! that the append wrote is cut off, and as after any truncation the log goes on in another file:
-//! nothing is written over it.
+//! leaves no trace. Any later failure is fatal for the log, except when the disk has no room for
+//! bytes in an existing file, as on a copy-on-write file system. Then everything that the append
+//! wrote is truncated, and as after any truncation the log continues in another file: nothing is
+//! overwritten.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -50,7 +50,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     }
 }
 
-/// What a reader met is damage from here on, until somebody repairs it.
+/// Marks the damage that a reader found. It stays marked until it is repaired.
 fn note_damage_met(log: &mut Log) {
     let Some(met) = log.shared.damage_met().cloned() else {
         return;
@@ -67,8 +67,8 @@ fn note_damage_met(log: &mut Log) {
     }
 }
 
-/// A poisoned log that is journaled has lost nothing: what its segments may lack, the journal has.
-/// What was only cached is in doubt for good.
+/// A poisoned log that is journaled has lost nothing: the journal has any data that its segments
+/// lack. Data that was only cached stays in doubt permanently.
 fn damage(log: &Log) -> Option<Damage> {
     let mut damage = log.damage.clone();
     if let Some(reason) = log

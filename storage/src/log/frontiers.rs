@@ -29,9 +29,9 @@ impl Frontiers {
         self.lock().push(frontier);
     }
 
-    /// Makes all segments durable as far as they are written now, piece by piece: `due` is told how
-    /// many are done and how many there are, and says how many to do next. One that fails poisons
-    /// its log and nothing else.
+    /// Makes all segments durable as far as they are written now, in steps: `due` receives the
+    /// number done and the total, and returns how many to do next. A segment that fails poisons
+    /// only its own log.
     ///
     /// # Errors
     /// A retriable one, where names could not be synced for the moment: those segments are not
@@ -121,7 +121,7 @@ impl Frontiers {
                 Some(error) => {
                     let passes = Error::of_shortage(error);
                     let failed = passes.unwrap_or_else(|| frontier.log().poison(error));
-                    // What passes has to be told, whatever else there is.
+                    // A transient error must be reported, whatever other errors there are.
                     if result.is_ok() || failed.is_retriable() {
                         result = Err(failed);
                     }

@@ -70,7 +70,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lets go of all frames. Generations go on, so nothing is written where anything was.
+    /// Drops all frames. Generations keep increasing, so no old data is overwritten.
     pub(super) fn begin_after(&mut self, index: RaftIndex, term: Term, next_offset: Offset) {
         self.seal_active();
         self.retired.append(&mut self.sealed);

@@ -192,7 +192,7 @@ impl LogReader {
             .partition_point(|segment| segment.end().next_offset <= from))
     }
 
-    /// What a read that has come to `next` and cannot go on there answers.
+    /// The result of a read that has reached `next` and cannot continue there.
     fn stop_at_hole(&self, view: &View, next: Offset, batches: Batches) -> Result<Option<Batches>> {
         let is_there = |hole: &&MissingFrames| hole.from_offset <= next && next < hole.to_offset;
         match view.holes.iter().find(is_there) {

@@ -1,4 +1,4 @@
-//! Giving up on what a log has lost. Only for a log that nobody else uses.
+//! Accepts the loss of a log's missing frames. Only for a log that is not otherwise in use.
 
 use std::path::Path;
 use std::sync::Arc;

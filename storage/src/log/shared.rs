@@ -185,7 +185,7 @@ pub(crate) struct Frontier {
     durable: Mutex<SegmentEnd>,
     /// Whether the file's name was made durable.
     has_name: AtomicBool,
-    /// Whether the segment left its log: nobody needs it durable.
+    /// Whether the segment has left its log, so it need not be made durable.
     is_retired: AtomicBool,
 }
 

@@ -189,9 +189,9 @@ impl Staging {
     /// Writes the next frames. Blocks.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for frames that do not follow or whose checksum is wrong: none is
-    /// written. [`Error::NoSpace`], [`Error::Exhausted`]: go on from [`Staging::next_index`] later.
-    /// [`Error::Io`]: what is staged is of no use.
+    /// [`Error::Invalid`] for frames that are not contiguous or have a wrong checksum: nothing is
+    /// written. [`Error::NoSpace`], [`Error::Exhausted`]: resume from [`Staging::next_index`]
+    /// later. [`Error::Io`]: the staged data is unusable.
     pub fn append(&mut self, frames: &[NewFrame]) -> Result<()> {
         let headers = self.check_frames(frames)?;
         for (frame, header) in frames.iter().zip(&headers) {

@@ -1,11 +1,11 @@
-//! Putting one log together again, out of what checkpoint and journal tell and what the disk has.
+//! Rebuilds one log from the checkpoint, the journal and the files on disk.
 //!
 //! The segments are taken in the order of their first indexes. What the journal has beyond a
 //! segment's durable end is written again and synced; then the segment is closed, whatever its
 //! state: the next append opens another, so that no position is ever written twice.
 //!
-//! Where frames are missing, what is known about the journal decides. If groups are gone that had
-//! never been synced, nobody was told of what they held: the log is **cut** there. Otherwise it is
+//! If frames are missing, the state of the journal decides. If the missing groups had never been
+//! synced, their contents were never acknowledged: the log is **cut** there. Otherwise it is
 //! **damage**: the frames after the hole are kept, in a segment of their own.
 
 use std::collections::BTreeSet;
@@ -86,8 +86,8 @@ impl Rebuilder<'_> {
             .into_values()
             .filter(|segment| !segment.is_dead())
             .collect();
-        // Not by their generations: what was moved away from behind a hole, or put into one, is
-        // younger than what follows it.
+        // Not by generation: a segment that was moved from behind a hole, or put into one, is
+        // younger than the segments that follow it.
         segments.sort_by_key(|segment| segment.spec.first_index);
         for segment in segments {
             let reach = if segment.spec.is_head() {

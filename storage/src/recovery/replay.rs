@@ -71,7 +71,7 @@ pub(crate) struct Chain {
     pub(crate) pieces: Vec<Location>,
 }
 
-/// What does not fit what came before it.
+/// A record that is inconsistent with the preceding ones.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Misfit(&'static str);
@@ -142,7 +142,7 @@ impl LogReplay {
     /// `location`.
     pub(crate) fn apply(&mut self, record: Record, location: Location, group: u64) {
         match record {
-            // Known already; whoever keeps the map of logs handles these.
+            // Already known; the owner of the map of logs handles these.
             Record::LogOpened { .. } | Record::LogDeleted { .. } => {}
             Record::SegmentOpened { segment, .. } => self.open_segment(segment),
             Record::Truncated {
@@ -271,8 +271,8 @@ impl LogReplay {
         }
     }
 
-    /// Begins anew: what the log held, and what was not known of it, counts for nothing any more.
-    /// Generations go on. Not for a state at or below the applied one: that was captured later.
+    /// Resets the log: its contents, known or unknown, are discarded. Generations keep increasing.
+    /// Not for a state at or below the applied one: that was captured later.
     fn begin_anew(
         &mut self,
         applied: AppliedState,
@@ -356,7 +356,7 @@ impl SegmentReplay {
         if position == self.durable.position && !self.durable.continues_with(header) {
             return Err(Misfit("a frame that does not follow the durable end"));
         }
-        // Mostly at the end; what a checkpoint wrote down again may come after what follows it.
+        // Usually at the end, but a record that a checkpoint rewrote may be out of order.
         let at = self
             .chains
             .partition_point(|chain| chain.position <= position);

@@ -84,7 +84,7 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
         } else {
             pass.now.wall
         };
-        // The watermark went on while the change was held, and must not make it late.
+        // The watermark advanced while the change was held, and must not make it late.
         let earliest = if pass.before == Time::MAX {
             Time::MIN
         } else {

@@ -1,4 +1,4 @@
-//! What a step is, and what it can do while a chunk passes through it.
+//! The definition of a step, and its operations while a chunk passes through it.
 
 use std::time::Duration;
 

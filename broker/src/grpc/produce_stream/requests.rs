@@ -51,7 +51,7 @@ pub(super) enum Requests {
     /// A task takes them in.
     Relayed {
         waiting: mpsc::Receiver<Result<Arrived, Status>>,
-        /// Too many waited: there are more, and nobody will read them.
+        /// Set when too many requests were waiting. The remaining ones will not be read.
         is_refused: Arc<AtomicBool>,
     },
     /// There are no more.
@@ -129,8 +129,8 @@ impl Requests {
     }
 }
 
-/// Reads messages as they come, also when nobody wants them any more: what the client has sent
-/// before it hears that its stream is over counts as well.
+/// Reads messages as they arrive, even once they are not needed any more: those that the client
+/// sent before it learned that its stream is over count as well.
 async fn take_in(
     mut source: Box<Source>,
     relay: mpsc::Sender<Result<Arrived, Status>>,

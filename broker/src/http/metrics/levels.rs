@@ -1,4 +1,4 @@
-//! What is read when somebody asks: levels, sizes, health.
+//! The gauges that are read at scrape time: levels, sizes and health.
 
 use std::sync::Arc;
 

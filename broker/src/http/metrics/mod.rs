@@ -1,8 +1,8 @@
 //! The pages for Prometheus.
 //!
-//! Partitions are too many to have a series each, and topics may be: the main page ([`MainPage`])
-//! shows totals, the second page ([`topics::render`]) what can be told per topic, the third
-//! ([`groups::render`]) the lag of consumer groups, both to be scraped less often or not at all.
+//! There are too many partitions for a series each, and there may be too many topics. So the main
+//! page ([`MainPage`]) shows totals, the second ([`topics::render`]) per-topic metrics, and the
+//! third ([`groups::render`]) the lag of consumer groups. Scrape those two less often, or never.
 //!
 //! [docs/metrics.md](../../../../docs/metrics.md) is made from here.
 
@@ -23,8 +23,8 @@ use slow_log::SlowTime;
 
 pub(crate) use levels::Sources;
 
-/// The main page: what was counted where it happened, and what can be read at any time (sizes,
-/// levels, health), which is read when somebody asks.
+/// The main page: counters that are recorded as events happen, and gauges (sizes, levels, health)
+/// that are read at scrape time.
 #[derive(Debug)]
 pub(super) struct MainPage {
     catalog: Catalog,

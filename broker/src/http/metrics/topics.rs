@@ -1,4 +1,4 @@
-//! What can be told per topic, on a page of its own: it has as many lines as there are topics.
+//! Per-topic metrics, on a separate page because its length grows with the number of topics.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
 //! A replica of the controller group that is of no use any more, and the one that takes its place.
 //!
-//! A start gets its number first, and finds out whether the replica may go on: not with a damaged
-//! log, and not in an old copy of the data directory. Then the cluster is asked for another one. A
-//! log that the others need is not given up before they are a majority without it: they have to
-//! answer first, the replica takes part until they can do without its vote where it is not to
-//! blame, and its files stay until it has none.
+//! A starting broker first gets its start number, and checks whether the replica is usable: it is
+//! not if its log is damaged or its data directory is an old copy. In that case the broker asks the
+//! cluster for a new replica. A log that the other voters need is kept until they form a majority
+//! without it: they must answer first; a replica that is not at fault takes part until they can do
+//! without its vote; and its files stay until it has no vote.
 
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ impl ControllerStart<'_> {
     /// `testimony` is that of its log.
     ///
     /// # Errors
-    /// [`Error::ControllerDamaged`] where nobody could replace it.
+    /// [`Error::ControllerDamaged`] if no other broker could replace it.
     async fn unusable_because(
         &mut self,
         logs: &ControllerLogs,

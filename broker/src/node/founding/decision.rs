@@ -41,7 +41,7 @@ pub(in crate::node) enum Seen {
     Answered(Answer),
 }
 
-/// Who answers at the address of a seed.
+/// The answer of the broker at a seed address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::node) struct Answer {
     pub(in crate::node) broker: BrokerId,

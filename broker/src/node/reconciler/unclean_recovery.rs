@@ -79,8 +79,8 @@ impl Reconciler {
         });
         let found = releasing.await?;
         self.running.remove(&location);
-        // The turn in which it left is over when the shard answers again: what it wrote comes
-        // before what the new group writes.
+        // When the shard answers again, the turn in which the old replica left is over, so its
+        // writes precede those of the new group.
         shards.status(old).await?;
         self.parts
             .recovered

@@ -105,7 +105,7 @@ impl Coordinators {
     }
 }
 
-/// Why an offset cannot be committed, given the high watermark as far as anybody knows it.
+/// Why an offset cannot be committed, given the high watermark if it is known.
 fn judge(high_watermark: Option<Offset>, item: &CommitItem) -> Option<ApiError> {
     match high_watermark {
         Some(high_watermark) if Offset(item.offset) <= high_watermark => None,

@@ -88,7 +88,7 @@ impl Groups {
             subscription: None,
             ..joining.clone()
         };
-        // After a failure the caller is told that the id is in use, and tries again.
+        // After a failure the caller gets the error that the id is in use, and retries.
         Ok(self.pass_on(place, leave, bytes).await.is_ok())
     }
 

@@ -1,4 +1,4 @@
-//! Requests about groups: what they may hold, and what they say.
+//! Validates and converts requests about groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

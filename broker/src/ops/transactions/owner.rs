@@ -37,15 +37,15 @@ pub(crate) struct Enlistment {
     pub(crate) owner: Owner,
     pub(crate) producer: Producer,
     pub(crate) protocol: Protocol,
-    /// Who sent the batch, where access rules are enforced.
+    /// The sender of the batch, if access rules are enforced.
     pub(crate) client: Option<Principal>,
     /// The number of the transaction, once the coordinator has been asked.
     pub(crate) number: Option<u64>,
 }
 
 impl OwnerName<'_> {
-    /// The owner, if the caller may do this with its transactions. Whoever may be a member of a
-    /// group may run transactions as one.
+    /// The owner, if the caller may do this with its transactions. A caller that may join a group
+    /// may also run transactions as its member.
     pub(super) fn allowed(
         self,
         caller: &Caller,

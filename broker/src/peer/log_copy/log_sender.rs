@@ -47,7 +47,7 @@ struct Giving {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The frames that are asked for. Who asks was checked.
+/// The requested frames. The requester has already been checked.
 ///
 /// # Errors
 /// Why there are none: UNAVAILABLE when it is worth to ask again, here or elsewhere; OUT_OF_RANGE

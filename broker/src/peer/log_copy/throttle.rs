@@ -18,9 +18,9 @@ pub(crate) struct Throttle {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What had been written when it was looked at last.
+    /// The bytes written as of the last call.
     written_bytes: u64,
-    /// From then on nobody knows when what was written since was.
+    /// After this time `written_bytes` is too old to show whether later writes are recent.
     known_until: Option<Instant>,
     busy_until: Option<Instant>,
     /// When what was taken so far is paid for.
