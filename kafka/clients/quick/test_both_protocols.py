@@ -1,6 +1,5 @@
 """Kafka's protocol and gRPC serve the same topics, records and groups."""
 
-import base64
 import json
 import time
 from typing import Any
@@ -11,6 +10,7 @@ from harness.brokers import Highwater
 from harness.java import tool
 from harness.processes import wait_for
 from harness.rdkafka import GROUP_PROTOCOLS, Client, Member, values
+from harness.records import as_json
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 NOW_MS = int(time.time() * 1000)
@@ -20,22 +20,6 @@ RECORDS: list[dict[str, Any]] = [
     {"key": None, "value": b"", "headers": [("h", b"1"), ("h", b"\xfe")], "timestamp": NOW_MS + 5},
     {"key": b"", "value": "grüß".encode(), "headers": [("empty", b"")], "timestamp": NOW_MS},
 ]
-
-
-def bytes_as_json(content: bytes | None) -> object:
-    if content is None:
-        return None
-    try:
-        return content.decode()
-    except UnicodeDecodeError:
-        return {"base64": base64.b64encode(content).decode()}
-
-
-def as_json(record: dict[str, Any]) -> dict[str, object]:
-    """A record as the command line prints and reads it."""
-    headers = [{"key": key, "value": bytes_as_json(value)} for key, value in record["headers"]]
-    key, value = bytes_as_json(record["key"]), bytes_as_json(record["value"])
-    return {**record, "key": key, "value": value, "headers": headers}
 
 
 @pytest.mark.parametrize("codec", CODECS)
