@@ -65,6 +65,9 @@ class Highwater:
         self._processes[broker].assert_running()
         self._processes[broker].kill()
 
+    def process(self, broker: int) -> Process:
+        return self._processes[broker]
+
     def cli(self, arguments: str, stdin: str = "") -> str:
         """Runs `highwater`, which speaks gRPC."""
         return run(binary("highwater"), "--brokers", self.grpc, *arguments.split(), stdin=stdin)

@@ -120,8 +120,16 @@ class Process:
         return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
     def memory_kib(self) -> int:
+        return self._status_kib("RssAnon")
+
+    def cap_memory(self, headroom_bytes: int) -> None:
+        """Makes allocations fail beyond this much more, even those that are never touched."""
+        cap = (self._status_kib("VmData") << 10) + headroom_bytes
+        resource.prlimit(self.pid, resource.RLIMIT_DATA, (cap, cap))
+
+    def _status_kib(self, field: str) -> int:
         status = Path(f"/proc/{self.pid}/status").read_text()
-        return int(re.findall(r"RssAnon:\s*(\d+)", status)[0])
+        return int(re.findall(rf"{field}:\s*(\d+)", status)[0])
 
     def output(self) -> str:
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
