@@ -95,12 +95,18 @@ class Highwater:
 
 
 @contextmanager
+def running_dev(folder: Path, options: str = "") -> Iterator[Process]:
+    """Runs `highwater dev` and yields it once it has printed its addresses."""
+    arguments = f"dev --ephemeral {options}"
+    with Process(folder / "dev.log", binary("highwater"), *arguments.split()) as dev:
+        dev.wait_for_output("Try in another terminal")
+        yield dev
+
+
+@contextmanager
 def highwater_dev(folder: Path, size: int = 1) -> Iterator[str]:
     """Runs `highwater dev` and yields the bootstrap servers that it prints."""
-    arguments = f"dev --ephemeral -n {size} --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0"
-    with Process(folder / "dev.log", binary("highwater"), *arguments.split()) as dev:
-        dev.wait_for_output("ready 127.0.0.1:")
-        dev.wait_for_output("bootstrap.servers=")
+    with running_dev(folder, f"-n {size} --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0") as dev:
         yield re.findall(r"bootstrap\.servers=([\d.:,]+\d)", dev.output())[0]
 
 

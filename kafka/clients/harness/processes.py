@@ -25,6 +25,8 @@ ENVIRONMENT = {
     **{name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")},
     "XDG_CONFIG_HOME": str(INSTALLED / "no-profiles"),
 }
+# The state of a listening socket in /proc/net/tcp.
+TCP_LISTEN = "0A"
 
 _reservations: list[socket.socket] = []
 
@@ -130,6 +132,13 @@ class Process:
     def _status_kib(self, field: str) -> int:
         status = Path(f"/proc/{self.pid}/status").read_text()
         return int(re.findall(rf"{field}:\s*(\d+)", status)[0])
+
+    def listening_ports(self) -> set[int]:
+        """Its TCP ports on IPv4."""
+        files = {file.resolve().name for file in Path(f"/proc/{self.pid}/fd").iterdir()}
+        rows = map(str.split, Path(f"/proc/{self.pid}/net/tcp").read_text().splitlines())
+        own = [row for row in rows if row[3] == TCP_LISTEN and f"socket:[{row[9]}]" in files]
+        return {int(row[1].split(":")[1], 16) for row in own}
 
     def output(self) -> str:
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
