@@ -16,26 +16,28 @@ SUITE = INSTALLED / "librdkafka/source/librdkafka/tests"
 RUNNER = INSTALLED / "librdkafka/build/tests/test-runner"
 
 SKIPPED = {
-    "tests compaction or transactions, and is untried": "0077 0098 0103 0129",
     "needs a cluster with logins": "0109 0115 0119 0126 0135 0142",
     "tests the client against its own mock broker": "0139 0150",
-    "needs RapidJSON in librdkafka's build": "0053 0101 0110",
+    "needs RapidJSON in librdkafka's build": "0053 0098 0101 0110",
     "needs the certificates of librdkafka's own cluster tool": "0097",
     "needs a broker older than Kafka 4": "0092",
     "measures latency": "0055 0127",
     "is disabled by librdkafka as a known issue": "0028 0047",
 }
-# Of these tests, only the subtests with such a text in their names run. The others need
-# compaction (0011), transactions (0061, 0137), or ACLs, SCRAM and dynamic broker configs (0081).
-# DescribeConsumerGroups of 0081 fails in its cleanup: it waits exactly one session timeout for
-# static members to expire, and Highwater removes them at its next tick.
+# Of these tests, only the subtests with such a text in their names run. Left out are:
+# - 0011, record_fail: Highwater refuses a batch in which a key is missing, as Kafka does, but does
+#   not list the records at fault in `record_errors`.
+# - 0081, AlterConfigs and IncrementalAlterConfigs: they change configs of brokers and groups.
+# - 0081, DescribeConsumerGroups: its cleanup waits exactly one session timeout for static members
+#   to expire, and Highwater removes them at its next tick. Its variant with authorized operations
+#   needs a cluster with logins.
+# - 0137, control_msgs: it counts an offset for a commit, which takes none (decision 0013).
 SUBTESTS = {
     "0011": ["partitioner", "test_single_partition", "per_message_partition_flag"],
-    "0061": ["without transactions"],
     "0081": [
         *("CreateTopics", "DeleteTopics", "CreatePartitions", "DeleteRecords", "ListOffsets"),
-        *("DescribeConfigs", "ListConsumerGroups", "DeleteGroups"),
-        *("ConsumerGroupOffsets", "without authorized operations"),
+        *("DescribeConfigs", "ListConsumerGroups", "DeleteGroups", "ConsumerGroupOffsets"),
+        *("DescribeTopics", "DescribeCluster", "Acls", "UserScramCredentials", "unclean_destroy"),
     ],
     "0137": ["batch_with", "store_offset", "eof_position"],
 }
