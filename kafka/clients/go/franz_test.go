@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,7 +54,7 @@ func TestFranzGroupReadsEveryCodec(t *testing.T) {
 	expect(t, "lag", lags[name].Lag.Total(), 2)
 }
 
-func TestFranzSkipsAbortedRecords(t *testing.T) {
+func TestFranzSkipsAbortedRecordsOnlyWithReadCommitted(t *testing.T) {
 	ctx, name := patience(t), uniqueName()
 	producer := franzClient(t, kgo.TransactionalID(name), kgo.DefaultProduceTopic(name))
 	_, err := kadm.NewClient(producer).CreateTopic(ctx, 1, -1, nil, name)
@@ -64,17 +65,20 @@ func TestFranzSkipsAbortedRecords(t *testing.T) {
 		check(t, producer.EndTransaction(ctx, value != "aborted"))
 	}
 
-	consumer := franzClient(t, kgo.ConsumeTopics(name),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	var values []string
-	for len(values) < 2 {
-		fetches := consumer.PollFetches(ctx)
-		check(t, fetches.Err())
-		for _, record := range fetches.Records() {
-			values = append(values, string(record.Value))
+	readToSecond := func(isolation kgo.IsolationLevel) string {
+		consumer := franzClient(t, kgo.ConsumeTopics(name), kgo.FetchIsolationLevel(isolation))
+		var values []string
+		for !slices.Contains(values, "second") {
+			fetches := consumer.PollFetches(ctx)
+			check(t, fetches.Err())
+			for _, record := range fetches.Records() {
+				values = append(values, string(record.Value))
+			}
 		}
+		return strings.Join(values, " ")
 	}
-	expect(t, "values", strings.Join(values, " "), "first second")
+	expect(t, "committed", readToSecond(kgo.ReadCommitted()), "first second")
+	expect(t, "uncommitted", readToSecond(kgo.ReadUncommitted()), "first aborted second")
 }
 
 // Redpanda Console and kminion are built on these calls.

@@ -34,6 +34,7 @@ class Highwater:
             for listener in ("kafka", "client", "peer", "http")
         }
         self._processes: dict[int, Process] = {}
+        self._own_settings: dict[int, dict[str, object]] = {}
         self.bootstrap = ",".join(self._addresses["kafka"].values())
         self.grpc = ",".join(self._addresses["client"].values())
 
@@ -49,6 +50,10 @@ class Highwater:
             process.__exit__(*failure)
         for log in self._folder.glob("broker-*.log"):
             assert not re.findall(r"panicked at.*\n.*", log.read_text()), log
+
+    def configure(self, broker: int, settings: dict[str, object]) -> None:
+        """Gives one broker further settings for its next starts."""
+        self._own_settings[broker] = settings
 
     def start(self, *brokers: int) -> None:
         for broker in brokers:
@@ -91,6 +96,7 @@ class Highwater:
             **{f"server.{name}.address": of[broker] for name, of in self._addresses.items()},
             **SMALL_FILES,
             **self._settings,
+            **self._own_settings.get(broker, {}),
         }
 
 

@@ -9,9 +9,12 @@ from pathlib import Path
 import pytest
 
 from harness.brokers import Highwater
-from harness.java import java
+from harness.java import java, tool
 from harness.processes import SOURCES, Process, wait_for
+from harness.proxy import Proxy
 from harness.rdkafka import Client, result, values
+
+PRODUCE, END_TXN, TXN_OFFSET_COMMIT = 0, 26, 28
 
 
 def test_a_commit_leaves_no_lag(highwater: Highwater, client: Client, topic: str) -> None:
@@ -19,6 +22,10 @@ def test_a_commit_leaves_no_lag(highwater: Highwater, client: Client, topic: str
     assert highwater.cli(f"consume {topic} -n 2").split() == ["first", "second"]
     client.commit(topic, topic, (client.read(topic)[-1].offset() or 0) + 1)
     assert highwater.cli_json(f"group describe {topic}")[0]["lag"] == 0
+    arguments = f"--describe --group {topic} --timeout 60000"
+    described = tool("consumer.group.ConsumerGroupCommand", highwater.bootstrap, arguments)
+    # Group, topic, partition, committed offset, end and lag. Only the abort took an offset.
+    assert f"{topic} {topic} 0 4 4 0 " in described
 
 
 @pytest.mark.parametrize("library", ["librdkafka", "java"])
@@ -26,7 +33,10 @@ def test_each_record_is_copied_exactly_once(tmp_path: Path, library: str) -> Non
     script = str(SOURCES / "harness/copier.py")
     program = java("Copier") if library == "java" else [sys.executable, script]
     texts: list[str] = []
-    with Highwater(tmp_path, size=3) as cluster, ExitStack() as stack:
+    cluster, proxy = Highwater(tmp_path, size=3), Proxy(brokers=3)
+    for broker in (1, 2, 3):
+        cluster.configure(broker, proxy.listener_of(broker))
+    with cluster, proxy, ExitStack() as stack:
         client = Client(cluster.bootstrap)
         client.wait_for_brokers(3)
         for topic in ("input", "output"):
@@ -34,7 +44,7 @@ def test_each_record_is_copied_exactly_once(tmp_path: Path, library: str) -> Non
 
         def start(name: str) -> Process:
             log = tmp_path / f"{name}.log"
-            return stack.enter_context(Process(log, *program, cluster.bootstrap, name))
+            return stack.enter_context(Process(log, *program, proxy.bootstrap, name))
 
         def members() -> int:
             return len(result(client.admin.describe_consumer_groups(["copy"])).members)
@@ -49,6 +59,10 @@ def test_each_record_is_copied_exactly_once(tmp_path: Path, library: str) -> Non
         make_busy(first)
         first.kill()
         first = start("first")
+        for api_key in (PRODUCE, TXN_OFFSET_COMMIT, END_TXN):
+            proxy.cut_at_response_to(api_key)
+            make_busy(first)
+            wait_for("the cut", proxy.has_cut)
         for broker in (1, 2, 3):
             make_busy(first)
             cluster.kill(broker)

@@ -56,10 +56,11 @@ public record Scenarios(String bootstrap, String topic, Admin admin) {
         }
     }
 
-    public void abortedRecordsAreSkipped() throws Exception {
+    public void onlyReadCommittedSkipsAbortedRecords() throws Exception {
+        var written = List.of("first", "aborted", "second", "aborted");
         try (var producer = producer(Map.of("transactional.id", topic))) {
             producer.initTransactions();
-            for (var value : List.of("first", "aborted", "second", "aborted")) {
+            for (var value : written) {
                 producer.beginTransaction();
                 producer.send(new ProducerRecord<>(topic, value)).get();
                 if (value.equals("aborted")) {
@@ -69,15 +70,8 @@ public record Scenarios(String bootstrap, String topic, Admin admin) {
                 }
             }
         }
-        try (var consumer = consumer(Map.of("isolation.level", "read_committed"))) {
-            consumer.assign(Set.of(partition()));
-            var values = new ArrayList<String>();
-            long end = consumer.endOffsets(Set.of(partition())).get(partition());
-            while (consumer.position(partition()) < end) {
-                consumer.poll(Duration.ofMillis(100)).forEach(record -> values.add(record.value()));
-            }
-            expect("values", values, List.of("first", "second"));
-        }
+        expect("committed", valuesToTheEnd("read_committed"), List.of("first", "second"));
+        expect("uncommitted", valuesToTheEnd("read_uncommitted"), written);
     }
 
     public void aTimeWithoutRecordsHasNoOffset() throws Exception {
@@ -201,6 +195,18 @@ public record Scenarios(String bootstrap, String topic, Admin admin) {
             for (long timestamp : timestamps) {
                 producer.send(new ProducerRecord<>(topic, 0, timestamp, "key", "value")).get();
             }
+        }
+    }
+
+    private List<String> valuesToTheEnd(String isolation) {
+        try (var consumer = consumer(Map.of("isolation.level", isolation))) {
+            consumer.assign(Set.of(partition()));
+            var values = new ArrayList<String>();
+            long end = consumer.endOffsets(Set.of(partition())).get(partition());
+            while (consumer.position(partition()) < end) {
+                consumer.poll(Duration.ofMillis(100)).forEach(record -> values.add(record.value()));
+            }
+            return values;
         }
     }
 
