@@ -185,7 +185,7 @@ pub(super) fn delete(
 ///
 /// # Errors
 /// The member is unknown or has left temporarily, or its epoch is fenced.
-pub(super) fn check_asker(group: Option<&Group>, fetch: &FetchOffsets) -> Result<(), Error> {
+pub(super) fn check_fetcher(group: Option<&Group>, fetch: &FetchOffsets) -> Result<(), Error> {
     let Some((member, epoch)) = &fetch.member else {
         return Ok(());
     };

@@ -63,7 +63,7 @@ pub(super) enum Change {
 
 impl Change {
     /// The wall-clock time of an offset commit, a member removal or a classic group's change.
-    pub(super) fn dated_ms(&self) -> Option<i64> {
+    pub(super) fn timestamp_ms(&self) -> Option<i64> {
         match self {
             Self::OffsetsCommitted { at_ms, .. }
             | Self::MemberRemoved { at_ms, .. }
@@ -85,7 +85,7 @@ impl Change {
     /// Whether it must wake the requests that wait for the group. The changes that every member
     /// makes during a classic rebalance do not: waking all members for each would take quadratic
     /// time.
-    pub(super) fn ends_waits(&self) -> bool {
+    pub(super) fn wakes_watchers(&self) -> bool {
         match self {
             Self::Classic { change, .. } => {
                 matches!(
@@ -93,12 +93,12 @@ impl Change {
                     ClassicChange::GenerationSet(_) | ClassicChange::Removed(_)
                 )
             }
-            change => change.is_of_members(),
+            change => change.affects_membership(),
         }
     }
 
     /// Whether it can change the membership, or create or delete the group.
-    pub(super) fn is_of_members(&self) -> bool {
+    pub(super) fn affects_membership(&self) -> bool {
         match self {
             Self::EpochSet { .. }
             | Self::MemberSet(_)

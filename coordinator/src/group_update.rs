@@ -63,7 +63,7 @@ impl GroupUpdate {
 
     /// Resolves all subscriptions again if `catalog` is newer than the group's version. Returns
     /// whether any member's topics, or any partition count, changed.
-    pub(super) fn look_up(&mut self, catalog: &Catalog) -> bool {
+    pub(super) fn resolve_subscriptions(&mut self, catalog: &Catalog) -> bool {
         if catalog.version() <= self.group.catalog_version {
             return false;
         }
@@ -94,7 +94,7 @@ impl GroupUpdate {
     /// outdated, the group's last known topics are used.
     pub(super) fn retarget(&mut self, catalog: Option<&Catalog>) {
         if let Some(catalog) = catalog {
-            self.look_up(catalog);
+            self.resolve_subscriptions(catalog);
         }
         let newest = catalog.filter(|catalog| catalog.version() >= self.group.catalog_version);
         let wanted: BTreeSet<TopicId> = self

@@ -15,17 +15,17 @@ use super::leader_notes::RemovedMember;
 
 /// The soft-state updates that deciding one command produced, in the order to apply them.
 #[derive(Debug, Default)]
-pub struct Heard(Vec<News>);
+pub struct Heard(Vec<SoftUpdate>);
 
 /// One soft-state update. Times are on the leader's monotonic clock.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum SoftUpdate {
     /// A command arrived at this time. Timers that start without a command count from the latest
     /// such time.
     Time(Duration),
     /// Every member gets a full session from this time. A new leader does this on its first command
     /// that carries a time, because it does not know the previous leader's timers.
-    ClocksRestart(Duration),
+    TimersRestarted(Duration),
     /// Whether the wall clock can be trusted for the timestamps of commits and member removals.
     ClockIsTrusted(bool),
     /// A member renewed its session with a heartbeat or, in a classic group, another request.
@@ -42,12 +42,12 @@ pub(super) enum News {
         paused: BTreeSet<TopicIdPartition>,
     },
     /// A tick checked the members' timers at this time. The timers that were due are rescheduled.
-    LookedAt(Duration),
+    TimersChecked(Duration),
     /// The rebalance deadline of the classic group with this id has passed, and is restarted.
-    TimedOut(Arc<str>),
+    RebalanceTimedOut(Arc<str>),
     /// The member left, or its timer fired when it was not in the group. Its timers and paused
     /// partitions are dropped, and it is not listed as a removed member.
-    Gone { group: Arc<str>, member: Arc<str> },
+    MemberLeft { group: Arc<str>, member: Arc<str> },
     /// A member timed out and its removal is being proposed. It is added to the removed members
     /// that group descriptions list. Its timers stay, in case the proposal is lost.
     Removed {
@@ -58,11 +58,11 @@ pub(super) enum News {
 
 impl Heard {
     /// Appends an update.
-    pub(super) fn note(&mut self, news: News) {
-        self.0.push(news);
+    pub(super) fn note(&mut self, update: SoftUpdate) {
+        self.0.push(update);
     }
 
-    pub(super) fn into_news(self) -> impl Iterator<Item = News> {
+    pub(super) fn into_updates(self) -> impl Iterator<Item = SoftUpdate> {
         self.0.into_iter()
     }
 }

@@ -159,14 +159,14 @@ fn join(
         assignor: heartbeat.assignor,
         tasks: tasks_of(heartbeat),
     };
-    let mut must_retarget = update.look_up(&heartbeat.catalog);
+    let mut must_retarget = update.resolve_subscriptions(&heartbeat.catalog);
     match (replaced, update.group().record(&member.id)) {
         (Some(old), _) => {
-            must_retarget |= wants_otherwise(&old.member, &member);
+            must_retarget |= needs_new_target(&old.member, &member);
             take_over(update, &old, member, now_ms);
         }
         (None, Some(known)) => {
-            must_retarget |= wants_otherwise(&known.member, &member);
+            must_retarget |= needs_new_target(&known.member, &member);
             let held = CurrentAssignment {
                 is_away: false,
                 ..known.held.as_ref().clone()
@@ -218,7 +218,7 @@ fn take_over(update: &mut GroupUpdate, old: &MemberRecord, member: Member, now_m
 }
 
 /// Whether a change in a member's metadata requires a new target assignment.
-fn wants_otherwise(before: &Member, now: &Member) -> bool {
+fn needs_new_target(before: &Member, now: &Member) -> bool {
     before.topics != now.topics
         || before.assignor != now.assignor
         || before.rack != now.rack
@@ -288,9 +288,9 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
         tasks: tasks_of(heartbeat),
         ..before.as_ref().clone()
     };
-    let must_retarget = wants_otherwise(&before, &member);
+    let must_retarget = needs_new_target(&before, &member);
     update.set_member(member);
-    if update.look_up(&heartbeat.catalog) || must_retarget {
+    if update.resolve_subscriptions(&heartbeat.catalog) || must_retarget {
         update.retarget(Some(&heartbeat.catalog));
     }
     Ok(())

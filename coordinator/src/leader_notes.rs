@@ -16,7 +16,7 @@ use super::view::PausedPartition;
 const MAX_REMOVED: usize = 1_000;
 
 /// A group id and a member id.
-type Who = (Arc<str>, Arc<str>);
+type MemberKey = (Arc<str>, Arc<str>);
 
 /// A member that was removed after a timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct RemovedMember {
 #[derive(Debug, Default)]
 pub(super) struct LeaderNotes {
     /// Each member's paused partitions, with the time they were first reported.
-    paused: HashMap<Who, BTreeMap<TopicIdPartition, Duration>>,
+    paused: HashMap<MemberKey, BTreeMap<TopicIdPartition, Duration>>,
     /// Removed members, each with its group id, oldest first.
     removed: VecDeque<(Arc<str>, RemovedMember)>,
 }

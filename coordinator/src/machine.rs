@@ -250,7 +250,7 @@ impl CoordinatorMachine {
     }
 
     fn fetch_offsets(&self, fetch: FetchOffsets) -> Decided {
-        commit::check_asker(self.view(&fetch.group), &fetch)?;
+        commit::check_fetcher(self.view(&fetch.group), &fetch)?;
         let entry = self.applied.get(&fetch.group);
         let committed = entry.map(|entry| &entry.offsets);
         let offsets = match fetch.partitions {
@@ -414,7 +414,7 @@ impl CoordinatorMachine {
                 continue;
             }
             let mut update = GroupUpdate::new(id, Some(group));
-            if !update.look_up(catalog) {
+            if !update.resolve_subscriptions(catalog) {
                 continue;
             }
             update.retarget(Some(catalog));

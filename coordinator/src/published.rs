@@ -46,19 +46,19 @@ impl CoordinatorView {
     }
 
     /// Publishes the numbers of groups and members.
-    pub(super) fn show_counts(&self, (groups, members): (usize, usize)) {
+    pub(super) fn publish_counts(&self, (groups, members): (usize, usize)) {
         self.groups.store(groups, Ordering::Relaxed);
         self.members.store(members, Ordering::Relaxed);
     }
 
     /// Replaces all published group ids, after a snapshot was loaded.
-    pub(super) fn show_ids(&self, ids: BTreeSet<Arc<str>>) {
+    pub(super) fn publish_ids(&self, ids: BTreeSet<Arc<str>>) {
         *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = ids;
     }
 
     /// Adds each group id that is paired with `true` to the published ids, and removes the rest of
     /// the given ones.
-    pub(super) fn show_groups<'a>(&self, groups: impl Iterator<Item = (&'a Arc<str>, bool)>) {
+    pub(super) fn publish_groups<'a>(&self, groups: impl Iterator<Item = (&'a Arc<str>, bool)>) {
         let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
         for (group, is_there) in groups {
             if !is_there {

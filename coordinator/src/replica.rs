@@ -20,7 +20,7 @@ use super::classic::{self, Action};
 use super::command::{Command, Expiry, Heartbeat, HeartbeatKind, KafkaCommit, Response};
 use super::error::Error;
 use super::event::{Change, Event};
-use super::heard::{Heard, News};
+use super::heard::{Heard, SoftUpdate};
 use super::leader_notes::LeaderNotes;
 use super::machine::{CoordinatorMachine, Limits};
 use super::published::CoordinatorView;
@@ -73,18 +73,18 @@ impl CoordinatorReplica {
             to_wake: Vec::new(),
             view,
         };
-        replica.show_all();
+        replica.publish_all();
         Ok(replica)
     }
 
     /// Publishes the state loaded from a snapshot.
-    fn show_all(&self) {
+    fn publish_all(&self) {
         self.view
             .transactions
-            .show_all(self.machine.applied_transactions());
-        self.view.show_counts(self.machine.counts());
+            .publish_all(self.machine.applied_transactions());
+        self.view.publish_counts(self.machine.counts());
         self.view
-            .show_ids(self.machine.applied_groups().cloned().collect());
+            .publish_ids(self.machine.applied_groups().cloned().collect());
     }
 
     /// Updates the rebalance deadline of every classic group to match its phase.
@@ -95,7 +95,7 @@ impl CoordinatorReplica {
     }
 
     /// Timers that give every member a full session starting at `at`.
-    fn new_clocks(&self, at: Duration) -> Sessions {
+    fn fresh_sessions(&self, at: Duration) -> Sessions {
         let mut sessions = Sessions::default();
         for (group, member, session_timeout_ms) in self.machine.sessions() {
             let session = Duration::from_millis(u64::from(session_timeout_ms));
@@ -117,9 +117,9 @@ impl CoordinatorReplica {
 
     /// Records a command's arrival time, and restarts the timers if needed.
     fn note_time(&self, at: Duration, heard: &mut Heard) {
-        heard.note(News::Time(at));
+        heard.note(SoftUpdate::Time(at));
         if self.must_restart {
-            heard.note(News::ClocksRestart(at));
+            heard.note(SoftUpdate::TimersRestarted(at));
         }
     }
 
@@ -144,7 +144,7 @@ impl CoordinatorReplica {
         } = response
         {
             let millis = |ms: u32| Duration::from_millis(u64::from(ms));
-            heard.note(News::Heard {
+            heard.note(SoftUpdate::Heard {
                 group,
                 member,
                 at,
@@ -153,7 +153,7 @@ impl CoordinatorReplica {
                 paused,
             });
         } else if presence == HeartbeatKind::Leave {
-            heard.note(News::Gone { group, member });
+            heard.note(SoftUpdate::MemberLeft { group, member });
         }
         Ok(decision)
     }
@@ -198,7 +198,7 @@ impl CoordinatorReplica {
     }
 
     /// The renewal of a member's session, if it belongs to a classic group.
-    fn renewal_of(&self, group: &Arc<str>, member: &Arc<str>, at: Duration) -> Option<News> {
+    fn renewal_of(&self, group: &Arc<str>, member: &Arc<str>, at: Duration) -> Option<SoftUpdate> {
         let classic = self.machine.classic_group(group)?;
         Some(renewal(
             group,
@@ -210,7 +210,7 @@ impl CoordinatorReplica {
 
     /// The timestamp for offset commits and member removals. With an untrusted clock it is never
     /// earlier than the existing ones, so that correcting a slow clock does not expire offsets.
-    fn dating(&self, now: Timestamp, trusts_clock: bool) -> Timestamp {
+    fn event_time(&self, now: Timestamp, trusts_clock: bool) -> Timestamp {
         if trusts_clock {
             return now;
         }
@@ -228,13 +228,13 @@ impl CoordinatorReplica {
         if !self.must_restart {
             members = self.sessions.expired(at);
             rebalances = self.deadlines.due(at);
-            heard.note(News::LookedAt(at));
+            heard.note(SoftUpdate::TimersChecked(at));
         }
         for id in &rebalances {
-            heard.note(News::TimedOut(Arc::clone(id)));
+            heard.note(SoftUpdate::RebalanceTimedOut(Arc::clone(id)));
             let group = self.machine.classic_group(id);
             for profile in group.into_iter().flat_map(ClassicGroup::overdue) {
-                heard.note(News::Removed {
+                heard.note(SoftUpdate::Removed {
                     group: Arc::clone(id),
                     member: removed_classic(profile, Expiry::Rebalance, now),
                 });
@@ -251,8 +251,13 @@ impl CoordinatorReplica {
     }
 }
 
-fn renewal(group: &Arc<str>, member: &Arc<str>, at: Duration, session_timeout_ms: u32) -> News {
-    News::Heard {
+fn renewal(
+    group: &Arc<str>,
+    member: &Arc<str>,
+    at: Duration,
+    session_timeout_ms: u32,
+) -> SoftUpdate {
+    SoftUpdate::Heard {
         group: Arc::clone(group),
         member: Arc::clone(member),
         at,
@@ -275,12 +280,12 @@ impl Machine for CoordinatorReplica {
         now: Timestamp,
         heard: &mut Heard,
     ) -> Result<Decision<Response>, Error> {
-        let dated = self.dating(now, self.trusts_clock);
+        let dated = self.event_time(now, self.trusts_clock);
         match command {
             Command::Heartbeat(heartbeat) => self.heartbeat(heartbeat, dated, heard),
             Command::Tick { at, trusts_clock } => {
-                heard.note(News::ClockIsTrusted(trusts_clock));
-                self.tick(at, self.dating(now, trusts_clock), heard)
+                heard.note(SoftUpdate::ClockIsTrusted(trusts_clock));
+                self.tick(at, self.event_time(now, trusts_clock), heard)
             }
             Command::Describe { group, at, catalog } => {
                 self.describe(group, at, catalog, now, heard)
@@ -293,22 +298,22 @@ impl Machine for CoordinatorReplica {
     }
 
     fn heard(&mut self, heard: Heard) {
-        for news in heard.into_news() {
-            match news {
-                News::ClocksRestart(at) => {
+        for update in heard.into_updates() {
+            match update {
+                SoftUpdate::TimersRestarted(at) => {
                     self.must_restart = false;
-                    self.sessions = self.new_clocks(at);
+                    self.sessions = self.fresh_sessions(at);
                     self.notes.forget_paused();
                     self.follow_rebalances();
                 }
-                News::Time(at) => self.time = self.time.max(at),
+                SoftUpdate::Time(at) => self.time = self.time.max(at),
                 // If no member has rejoined, the group is unchanged and gets a new deadline.
-                News::TimedOut(id) => {
+                SoftUpdate::RebalanceTimedOut(id) => {
                     let group = self.machine.classic_group(&id);
                     self.deadlines.restart(&id, group, self.time);
                 }
-                News::ClockIsTrusted(is_trusted) => self.trusts_clock = is_trusted,
-                News::Heard {
+                SoftUpdate::ClockIsTrusted(is_trusted) => self.trusts_clock = is_trusted,
+                SoftUpdate::Heard {
                     group,
                     member,
                     at,
@@ -320,12 +325,12 @@ impl Machine for CoordinatorReplica {
                         .heard(&group, &member, at, session, revoke_within);
                     self.notes.heard(&group, &member, at, &paused);
                 }
-                News::LookedAt(at) => self.sessions.look_later(at),
-                News::Gone { group, member } => {
+                SoftUpdate::TimersChecked(at) => self.sessions.reschedule_due(at),
+                SoftUpdate::MemberLeft { group, member } => {
                     self.sessions.forget(&group, &member);
                     self.notes.forget(&group, &member);
                 }
-                News::Removed { group, member } => self.notes.remove(&group, member),
+                SoftUpdate::Removed { group, member } => self.notes.remove(&group, member),
             }
         }
     }
@@ -364,7 +369,7 @@ impl Machine for CoordinatorReplica {
             if let Some(owner) = change.idle_owner() {
                 self.to_wake.push(owner.watch_key());
             }
-            if change.ends_waits() && self.to_wake.last() != Some(&group) {
+            if change.wakes_watchers() && self.to_wake.last() != Some(&group) {
                 self.to_wake.push(Arc::clone(&group));
             }
             if self.changed.last() != Some(&group) {
@@ -382,7 +387,7 @@ impl Machine for CoordinatorReplica {
         self.machine
             .restore(snapshot)
             .map_err(|error| error.to_string())?;
-        self.show_all();
+        self.publish_all();
         Ok(())
     }
 
@@ -406,13 +411,13 @@ impl Machine for CoordinatorReplica {
         if self.changed.is_empty() {
             return;
         }
-        self.view.show_counts(self.machine.counts());
+        self.view.publish_counts(self.machine.counts());
         let changed = std::mem::take(&mut self.changed);
         let machine = &self.machine;
         let groups = changed
             .iter()
             .map(|group| (group, machine.has_applied(group)));
-        self.view.show_groups(groups);
+        self.view.publish_groups(groups);
         self.view.wake(&std::mem::take(&mut self.to_wake));
     }
 }

@@ -16,14 +16,14 @@ const EXPIRED_AT_ONCE: usize = 512;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// A group id and a member id.
-type Who = (Arc<str>, Arc<str>);
+type MemberKey = (Arc<str>, Arc<str>);
 
 /// The timers of all members, on the leader's monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    members: HashMap<Who, Times>,
+    members: HashMap<MemberKey, Times>,
     /// When to check each member: at or before its earliest deadline. Invariant: each member
-    /// appears once, at its `looked_at`.
+    /// appears once, at its `check_at`.
     queue: BTreeSet<(Duration, Arc<str>, Arc<str>)>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Sessions {
 #[derive(Debug)]
 struct Times {
     /// When the member is checked next: its position in the queue.
-    looked_at: Duration,
+    check_at: Duration,
     session_ends: Duration,
     /// The deadline for revoking partitions, if the member must revoke any.
     revoke_by: Option<Duration>,
@@ -70,15 +70,15 @@ impl Sessions {
         revoke_within: Option<Duration>,
     ) {
         let session_ends = at + session;
-        let who = (Arc::clone(group), Arc::clone(member));
-        let Some(times) = self.members.get_mut(&who) else {
+        let key = (Arc::clone(group), Arc::clone(member));
+        let Some(times) = self.members.get_mut(&key) else {
             let times = Times {
-                looked_at: session_ends,
+                check_at: session_ends,
                 session_ends,
                 revoke_by: revoke_within.map(|within| at + within),
                 retry_at: None,
             };
-            self.insert(who, times);
+            self.insert(key, times);
             return;
         };
         // Heartbeats may overtake each other on their way here.
@@ -86,20 +86,20 @@ impl Sessions {
         times.revoke_by = revoke_within.map(|within| times.revoke_by.unwrap_or(at + within));
         times.retry_at = None;
         let next = times.next();
-        if next < times.looked_at {
-            let (group, member) = who;
+        if next < times.check_at {
+            let (group, member) = key;
             self.queue
-                .remove(&(times.looked_at, Arc::clone(&group), Arc::clone(&member)));
-            times.looked_at = next;
+                .remove(&(times.check_at, Arc::clone(&group), Arc::clone(&member)));
+            times.check_at = next;
             self.queue.insert((next, group, member));
         }
     }
 
-    fn insert(&mut self, who: Who, mut times: Times) {
-        times.looked_at = times.next();
-        let (group, member) = who.clone();
-        self.queue.insert((times.looked_at, group, member));
-        self.members.insert(who, times);
+    fn insert(&mut self, key: MemberKey, mut times: Times) {
+        times.check_at = times.next();
+        let (group, member) = key.clone();
+        self.queue.insert((times.check_at, group, member));
+        self.members.insert(key, times);
     }
 
     /// A member's timers at `now`.
@@ -118,9 +118,9 @@ impl Sessions {
 
     /// Drops a member's timers.
     pub(super) fn forget(&mut self, group: &Arc<str>, member: &Arc<str>) {
-        let who = (Arc::clone(group), Arc::clone(member));
-        if let Some(times) = self.members.remove(&who) {
-            self.queue.remove(&(times.looked_at, who.0, who.1));
+        let key = (Arc::clone(group), Arc::clone(member));
+        if let Some(times) = self.members.remove(&key) {
+            self.queue.remove(&(times.check_at, key.0, key.1));
         }
     }
 
@@ -139,7 +139,7 @@ impl Sessions {
     }
 
     /// Reschedules the expired members. They are reported again until renewed or dropped.
-    pub(super) fn look_later(&mut self, now: Duration) {
+    pub(super) fn reschedule_due(&mut self, now: Duration) {
         let mut expired = 0;
         while expired < EXPIRED_AT_ONCE {
             if self.queue.first().is_none_or(|(due, _, _)| *due > now) {
@@ -148,8 +148,8 @@ impl Sessions {
             let Some((_, group, member)) = self.queue.pop_first() else {
                 break;
             };
-            let who = (group, member);
-            let Some(mut times) = self.members.remove(&who) else {
+            let key = (group, member);
+            let Some(mut times) = self.members.remove(&key) else {
                 continue;
             };
             let expiry = times.expiry(now);
@@ -158,7 +158,7 @@ impl Sessions {
                 Some(Expiry::Rebalance) => times.revoke_by = Some(now + RETRY),
                 None => {}
             }
-            self.insert(who, times);
+            self.insert(key, times);
             expired += usize::from(expiry.is_some());
         }
     }
@@ -179,7 +179,7 @@ mod tests {
 
     fn expired(sessions: &mut Sessions, now: u64) -> Vec<(String, Expiry)> {
         let expired = sessions.expired(ms(now)).into_iter();
-        sessions.look_later(ms(now));
+        sessions.reschedule_due(ms(now));
         expired
             .map(|expired| (expired.member.to_string(), expired.expiry))
             .collect()

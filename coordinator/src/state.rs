@@ -98,10 +98,16 @@ impl State {
             }
             change => {
                 // A group that a join creates is never empty, so its time does not matter.
-                let entry = self.entry(&event.group, change.dated_ms().unwrap_or(0));
-                let before = (entry.group.member_count(), touched(event, &entry.group));
+                let entry = self.entry(&event.group, change.timestamp_ms().unwrap_or(0));
+                let before = (
+                    entry.group.member_count(),
+                    changed_part_bytes(event, &entry.group),
+                );
                 let applied = Arc::make_mut(&mut entry.group).apply(change);
-                let after = (entry.group.member_count(), touched(event, &entry.group));
+                let after = (
+                    entry.group.member_count(),
+                    changed_part_bytes(event, &entry.group),
+                );
                 self.members = self.members + after.0 - before.0;
                 self.bytes = self.bytes + after.1 - before.1;
                 applied.map_err(|problem| format!("group {}: {problem}", event.group))
@@ -139,7 +145,7 @@ impl State {
 }
 
 /// Upper bound on the snapshot size of the part of a group that an event changes.
-fn touched(event: &Event, group: &Group) -> usize {
+fn changed_part_bytes(event: &Event, group: &Group) -> usize {
     let of_record = |member: &str| group.record(member).map_or(0, size::of_record);
     let classic = group.classic.as_ref();
     match &event.change {

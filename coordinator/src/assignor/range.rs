@@ -23,20 +23,20 @@ pub(super) fn assign(input: &AssignmentInput<'_>) -> Targets {
         .keys()
         .map(|id| (Arc::clone(id), Default::default()))
         .collect();
-    let mut takers: BTreeMap<_, Vec<&Arc<str>>> = BTreeMap::new();
+    let mut subscribers: BTreeMap<_, Vec<&Arc<str>>> = BTreeMap::new();
     for (id, subscription) in order {
         for topic in subscription.topics {
-            takers.entry(*topic).or_default().push(id);
+            subscribers.entry(*topic).or_default().push(id);
         }
     }
-    for (topic, takers) in takers {
+    for (topic, subscribers) in subscribers {
         let partitions: Vec<_> = input.partitions_of(topic).collect();
         let (each, more) = (
-            partitions.len() / takers.len(),
-            partitions.len() % takers.len(),
+            partitions.len() / subscribers.len(),
+            partitions.len() % subscribers.len(),
         );
         let mut rest = partitions.into_iter();
-        for (rank, id) in takers.into_iter().enumerate() {
+        for (rank, id) in subscribers.into_iter().enumerate() {
             let share = each + usize::from(rank < more);
             if let Some(target) = targets.get_mut(id) {
                 target.extend(rest.by_ref().take(share));

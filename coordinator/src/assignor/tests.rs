@@ -128,11 +128,11 @@ impl Scene {
     fn check_even(&self) {
         for (id, target) in &self.targets {
             for topic in target.iter().map(|partition| partition.topic) {
-                let takers = self
+                let subscribers = self
                     .readers
                     .iter()
                     .filter(|(_, reader)| reader.topics.contains(&topic));
-                for (other, _) in takers {
+                for (other, _) in subscribers {
                     assert!(
                         target.len() <= self.targets[other].len() + 1,
                         "{id} could give to {other}"

@@ -151,17 +151,22 @@ fn give_near(
 /// Assigns when subscriptions differ.
 fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
     let Kept { mut targets, free } = kept;
-    let mut takers: BTreeMap<TopicId, Vec<&Arc<str>>> = BTreeMap::new();
+    let mut subscribers: BTreeMap<TopicId, Vec<&Arc<str>>> = BTreeMap::new();
     for (id, subscription) in &input.subscriptions {
         for topic in subscription.topics {
-            takers.entry(*topic).or_default().push(id);
+            subscribers.entry(*topic).or_default().push(id);
         }
     }
     // Topics with the fewest subscribers go first: they have the fewest options.
     let mut free: Vec<_> = free.into_iter().collect();
-    free.sort_by_key(|partition| (takers.get(&partition.topic).map_or(0, Vec::len), *partition));
+    free.sort_by_key(|partition| {
+        (
+            subscribers.get(&partition.topic).map_or(0, Vec::len),
+            *partition,
+        )
+    });
     for partition in free {
-        let candidates = takers.get(&partition.topic).into_iter().flatten();
+        let candidates = subscribers.get(&partition.topic).into_iter().flatten();
         let best = candidates.min_by_key(|id| {
             let is_far = input
                 .subscriptions
@@ -177,7 +182,7 @@ fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
             has.insert(partition);
         }
     }
-    even_out(input, &mut targets, &takers);
+    even_out(input, &mut targets, &subscribers);
     targets
 }
 
@@ -186,13 +191,13 @@ fn assign_different(input: &AssignmentInput<'_>, kept: Kept) -> Targets {
 fn even_out(
     input: &AssignmentInput<'_>,
     targets: &mut Targets,
-    takers: &BTreeMap<TopicId, Vec<&Arc<str>>>,
+    subscribers: &BTreeMap<TopicId, Vec<&Arc<str>>>,
 ) {
     let mut has_moved = true;
     while has_moved {
         has_moved = false;
-        for (topic, takers) in takers {
-            while let Some((from, to)) = uneven(targets, *topic, takers) {
+        for (topic, subscribers) in subscribers {
+            while let Some((from, to)) = uneven(targets, *topic, subscribers) {
                 let moving = input.subscriptions.get(&from).and_then(|subscription| {
                     let of_topic = targets.get(&from)?.iter().filter(|has| has.topic == *topic);
                     of_topic.max_by_key(|partition| {
@@ -216,7 +221,11 @@ fn even_out(
 
 /// The member with the most partitions among those that have one of the topic, and the subscriber
 /// with the fewest, if the first has at least two more.
-fn uneven(targets: &Targets, topic: TopicId, takers: &[&Arc<str>]) -> Option<(Arc<str>, Arc<str>)> {
+fn uneven(
+    targets: &Targets,
+    topic: TopicId,
+    subscribers: &[&Arc<str>],
+) -> Option<(Arc<str>, Arc<str>)> {
     let count = |id: &Arc<str>| targets.get(id).map_or(0, BTreeSet::len);
     let has_of_topic = |id: &Arc<str>| {
         let first = TopicIdPartition {
@@ -230,8 +239,10 @@ fn uneven(targets: &Targets, topic: TopicId, takers: &[&Arc<str>]) -> Option<(Ar
         from.next()
             .is_some_and(|partition| partition.topic == topic)
     };
-    let holders = takers.iter().filter(|id| has_of_topic(id));
+    let holders = subscribers.iter().filter(|id| has_of_topic(id));
     let most = holders.max_by_key(|id| (count(id), std::cmp::Reverse(Arc::clone(id))))?;
-    let least = takers.iter().min_by_key(|id| (count(id), Arc::clone(id)))?;
+    let least = subscribers
+        .iter()
+        .min_by_key(|id| (count(id), Arc::clone(id)))?;
     (count(most) >= count(least) + 2).then(|| (Arc::clone(most), Arc::clone(least)))
 }

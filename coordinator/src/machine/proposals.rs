@@ -33,7 +33,7 @@ impl CoordinatorMachine {
             .back()
             .into_iter()
             .flat_map(|last| &last.events);
-        let events = events.filter(|event| event.change.is_of_members());
+        let events = events.filter(|event| event.change.affects_membership());
         events.map(|event| &event.group).collect()
     }
 
@@ -61,7 +61,7 @@ impl CoordinatorMachine {
                 continue;
             }
             let is_new = self.shared(&event.group).is_none();
-            if !event.change.is_of_members() && !is_new {
+            if !event.change.affects_membership() && !is_new {
                 continue;
             }
             let shared = self.shared(&event.group).cloned();
@@ -84,7 +84,7 @@ impl CoordinatorMachine {
                 // it counts as an empty group.
                 Change::OffsetsExpired { .. } | Change::OffsetsRemoved(_) => {}
                 change => {
-                    let at_ms = change.dated_ms().unwrap_or(0);
+                    let at_ms = change.timestamp_ms().unwrap_or(0);
                     let group = projected
                         .group
                         .get_or_insert_with(|| Arc::new(Group::new(at_ms)));
@@ -133,8 +133,8 @@ impl CoordinatorMachine {
         let events = wire::decode(&entry.data).map_err(invalid)?;
         for event in &events {
             self.applied.apply(event).map_err(invalid)?;
-            let dated_ms = event.change.dated_ms().unwrap_or(self.latest_ms);
-            self.latest_ms = self.latest_ms.max(dated_ms);
+            let timestamp_ms = event.change.timestamp_ms().unwrap_or(self.latest_ms);
+            self.latest_ms = self.latest_ms.max(timestamp_ms);
         }
         while self
             .proposals

@@ -10,7 +10,7 @@ use crate::catalog::Catalog;
 use crate::classic::Profile;
 use crate::command::{Command, ExpiredMember, Expiry, Response};
 use crate::error::Error;
-use crate::heard::{Heard, News};
+use crate::heard::{Heard, SoftUpdate};
 use crate::leader_notes::RemovedMember;
 use crate::member::MemberRecord;
 use crate::view::MemberState;
@@ -40,8 +40,8 @@ impl CoordinatorReplica {
         };
         let is_known = member.is_some();
         heard.note(match member {
-            Some(member) => News::Removed { group, member },
-            None => News::Gone {
+            Some(member) => SoftUpdate::Removed { group, member },
+            None => SoftUpdate::MemberLeft {
                 group,
                 member: Arc::clone(id),
             },
@@ -65,7 +65,7 @@ impl CoordinatorReplica {
         let (Decision::Answer { response, .. } | Decision::Propose { response, .. }) =
             &mut decision;
         if let Response::Group(group) = response {
-            let begun = self.must_restart.then(|| self.new_clocks(at));
+            let begun = self.must_restart.then(|| self.fresh_sessions(at));
             let sessions = begun.as_ref().unwrap_or(&self.sessions);
             for member in &mut group.members {
                 member.clock = sessions.clock(&group.id, &member.id, at);

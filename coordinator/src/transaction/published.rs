@@ -65,7 +65,7 @@ impl PublishedTransactions {
         self.decided.notified().await;
     }
 
-    pub(crate) fn show_all(&self, table: &Table) {
+    pub(crate) fn publish_all(&self, table: &Table) {
         *self.content() = Content::default();
         table.events().for_each(|event| self.show(&event, table));
     }
