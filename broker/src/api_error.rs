@@ -243,6 +243,10 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
             limit_ms,
             ..
         } => api.with("limit", limit_name).with("most", limit_ms),
+        Error::MissingKey { all, .. } if !all.is_empty() => {
+            let numbers: Vec<_> = all.iter().map(u64::to_string).collect();
+            api.with("records", numbers.join(","))
+        }
         Error::OutOfOrderSequence { expected, .. } => api.with("expected_sequence", expected),
         Error::InvalidProducerEpoch { current, .. } => api.with("producer_epoch", current),
         Error::TooManyProducers { limit } => api

@@ -24,6 +24,8 @@ pub enum Error {
     MissingKey {
         /// Which record, from 0.
         record: u64,
+        /// All records without a key; empty if they are too many to list.
+        all: Vec<u64>,
     },
     /// A timestamp is too far from the broker's clock.
     #[error(

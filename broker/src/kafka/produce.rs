@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
-    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
+    TopicProduceResponse,
 };
 use highwater_proto::batch::ProducerStamp;
 use highwater_proto::{ApiError, Reason};
@@ -205,6 +206,17 @@ fn silence(response: ProduceResponse) -> Result<Response, Disconnect> {
     }
 }
 
+/// The records of a refused batch that are at fault, if the error lists them.
+fn record_errors(error: &ApiError) -> Vec<BatchIndexAndErrorMessage> {
+    let listed = error.metadata.get("records").map_or("", String::as_str);
+    let indexes = listed.split(',').filter_map(|index| index.parse().ok());
+    let at_fault = |batch_index| BatchIndexAndErrorMessage {
+        batch_index,
+        batch_index_error_message: None,
+    };
+    indexes.map(at_fault).collect()
+}
+
 fn response(
     operations: &Operations,
     call: &Call,
@@ -226,6 +238,7 @@ fn response(
                 .map_or(ErrorCode::InvalidRequiredAcks, |_| call.code(&error)),
             base_offset: -1,
             current_leader: hints.leader_in(&error),
+            record_errors: record_errors(&error),
             error_message: Some(error.message),
             ..Default::default()
         },

@@ -32,6 +32,8 @@ use crate::replica::{self, GroupMachine, HostedPartition};
 
 /// Pairs of partition and producer whose enlistment one stream remembers.
 const MAX_ENLISTED: usize = 16_384;
+/// Records at fault that the refusal of a batch lists.
+const MAX_LISTED_RECORDS: usize = 64;
 
 /// A batch on its way to its partition.
 #[derive(Debug)]
@@ -235,15 +237,25 @@ impl Sending {
         let batch = &self.checked.batch;
         let opened = Records::open(batch.clone(), max_decompressed_bytes.max(batch.len()));
         let mut records = opened.map_err(|bad| replica::Error::Batch(bad.source))?;
-        while let Some(record) = records.next_keyed().map_err(replica::Error::Batch)? {
+        let mut all = Vec::new();
+        while all.len() <= MAX_LISTED_RECORDS
+            && let Some(record) = records.next_keyed().map_err(replica::Error::Batch)?
+        {
             if record.key.is_none() {
-                let record = record.offset.0;
-                return Err(replica::Error::Partition(partition::Error::MissingKey {
-                    record,
-                }));
+                all.push(record.offset.0);
             }
         }
-        Ok(())
+        let Some(&record) = all.first() else {
+            return Ok(());
+        };
+        // Clients take a record that a list leaves out for a good one.
+        if all.len() > MAX_LISTED_RECORDS {
+            all.clear();
+        }
+        Err(replica::Error::Partition(partition::Error::MissingKey {
+            record,
+            all,
+        }))
     }
 }
 

@@ -89,6 +89,7 @@ async fn a_batch_with_a_record_without_a_key_is_refused_whatever_its_size() {
             .await
             .unwrap_err();
         assert_eq!(error.reason, Reason::InvalidRecord);
+        assert_eq!(error.metadata["records"], "1");
         assert!(
             error.message.contains("record 1 of the batch has no key"),
             "{error}"

@@ -25,15 +25,12 @@ SKIPPED = {
     "is disabled by librdkafka as a known issue": "0028 0047",
 }
 # Of these tests, only the subtests with such a text in their names run. Left out are:
-# - 0011, record_fail: Highwater refuses a batch in which a key is missing, as Kafka does, but does
-#   not list the records at fault in `record_errors`.
 # - 0081, AlterConfigs and IncrementalAlterConfigs: they change configs of brokers and groups.
 # - 0081, DescribeConsumerGroups: its cleanup waits exactly one session timeout for static members
 #   to expire, and Highwater removes them at its next tick. Its variant with authorized operations
 #   needs a cluster with logins.
 # - 0137, control_msgs: it counts an offset for a commit, which takes none (decision 0013).
 SUBTESTS = {
-    "0011": ["partitioner", "test_single_partition", "per_message_partition_flag"],
     "0081": [
         *("CreateTopics", "DeleteTopics", "CreatePartitions", "DeleteRecords", "ListOffsets"),
         *("DescribeConfigs", "ListConsumerGroups", "DeleteGroups", "ConsumerGroupOffsets"),
