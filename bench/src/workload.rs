@@ -1,6 +1,7 @@
 //! The benchmark workloads.
 
 use clap::Subcommand;
+use futures::future::LocalBoxFuture;
 
 use crate::answer::Answer;
 use crate::error::Error;
@@ -46,12 +47,17 @@ impl Workload {
     ///
     /// # Errors
     /// Nothing could be measured. Where single records failed, [`Answer::check`] says so.
-    pub async fn measure(&self, target: &Target, topic: &Topic) -> Result<Answer, Error> {
+    pub fn measure<'a>(
+        &'a self,
+        target: &'a Target,
+        topic: &'a Topic,
+    ) -> LocalBoxFuture<'a, Result<Answer, Error>> {
+        // Boxed, so that the workloads are compiled with this crate, beside the caller's.
         match self {
-            Self::Produce(options) => produce::run(options, target, topic).await,
-            Self::Consume(options) => consume::run(options, target, topic).await,
-            Self::Latency(options) => latency::run(options, target, topic).await,
-            Self::Transactions(options) => transactions::run(options, target, topic).await,
+            Self::Produce(options) => Box::pin(produce::run(options, target, topic)),
+            Self::Consume(options) => Box::pin(consume::run(options, target, topic)),
+            Self::Latency(options) => Box::pin(latency::run(options, target, topic)),
+            Self::Transactions(options) => Box::pin(transactions::run(options, target, topic)),
         }
     }
 

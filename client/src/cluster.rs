@@ -136,15 +136,18 @@ impl Cluster {
     }
 
     /// A connection of the caller's own, established.
-    pub(crate) async fn connect(&self, address: &str) -> Result<Line, Error> {
-        let endpoint = self.endpoint(address)?;
-        match self.settings.connector.connect(&endpoint).await {
-            Ok(channel) => Ok(self.line(address, channel)),
-            Err(error) => {
-                self.monitor.broker_failed(address, &root_cause(&error));
-                Err(Cause::of(&error).at(address.to_owned()))
+    pub(crate) fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Line, Error>> {
+        // Boxed, so that the transport is compiled once instead of in each crate that connects.
+        Box::pin(async move {
+            let endpoint = self.endpoint(address)?;
+            match self.settings.connector.connect(&endpoint).await {
+                Ok(channel) => Ok(self.line(address, channel)),
+                Err(error) => {
+                    self.monitor.broker_failed(address, &root_cause(&error));
+                    Err(Cause::of(&error).at(address.to_owned()))
+                }
             }
-        }
+        })
     }
 
     /// The shared connection to an address; established when first used, and again when lost.

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use highwater_auth::Secret;
 use highwater_consensus::Clock;
 use highwater_proto::BrokerId;
@@ -96,8 +97,18 @@ impl Broker {
         BrokerBuilder::of(config).clock(clock).start().await
     }
 
-    /// Starts a broker on `fs` with a valid configuration.
-    pub(super) async fn start_with(
+    /// Starts a broker on `fs` with a valid configuration. Boxed, so that the server is compiled
+    /// in this crate only, instead of again in each program that embeds it.
+    pub(super) fn start_with(
+        config: Config,
+        ports: Ports,
+        fs: Arc<dyn Fs>,
+        clock: Clock,
+    ) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(config, ports, fs, clock))
+    }
+
+    async fn assemble(
         config: Config,
         ports: Ports,
         fs: Arc<dyn Fs>,

@@ -4,13 +4,12 @@ use std::sync::{Arc, Mutex};
 
 use futures::task::AtomicWaker;
 use tokio::sync::Notify;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::batches::BatchConsumer;
 use super::core::{Core, OffsetReset, Rules};
 use super::task::Task;
 use super::{Assignment, Consumer, Shared, Skipped};
-use crate::cluster::{Cluster, current_runtime};
+use crate::cluster::Cluster;
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::Topic;
 use crate::{Error, Isolation, StartOffset};
@@ -230,7 +229,7 @@ impl ConsumerBuilder {
             skipped: self.skipped,
             ends: None,
             warns_if_empty: true,
-            _task: AbortOnDropHandle::new(current_runtime()?.spawn(task.run())),
+            _task: task.spawn()?,
         };
         for (topic, start) in self.topics {
             let names = std::slice::from_ref(&topic);

@@ -15,7 +15,7 @@ use super::Shared;
 use super::broker_subscription::SubscriptionId;
 use super::plan::{Locate, Open};
 use super::subscription::Subscription;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, current_runtime};
 use crate::leader_probe::SUBSCRIPTION_PATIENCE;
 use crate::metadata::Metadata;
 use crate::monitor::{self, Alarm};
@@ -57,8 +57,13 @@ impl Task {
         }
     }
 
-    /// Runs until it is dropped, with the consumer.
-    pub(super) async fn run(mut self) {
+    /// Runs until the handle is dropped, with the consumer. Not `async`, so that the task is
+    /// compiled once instead of in each crate that builds a consumer.
+    pub(super) fn spawn(self) -> Result<AbortOnDropHandle<()>, Error> {
+        Ok(AbortOnDropHandle::new(current_runtime()?.spawn(self.run())))
+    }
+
+    async fn run(mut self) {
         let (mut alarm, mut checks) = (Alarm::new(&self.cluster.monitor), monitor::checks());
         loop {
             let wake_at = self.step();
