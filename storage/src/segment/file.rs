@@ -11,7 +11,7 @@ use super::verified::Verified;
 use super::{SegmentEnd, SegmentSpec, header};
 use crate::LogId;
 use crate::fs::{self, File, FsOperation, Map};
-use crate::mutex::lock;
+use crate::mutex::{lock, try_lock};
 
 /// Bytes after the end of a closed segment that are worth giving back to the disk.
 const UNUSED_TAIL_BYTES: u64 = 64 * 1024;
@@ -59,6 +59,12 @@ pub(super) struct Opened {
     pub(super) file: Arc<dyn File>,
     map: Mutex<Option<Arc<dyn Map>>>,
     pub(super) verified: Mutex<Verified>,
+}
+
+/// An open file and its map. Both stay usable when the segment closes the file.
+pub(super) struct Mapped {
+    pub(super) opened: Arc<Opened>,
+    pub(super) map: Arc<dyn Map>,
 }
 
 impl Segment {
@@ -299,19 +305,26 @@ impl Segment {
         }
     }
 
-    /// The map of the open file.
-    pub(super) fn map(&self, opened: &Opened) -> Result<Arc<dyn Map>> {
-        let mut slot = lock(&opened.map);
-        if let Some(map) = &*slot {
-            return Ok(Arc::clone(map));
-        }
-        let map = opened.file.map()?;
-        *slot = Some(Arc::clone(&map));
-        drop(slot);
-        let mut place = lock(&self.place);
-        place.maps.retain(|map| map.strong_count() > 0);
-        place.maps.push(Arc::downgrade(&map));
-        Ok(map)
+    /// The file's handle and map. Blocks on the disk.
+    pub(super) fn mapped(self: &Arc<Self>) -> Result<Mapped> {
+        let opened = self.open()?;
+        let map = opened.map(|new| lock(&self.place).note_map(new))?;
+        Ok(Mapped { opened, map })
+    }
+
+    /// The same without waiting. `None` if the file is closed or its place is locked: whoever
+    /// opens or moves the file holds that lock while the disk works.
+    pub(super) fn try_mapped(&self) -> Result<Option<Mapped>> {
+        let Some(mut place) = try_lock(&self.place) else {
+            return Ok(None);
+        };
+        let Some(opened) = place.opened.clone() else {
+            return Ok(None);
+        };
+        let map = opened.map(|new| place.note_map(new))?;
+        drop(place);
+        self.last_used.store(self.files.tick(), Ordering::Relaxed);
+        Ok(Some(Mapped { opened, map }))
     }
 
     /// Closes the file unless it has bytes that are not durable. Slices keep their map. Says
@@ -350,6 +363,13 @@ impl Segment {
     }
 }
 
+impl IndexEntry {
+    fn note_map(&mut self, map: &Arc<dyn Map>) {
+        self.maps.retain(|map| map.strong_count() > 0);
+        self.maps.push(Arc::downgrade(map));
+    }
+}
+
 impl Opened {
     fn new(file: Arc<dyn File>) -> Self {
         Self {
@@ -357,5 +377,28 @@ impl Opened {
             map: Mutex::default(),
             verified: Mutex::default(),
         }
+    }
+
+    /// The map of the open file. One that is made now is shown to `note_new`.
+    fn map(&self, note_new: impl FnOnce(&Arc<dyn Map>)) -> Result<Arc<dyn Map>> {
+        let mut slot = lock(&self.map);
+        if let Some(map) = &*slot {
+            return Ok(Arc::clone(map));
+        }
+        let map = self.file.map()?;
+        *slot = Some(Arc::clone(&map));
+        // The segment's place is never locked after this slot.
+        drop(slot);
+        note_new(&map);
+        Ok(map)
+    }
+}
+
+#[cfg(test)]
+impl Segment {
+    /// Runs `work` under the lock that is held while the file is opened or moved.
+    pub(super) fn while_place_is_locked<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _place = lock(&self.place);
+        work()
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::error::{Error, Hole, Result};
-use super::file::Segment;
+use super::file::{Mapped, Segment};
 use super::walk::{Step, Touch, Walk};
 use crate::frame::{Frame, FrameHeader};
 use crate::{Offset, RaftIndex};
@@ -33,7 +33,7 @@ impl Segment {
         to: RaftIndex,
         max_bytes: u64,
     ) -> Result<Vec<Frame>> {
-        let frames = self.read_entries_touching(Touch::Any, from, to, max_bytes)?;
+        let frames = self.read_entries_touching(self.mapped()?, Touch::Any, from, to, max_bytes)?;
         Ok(frames.unwrap_or_default())
     }
 
@@ -47,14 +47,18 @@ impl Segment {
         to: RaftIndex,
         max_bytes: u64,
     ) -> Result<Option<Vec<Frame>>> {
-        if self.is_sealed() || !self.is_open() {
+        if self.is_sealed() {
             return Ok(None);
         }
-        self.read_entries_touching(Touch::Cached, from, to, max_bytes)
+        let Some(mapped) = self.try_mapped()? else {
+            return Ok(None);
+        };
+        self.read_entries_touching(mapped, Touch::Cached, from, to, max_bytes)
     }
 
     fn read_entries_touching(
         self: &Arc<Self>,
+        mapped: Mapped,
         touch: Touch,
         from: RaftIndex,
         to: RaftIndex,
@@ -67,9 +71,10 @@ impl Segment {
             records_only: false,
             max_bytes,
         };
-        let mut walk = Walk::new(self, touch, max_bytes.min(MAX_READ_BYTES), |place| {
+        let window_bytes = max_bytes.min(MAX_READ_BYTES);
+        let mut walk = Walk::new(self, mapped, touch, window_bytes, |place| {
             place.next_index <= from
-        })?;
+        });
         collect(&mut walk, &wanted)
     }
 
@@ -85,7 +90,7 @@ impl Segment {
         max_bytes: u64,
     ) -> Result<Vec<Frame>> {
         Ok(self
-            .read_records_touching(Touch::Any, from, upto, max_bytes)?
+            .read_records_touching(self.mapped()?, Touch::Any, from, upto, max_bytes)?
             .unwrap_or_default())
     }
 
@@ -99,19 +104,20 @@ impl Segment {
         upto: Offset,
         max_bytes: u64,
     ) -> Result<Option<Vec<Frame>>> {
-        if !self.is_open() {
+        let Some(mapped) = self.try_mapped()? else {
             return Ok(None);
-        }
+        };
         // The pages of a sealed segment may be gone from memory.
         let touch = match self.is_sealed() {
             true => Touch::Resident,
             false => Touch::Cached,
         };
-        self.read_records_touching(touch, from, upto, max_bytes)
+        self.read_records_touching(mapped, touch, from, upto, max_bytes)
     }
 
     fn read_records_touching(
         self: &Arc<Self>,
+        mapped: Mapped,
         touch: Touch,
         from: Offset,
         upto: Offset,
@@ -124,9 +130,10 @@ impl Segment {
             records_only: true,
             max_bytes,
         };
-        let mut walk = Walk::new(self, touch, max_bytes.min(MAX_READ_BYTES), |place| {
+        let window_bytes = max_bytes.min(MAX_READ_BYTES);
+        let mut walk = Walk::new(self, mapped, touch, window_bytes, |place| {
             place.next_offset <= from
-        })?;
+        });
         collect(&mut walk, &wanted)
     }
 
@@ -140,9 +147,9 @@ impl Segment {
         timestamp_ms: i64,
         upto: Offset,
     ) -> Result<Option<(Offset, i64)>> {
-        let mut walk = Walk::new(self, Touch::Any, 0, |place| {
+        let mut walk = Walk::new(self, self.mapped()?, Touch::Any, 0, |place| {
             place.max_timestamp_ms < timestamp_ms
-        })?;
+        });
         while let Step::Frame(header, _) = walk.step()? {
             if header.base_offset >= upto {
                 break;

@@ -25,9 +25,9 @@ impl Segment {
     /// # Errors
     /// When the disk cannot read: what it holds is then not known.
     pub(crate) fn find_lost(self: &Arc<Self>) -> Result<Vec<Lost>> {
-        let mut walk = Walk::new(self, Touch::Any, 0, |place| {
+        let mut walk = Walk::new(self, self.mapped()?, Touch::Any, 0, |place| {
             place.next_index <= self.spec().first_index
-        })?;
+        });
         let mut found = Vec::new();
         loop {
             let start = walk.position();

@@ -227,6 +227,54 @@ fn reopened_segment_is_cached_once_it_was_checked() {
     );
 }
 
+/// Whether a read by offset and one by index are served without the disk.
+fn are_cached(segment: &Arc<Segment>) -> [bool; 2] {
+    let records = segment.read_records_cached(Offset(0), Offset(6), u64::MAX);
+    let entries = segment.read_entries_cached(RaftIndex(1), RaftIndex(4), u64::MAX);
+    [records, entries].map(|read| read.unwrap().is_some())
+}
+
+#[test]
+fn cached_reads_do_not_wait_for_a_thread_that_opens_or_moves_the_file() {
+    let active = written(&files(&SimFs::new(1)), 65536, 3, 100);
+    let segment = active.segment();
+    let (answer, answers) = std::sync::mpsc::channel();
+    let found = std::thread::scope(|scope| {
+        segment.while_place_is_locked(|| {
+            scope.spawn(|| answer.send(are_cached(segment)));
+            answers.recv_timeout(std::time::Duration::from_mins(1))
+        })
+    });
+    assert_eq!(found, Ok([false; 2]));
+    assert_eq!(are_cached(segment), [true; 2]);
+}
+
+#[test]
+fn cached_reads_never_open_the_file() {
+    use super::walk::{Step, Touch, Walk};
+
+    let active = written(&files(&SimFs::new(1)), 65536, 3, 100);
+    let segment = active.segment();
+    segment.sync().unwrap();
+    let taken = segment.try_mapped().unwrap().unwrap();
+    assert!(segment.close_if_clean());
+
+    let mut begun = Walk::new(segment, taken, Touch::Cached, 0, |at| at.next_index.0 <= 1);
+    assert!(matches!(begun.step(), Ok(Step::Frame(..))));
+    assert_eq!(are_cached(segment), [false; 2]);
+    assert!(!segment.is_open());
+}
+
+#[test]
+fn a_slice_of_a_cached_read_keeps_its_file_from_being_recycled() {
+    let active = written(&files(&SimFs::new(1)), 65536, 3, 100);
+    let segment = active.segment();
+    let read = segment.read_records_cached(Offset(0), Offset(6), u64::MAX);
+    assert!(!segment.is_released());
+    drop(read);
+    assert!(segment.is_released());
+}
+
 #[test]
 fn payloads_are_slices_of_the_map() {
     let directory = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::SegmentEnd;
 use super::error::{Error, Hole, Result};
-use super::file::{Opened, Segment};
+use super::file::{Mapped, Opened, Segment};
 use super::index::INTERVAL_BYTES;
 use crate::RaftIndex;
 use crate::frame::{self, ALIGNMENT, Decoded, Frame, FrameHeader, HEADER_BYTES};
@@ -65,14 +65,13 @@ impl<'a> Walk<'a> {
     /// Starts at the last place of which `is_before` holds.
     pub(super) fn new(
         segment: &'a Arc<Segment>,
+        Mapped { opened, map }: Mapped,
         touch: Touch,
         window_bytes: u64,
         is_before: impl Fn(&SegmentEnd) -> bool,
-    ) -> Result<Self> {
-        let opened = segment.open()?;
-        let map = segment.map(&opened)?;
+    ) -> Self {
         let (at, end) = segment.place_before(is_before);
-        Ok(Self {
+        Self {
             segment,
             opened,
             map,
@@ -86,14 +85,15 @@ impl<'a> Walk<'a> {
             last_place: at.position,
             found: Vec::new(),
             after_hole: None,
-        })
+        }
     }
 
     /// Where the frames end before `index`.
     pub(super) fn end_before(segment: &'a Arc<Segment>, index: RaftIndex) -> Result<SegmentEnd> {
-        let mut walk = Self::new(segment, Touch::Any, WINDOW_BYTES, |place| {
+        let mapped = segment.mapped()?;
+        let mut walk = Self::new(segment, mapped, Touch::Any, WINDOW_BYTES, |place| {
             place.next_index <= index
-        })?;
+        });
         while walk.at.next_index < index {
             match walk.step()? {
                 Step::Frame(..) => {}
