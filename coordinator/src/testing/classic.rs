@@ -4,6 +4,7 @@
 //!   the client sent the id.
 //! - `Sync M [protocol=..] [M:t:0 ..]`: the leader names a partition for each member.
 //! - `Heartbeat M`, `Leave M ..`, `Commit M t:0 OFFSET`.
+//! - `TxnCommit M t:0 OFFSET` stages an offset in a transaction, and `EndTxn` commits that.
 //! - `disconnect M` drops the member's parked request.
 //! - `in-each-state COMMAND ; COMMAND ..` runs the commands in each of the [`STATES`].
 //!
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use highwater_kafka::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, ConsumerProtocolTopicPartitions,
 };
+use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_testscript::{Command as Line, Stage};
 use proptest::prelude::*;
 
@@ -26,6 +28,7 @@ use crate::classic::{
     Action, Answer, Generation, Identity, Join, MemberId, Phase, Profile, Protocol, Request,
     SyncGroup,
 };
+use crate::transaction::{self, OffsetsToStage};
 use crate::{Command, CommitItem, Error, GroupKind, GroupView, KafkaCommit, Limits, Response};
 
 /// Kafka's states, and how a group gets into each. `a` leads, `b` follows, and `s` is static.
@@ -72,6 +75,8 @@ impl Stage for ClassicStage {
             "in-each-state" => return Ok(in_each_state(&line.arguments.join(" "))),
             "Join" | "Sync" | "Heartbeat" | "Leave" => vec![self.request(line)?],
             "Commit" => vec![self.commit(line)?],
+            "TxnCommit" => vec![self.stage_offsets(line)?],
+            "EndTxn" => vec![self.end_transaction()],
             "disconnect" => {
                 self.parked.remove(line.argument(0)?);
                 Vec::new()
@@ -172,6 +177,37 @@ impl ClassicStage {
     }
 
     fn commit(&mut self, line: &Line<'_>) -> Result<String, String> {
+        let commit = Command::KafkaCommit(self.offsets(line)?);
+        Ok(code(self.coordinator.decide(commit).err()))
+    }
+
+    fn stage_offsets(&mut self, line: &Line<'_>) -> Result<String, String> {
+        let offsets = OffsetsToStage::Kafka(self.offsets(line)?);
+        Ok(self.transact(transaction::Command::StageOffsets {
+            producer_id: Producer::new(1, 0).id,
+            number: 0,
+            offsets,
+        }))
+    }
+
+    fn end_transaction(&mut self) -> String {
+        let marker = Marker {
+            producer: Producer::new(1, 0),
+            number: 0,
+            outcome: Outcome::commit_if(true),
+            ends_epoch: false,
+        };
+        self.transact(transaction::Command::EndInGroup("g".into(), marker))
+    }
+
+    fn transact(&mut self, command: transaction::Command) -> String {
+        code(match self.coordinator.decide(command.into()) {
+            Ok(Response::Transaction(transaction::Answer::Refused(error))) => Some(error),
+            decided => decided.err(),
+        })
+    }
+
+    fn offsets(&mut self, line: &Line<'_>) -> Result<KafkaCommit, String> {
         let offset = line.number(2)?;
         let partitions = self.coordinator.partitions(line.argument(1)?)?;
         let items = partitions.into_iter().map(|partition| CommitItem {
@@ -180,17 +216,14 @@ impl ClassicStage {
             leader_epoch: None,
             metadata: String::new(),
         });
-        let commit = KafkaCommit {
+        Ok(KafkaCommit {
             group: "g".into(),
             identity: identity(line.argument(0)?),
             generation: self.named_generation(line),
             items: items.collect(),
             cleared: Vec::new(),
             at: self.coordinator.clock(),
-        };
-        Ok(code(
-            self.coordinator.decide(Command::KafkaCommit(commit)).err(),
-        ))
+        })
     }
 }
 
