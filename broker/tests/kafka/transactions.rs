@@ -236,6 +236,48 @@ async fn refusals_have_the_codes_of_their_versions() {
     assert_eq!(producer.send(12, 0).await, Err(InvalidProducerIdMapping));
 }
 
+#[tokio::test]
+async fn the_batch_of_a_second_producer_id_in_one_request_is_refused() {
+    let (_broker, mut producer) = start().await;
+    let mut request = producer.produce(0);
+    producer.id += 1;
+    let foreign = producer.produce(0).topic_data.remove(0).partition_data;
+    producer.id -= 1;
+    request.topic_data[0].partition_data.extend(foreign);
+
+    let answer = producer.client.ask(12, request).await;
+    let partitions = answer.responses[0].partition_responses.iter();
+    assert_eq!(
+        Vec::from_iter(partitions.map(|one| one.error_code)),
+        [ErrorCode::None, ErrorCode::InvalidProducerIdMapping]
+    );
+    producer.end(5, true).await;
+    let read = producer.fetch(0, 1).await;
+    assert_eq!((read.last_stable_offset, read.high_watermark), (1, 1));
+}
+
+#[tokio::test]
+async fn a_batch_whose_coordinator_is_not_ready_gets_not_enough_replicas() {
+    // The coordinators are created when a client first asks for one, and none has.
+    let (_broker, client) = records::start(records::builder(), &[]).await;
+    let mut producer = Producer {
+        client,
+        id: 0,
+        epoch: 0,
+    };
+    for version in [10, 11, 12] {
+        let answer = producer.client.ask(version, producer.produce(0)).await;
+        assert_eq!(produced(&answer), Err(ErrorCode::NotEnoughReplicas));
+        let message = &answer.responses[0].partition_responses[0].error_message;
+        let message = message.as_deref().unwrap();
+        assert!(
+            message.contains("coordinator of x is not ready"),
+            "{message}"
+        );
+    }
+    assert_eq!(producer.fetch(0, 0).await.high_watermark, 0);
+}
+
 /// A TCP proxy for one connection, which holds back the client's bytes.
 struct DelayingProxy {
     client: TcpStream,
