@@ -1,6 +1,6 @@
 //! Joins of a stream with a stream or a table.
 
-use highwater_streams::{TestDriver, Within, at};
+use highwater_streams::{Late, LateReason, TestDriver, Within, at};
 
 use crate::fixture::{Fixture, clock, minutes, text};
 
@@ -53,6 +53,29 @@ fn an_event_is_without_partner_only_when_none_can_come() {
     test.send_to("right", "2", "paid", "10:10");
     assert_eq!(test.finish(), ["second - 10:10:00"]);
     assert_eq!(test.driver.late()[0].value.as_ref().unwrap(), "\"paid\"");
+}
+
+#[test]
+fn late_left_has_the_late_events_of_the_left_side_alone() {
+    let test = Fixture::of(|app| {
+        let within = Within::after(minutes(10)).grace(minutes(1));
+        let [left, right] = ["left", "right"].map(|name| app.stream(&text(name)));
+        left.join(&right, within).late_left()
+    });
+    let test = test.with(TestDriver::manual_watermarks);
+    test.watermark("left", "10:11");
+    test.watermark("right", "10:11");
+    test.send_to("left", "k", "in time", "10:10");
+    test.send_to("left", "k", "late", "10:09:59.999");
+    test.send_to("right", "k", "other side", "10:00");
+    let late = Late {
+        value: "late".to_owned(),
+        reason: LateReason::JoinClosed,
+        watermark: at("10:11"),
+    };
+    assert_eq!(test.finish(), [late]);
+    let [unhandled] = test.driver.late().try_into().unwrap();
+    assert_eq!(unhandled.value.unwrap(), "other side");
 }
 
 #[test]

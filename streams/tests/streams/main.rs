@@ -14,3 +14,4 @@ mod pictures;
 mod support;
 mod tables;
 mod time;
+mod topics;

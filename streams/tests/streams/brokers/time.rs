@@ -1,6 +1,6 @@
 //! Watermarks on brokers.
 
-use highwater_streams::{HoldReason, Status, TaskStatus, Time, Topic, Tumbling, Within, at};
+use highwater_streams::{HoldReason, Start, Status, TaskStatus, Time, Topic, Tumbling, Within, at};
 
 use super::{Cluster, app, until, words};
 use crate::fixture::{minutes, seconds, text};
@@ -90,4 +90,26 @@ async fn ingestion_time_needs_a_topic_that_stamps_its_records() {
     cluster
         .assert_refused(app, "message.timestamp.type=LogAppendTime")
         .await;
+}
+
+#[tokio::test]
+async fn a_new_app_starts_at_a_time_and_then_goes_on_from_its_offsets() {
+    let cluster = Cluster::new(1).await;
+    let copy_from = |name, time| {
+        let app = highwater_streams::App::new(name);
+        let input = text("in").from(Start::At(at(time)));
+        app.stream(&input).to(&text(name));
+        app
+    };
+    for (key, time) in [("a", "10:00"), ("b", "10:01"), ("c", "9:00")] {
+        cluster.send_to("in", key, "1", at(time)).await;
+    }
+    cluster.run(copy_from("middle", "10:01")).await;
+    assert_eq!(cluster.shown("middle").await, "b=1 c=1");
+    assert_eq!(cluster.run(copy_from("end", "11:00")).await.records, 0);
+
+    cluster.send_to("in", "d", "1", at("10:02")).await;
+    assert_eq!(cluster.run(copy_from("middle", "8:00")).await.records, 1);
+    cluster.run(copy_from("end", "11:00")).await;
+    assert_eq!(cluster.shown("end").await, "d=1");
 }
