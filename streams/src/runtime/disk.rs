@@ -236,3 +236,17 @@ fn bytes_in(folder: &Path) -> u64 {
     };
     fs::read_dir(folder).map_or(0, |entries| entries.flatten().map(size).sum())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_no_damage_and_the_error_says_what_to_do() {
+        let folder = tempfile::tempdir().unwrap();
+        let full = || Err(fjall::Error::Io(ErrorKind::StorageFull.into()));
+        let error = guarded::<()>(folder.path(), full).unwrap_err();
+        assert!(error.to_string().contains("`App::state`"), "{error}");
+        assert!(matches!(error, Error::Store { is_damaged, .. } if !is_damaged));
+    }
+}

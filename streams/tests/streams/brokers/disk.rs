@@ -5,7 +5,7 @@ use std::path::Path;
 
 use highwater_streams::{App, Backend};
 
-use super::{Cluster, app, word_count};
+use super::{Cluster, app, until, word_count};
 
 fn in_folder(folder: &Path) -> App {
     word_count(app().state(Backend::Disk(folder.into())).cache_bytes(0))
@@ -55,4 +55,23 @@ async fn checkpoints_of_another_state_log_are_not_used() {
         cluster.run(in_folder(folder.path())).await;
         assert_eq!(cluster.shown("out").await, "a=1");
     }
+}
+
+#[tokio::test]
+async fn a_checkpoint_that_cannot_be_written_is_rebuilt_while_the_app_runs() {
+    let (cluster, folder) = (Cluster::new(1).await, tempfile::tempdir().unwrap());
+    cluster.send(&["a"]).await;
+    let mut copy = cluster.start(in_folder(folder.path())).await;
+    cluster.await_output("a=1").await;
+
+    // Open files can still be read, and no new one can be created.
+    let keyspaces = folder.path().join("app/highwater-checkpoints-1/keyspaces");
+    fs::rename(&keyspaces, folder.path().join("gone")).unwrap();
+    cluster.send(&["b"]).await;
+    until(&mut copy, |status| status.restored_records > 0).await;
+    cluster.send(&["a b"]).await;
+    cluster.await_output("a=2 b=2").await;
+    copy.stop().await.unwrap();
+    assert!(keyspaces.exists());
+    assert_eq!(cluster.shown("out").await, "a=2 b=2");
 }
