@@ -13,6 +13,7 @@ mod iot;
 #[path = "../../../examples/logs/app.rs"]
 mod logs;
 mod nexmark;
+mod programs;
 #[path = "../../../examples/recommend/app.rs"]
 mod recommend;
 
