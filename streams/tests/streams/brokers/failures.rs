@@ -91,6 +91,17 @@ async fn a_second_copy_with_the_same_instance_id_ends() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn counts_are_right_after_one_of_three_brokers_is_lost() {
+    count_on_three_brokers(Broker::shutdown).await;
+}
+
+/// A broker that is dropped hands no leadership over, and answers no request that is in flight.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn counts_are_right_after_one_of_three_brokers_is_lost_abruptly() {
+    count_on_three_brokers(async |broker| drop(broker)).await;
+}
+
+/// Two copies count words, and `lose` ends a broker in the middle.
+async fn count_on_three_brokers(lose: impl AsyncFnOnce(Broker)) {
     let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
     let seeds = listeners
         .each_ref()
@@ -112,7 +123,7 @@ async fn counts_are_right_after_one_of_three_brokers_is_lost() {
     );
     until(&mut second, runs(3)).await;
     cluster.send(&["a b", "c a", "b", "a"]).await;
-    cluster.brokers.remove(0).shutdown().await;
+    lose(cluster.brokers.remove(0)).await;
     cluster.send(&["a b", "c a", "b", "a"]).await;
     cluster.await_output("a=6 b=4 c=2").await;
     first.stop().await.unwrap();
