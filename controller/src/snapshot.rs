@@ -114,3 +114,99 @@ fn decode_each<W, T, C: FromIterator<T>>(
 ) -> Result<C, String> {
     parts.into_iter().map(decode).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use highwater_access::{Operation, Principal, Resource, Rule};
+    use highwater_proto::{PartitionIndex, TopicId};
+    use highwater_topic::config_keys::{Overrides, resolve};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::image::{Broker, BrokerState, Listener, Start, Topic};
+    use crate::partition::{Partition, RemovedReplica, ReplicaAssignment};
+
+    fn topic(name: &str, number: u64) -> Arc<Topic> {
+        let overrides: Overrides = [("retention.ms".to_owned(), "5".to_owned())].into();
+        let replica = ReplicaAssignment {
+            id: ReplicaId(20 + number),
+            broker: BrokerId(1),
+        };
+        Arc::new(Topic {
+            id: TopicId(Uuid::from_u128(number.into())),
+            name: name.to_owned(),
+            replication_factor: 1,
+            partitions: vec![Partition::new(GroupId(10 + number), vec![replica])],
+            config: Arc::new(resolve(&overrides)),
+            overrides,
+        })
+    }
+
+    fn broker() -> Broker {
+        Broker {
+            id: BrokerId(1),
+            incarnation_id: Uuid::from_u128(2),
+            controller_replica: ReplicaId(3),
+            listeners: vec![Listener {
+                name: "peer".to_owned(),
+                host: "::1".to_owned(),
+                port: 7411,
+            }],
+            rack: Some("b".to_owned()),
+            state: BrokerState::Draining,
+            start: Start {
+                number: 4,
+                run_id: 77,
+                feature_level: 3,
+            },
+        }
+    }
+
+    /// An image that sets each field of the snapshot.
+    fn image() -> ClusterImage {
+        let (ada, mut policy) = (Principal::user("ada").unwrap(), Policy::default());
+        policy.apply(&Delta {
+            mask_key: vec![9; 4],
+            added_rules: vec![Rule::allow(ada, Operation::Read, Resource::Topic("t"))],
+            ..Delta::default()
+        });
+        let removed = RemovedReplica {
+            topic_id: TopicId(Uuid::from_u128(7)),
+            partition: PartitionIndex(3),
+            group: GroupId(12),
+            broker: BrokerId(2),
+        };
+        let parts = Parts {
+            metadata_version: RaftIndex(90),
+            cluster_id: Some(Uuid::from_u128(1)),
+            feature_level: 3,
+            next: NextIds {
+                group: GroupId(19),
+                replica: ReplicaId(29),
+                producer: ProducerId(1000),
+            },
+            brokers: vec![broker()],
+            topics: vec![topic("flights", 7)],
+            deleted: vec![DeletedTopic {
+                topic: topic("trains", 8),
+                waiting: BTreeSet::from([BrokerId(1)]),
+            }],
+            removed: [(ReplicaId(22), removed)].into(),
+            retired: [(Uuid::from_u128(5), BrokerId(6))].into(),
+            policy,
+            policy_index: RaftIndex(80),
+        };
+        ClusterImage::from_parts(parts).unwrap()
+    }
+
+    #[test]
+    fn bytes_of_a_snapshot_are_these() {
+        let bytes = encode(&image());
+        let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let expected: String = include_str!("testdata/snapshot.hex").lines().collect();
+        assert_eq!(found, expected);
+        assert_eq!(decode(&bytes), Ok(image()));
+    }
+}
