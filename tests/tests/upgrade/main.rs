@@ -103,3 +103,29 @@ fn a_new_feature_waits_for_the_last_broker_and_then_keeps_the_release_out() {
     scene.compacted_topic(2, "another").unwrap();
     assert_eq!(scene.feature_level(), 2);
 }
+
+#[test]
+fn transactions_are_refused_until_the_last_broker_is_upgraded() {
+    let Some(mut scene) = released_cluster() else {
+        return;
+    };
+    for number in [3, 2] {
+        scene.cluster.terminate(number).unwrap();
+        scene.start(number, Version::Today);
+    }
+    // The ids spread over the coordinators. One on broker 1 refuses in the words of the release.
+    let refusals = Vec::from_iter((0..16).map(|number| {
+        let refusal = scene.transact(&format!("teller-{number}")).unwrap_err();
+        assert_eq!(refusal.reason(), Reason::Unsupported, "{refusal}");
+        refusal.to_string()
+    }));
+    let advice = "a transaction needs feature level 3, and broker 1 runs a version without it";
+    let is_advised = refusals.iter().any(|refusal| refusal.contains(advice));
+    assert!(is_advised, "{refusals:#?}");
+    assert_eq!(scene.feature_level(), 1);
+
+    scene.cluster.terminate(1).unwrap();
+    scene.start(1, Version::Today);
+    scene.transact("teller-0").unwrap();
+    assert_eq!(scene.feature_level(), 3);
+}

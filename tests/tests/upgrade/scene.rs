@@ -107,6 +107,16 @@ impl Scene {
         })
     }
 
+    /// Commits an empty transaction under this id, which needs feature level 3.
+    #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
+    pub(crate) fn transact(&self, id: &str) -> Result<(), highwater_client::Error> {
+        self.runtime.block_on(async {
+            let client = Client::connect(&self.addresses()).await?;
+            let producer = client.producer().transactional(id).await?;
+            producer.transaction().await?.commit().await.map(drop)
+        })
+    }
+
     pub(crate) fn feature_level(&self) -> u32 {
         let cluster = self.runtime.block_on(self.admin.describe_cluster());
         cluster.unwrap().feature_level
