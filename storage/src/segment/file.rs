@@ -22,7 +22,7 @@ pub(crate) struct Segment {
     pub(super) files: Arc<SegmentFiles>,
     log: LogId,
     spec: SegmentSpec,
-    place: Mutex<IndexEntry>,
+    place: Mutex<Place>,
     frames: Mutex<Frames>,
     /// Whether bytes were written that no sync covers. Such a file stays open, so that an error of
     /// the disk finds somebody to tell.
@@ -39,7 +39,7 @@ pub(crate) struct Segment {
 
 /// Where the file is, and its handle while it is open.
 #[derive(Debug)]
-struct IndexEntry {
+struct Place {
     path: PathBuf,
     opened: Option<Arc<Opened>>,
     /// Every map that was made and may live on in slices.
@@ -82,7 +82,7 @@ impl Segment {
             files,
             log,
             spec,
-            place: Mutex::new(IndexEntry {
+            place: Mutex::new(Place {
                 path,
                 opened: None,
                 maps: Vec::new(),
@@ -363,7 +363,7 @@ impl Segment {
     }
 }
 
-impl IndexEntry {
+impl Place {
     fn note_map(&mut self, map: &Arc<dyn Map>) {
         self.maps.retain(|map| map.strong_count() > 0);
         self.maps.push(Arc::downgrade(map));
