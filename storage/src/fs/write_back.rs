@@ -23,7 +23,8 @@ use crate::{SlowKind, SlowLog};
 const SMALL_PIECE_BYTES: u64 = 64 << 10;
 /// A piece of this size is sent at once.
 const LARGE_PIECE_BYTES: u64 = 1 << 20;
-/// The least time between two smaller pieces, of any files. Bounds what they cost the processor.
+/// The least time from a piece of any file to the next smaller one. Bounds what those cost the
+/// processor, and leaves only large ones at high rates.
 const SMALL_PIECE_INTERVAL: Duration = Duration::from_millis(2);
 /// Requests that wait for a busy disk. Further ones are left to the kernel.
 const QUEUED: usize = 256;
@@ -32,7 +33,7 @@ const QUEUED: usize = 256;
 #[derive(Clone, Debug)]
 pub(super) struct WriteBack {
     requests: SyncSender<(Weak<fs::File>, Range<u64>)>,
-    last_small_piece: Arc<Mutex<Instant>>,
+    last_piece: Arc<Mutex<Instant>>,
 }
 
 impl WriteBack {
@@ -51,24 +52,17 @@ impl WriteBack {
             })?;
         Ok(Self {
             requests,
-            last_small_piece: Arc::new(Mutex::new(Instant::now())),
+            last_piece: Arc::new(Mutex::new(Instant::now())),
         })
     }
 
     /// Notes a write, and has the piece that it completes sent to the disk soon. Never waits.
     pub(super) fn written(&self, file: &Arc<fs::File>, dirty: &Dirty, range: Range<u64>) {
-        if let Some(piece) = dirty.add(range, || self.claim_small_piece()) {
+        let may_be_small = || lock(&self.last_piece).elapsed() >= SMALL_PIECE_INTERVAL;
+        if let Some(piece) = dirty.add(range, may_be_small) {
+            *lock(&self.last_piece) = Instant::now();
             drop(self.requests.try_send((Arc::downgrade(file), piece)));
         }
-    }
-
-    fn claim_small_piece(&self) -> bool {
-        let mut last = lock(&self.last_small_piece);
-        let is_due = last.elapsed() >= SMALL_PIECE_INTERVAL;
-        if is_due {
-            *last = Instant::now();
-        }
-        is_due
     }
 }
 
