@@ -1,6 +1,7 @@
 //! Wiring, startup, shutdown and offline tools.
 
 mod administrators;
+mod allocator;
 mod broker;
 mod builder;
 pub mod command_line;
