@@ -63,7 +63,7 @@ pub(crate) struct Options {
     offset: OffsetSpec,
 
     /// Read as a member of this consumer group: partitions are shared out among its members, each
-    /// goes on where the group committed last, and what was printed is committed. -o start, end or
+    /// resumes at the committed offset, and printed records are committed. -o start, end or
     /// @TIME is for partitions without a committed offset
     #[arg(
         short,

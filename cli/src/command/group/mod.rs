@@ -24,7 +24,7 @@ pub(crate) enum Command {
     Describe(describe::Options),
     /// Say of each partition of a group why it does or does not move
     Explain(explain::Options),
-    /// Set where a group without members goes on
+    /// Set the offsets at which a group without members resumes
     #[command(visible_alias = "reset")]
     Seek(seek::Options),
     /// Forget committed offsets of a topic
