@@ -113,9 +113,9 @@ fn transactions_are_refused_until_the_last_broker_is_upgraded() {
         scene.cluster.terminate(number).unwrap();
         scene.start(number, Version::Today);
     }
-    // The ids spread over the coordinators. One on broker 1 refuses in the words of the release.
+    // The ids spread over the coordinators. Those on broker 1 refuse in the words of the release.
     let refusals = Vec::from_iter((0..16).map(|number| {
-        let refusal = scene.transact(&format!("teller-{number}")).unwrap_err();
+        let refusal = scene.transact(2, &format!("teller-{number}")).unwrap_err();
         assert_eq!(refusal.reason(), Reason::Unsupported, "{refusal}");
         refusal.to_string()
     }));
@@ -126,6 +126,6 @@ fn transactions_are_refused_until_the_last_broker_is_upgraded() {
 
     scene.cluster.terminate(1).unwrap();
     scene.start(1, Version::Today);
-    scene.transact("teller-0").unwrap();
+    scene.transact(2, "teller-0").unwrap();
     assert_eq!(scene.feature_level(), 3);
 }

@@ -107,11 +107,12 @@ impl Scene {
         })
     }
 
-    /// Commits an empty transaction under this id, which needs feature level 3.
+    /// Commits an empty transaction under `id`, which needs feature level 3. Asks `broker` first.
     #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
-    pub(crate) fn transact(&self, id: &str) -> Result<(), highwater_client::Error> {
+    pub(crate) fn transact(&self, broker: u32, id: &str) -> Result<(), highwater_client::Error> {
+        let address = self.cluster.broker(broker).address().to_string();
         self.runtime.block_on(async {
-            let client = Client::connect(&self.addresses()).await?;
+            let client = Client::connect(&address).await?;
             let producer = client.producer().transactional(id).await?;
             producer.transaction().await?.commit().await.map(drop)
         })
