@@ -9,6 +9,12 @@ from contextlib import closing
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
+PRODUCER = {
+    "transaction.timeout.ms": 10_000,
+    # When all connections are cut, librdkafka 2.16 would bootstrap again and drop its brokers, but
+    # keep the dropped one as the group's coordinator: `send_offsets_to_transaction` never returns.
+    "metadata.recovery.strategy": "none",
+}
 CONSUMER = {
     "group.id": "copy",
     "session.timeout.ms": 6_000,
@@ -20,9 +26,7 @@ CONSUMER = {
 
 def copy(bootstrap: str, transactional_id: str) -> None:
     common = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500}
-    producer = Producer(
-        {**common, "transactional.id": transactional_id, "transaction.timeout.ms": 10_000}
-    )
+    producer = Producer({**common, **PRODUCER, "transactional.id": transactional_id})
     producer.init_transactions()
     with closing(Consumer({**common, **CONSUMER})) as consumer:
         # librdkafka rejoins in the background. With a callback, it waits for the next `poll`.
