@@ -14,4 +14,5 @@ mod pictures;
 mod support;
 mod tables;
 mod time;
+mod timeline;
 mod topics;
