@@ -3,13 +3,23 @@
 use std::time::Duration;
 
 use highwater_streams::aggregate::max;
-use highwater_streams::{App, Sliding, Stored, Stream, Topic, Tumbling, Value};
+use highwater_streams::{App, Sliding, Stored, Stream, Time, Topic, Tumbling, Value};
 use serde::{Deserialize, Serialize};
 
-use super::events::{Auction, Bid, Person};
+use super::events::{Auction, Person};
 
 const WINDOW: Duration = Duration::from_secs(10);
 const SLIDE: Duration = Duration::from_secs(2);
+
+/// The columns of a bid that Nexmark's q0 and q1 select.
+#[derive(Clone, Serialize, Deserialize)]
+struct Selected {
+    auction: u64,
+    bidder: u64,
+    price: u64,
+    time: Time,
+    extra: String,
+}
 
 /// The part of a bid that most queries need. The other fields are skipped.
 #[derive(Clone, Serialize, Deserialize)]
@@ -25,7 +35,7 @@ fn topic<V: Value + Stored>(name: &str) -> Topic<u64, V> {
 /// The app `name` that runs a query, if there is such a query.
 pub(crate) fn app(query: &str, name: &str) -> Option<App> {
     let (app, results) = (App::new(name), format!("{name}-results"));
-    let bids = || app.stream(&topic::<Bid>("bids"));
+    let bids = || app.stream(&topic::<Selected>("bids"));
     let offers = || app.stream(&topic::<Offer>("bids"));
     match query {
         "q0" => bids().to(&topic(&results)),
@@ -41,8 +51,8 @@ pub(crate) fn app(query: &str, name: &str) -> Option<App> {
     Some(app)
 }
 
-fn in_euros(bid: Bid) -> Bid {
-    Bid {
+fn in_euros(bid: Selected) -> Selected {
+    Selected {
         price: bid.price * 908 / 1000,
         ..bid
     }

@@ -29,11 +29,10 @@ public final class Nexmark {
 
     public record Auction(long id, long seller, String extra) {}
 
-    public record Bid(
-            long auction, long bidder, long price, String channel, String url, long time,
-            String extra) {
+    /** The columns that q0 and q1 select. */
+    public record Bid(long auction, long bidder, long price, long time, String extra) {
         Bid inEuros() {
-            return new Bid(auction, bidder, price * 908 / 1000, channel, url, time, extra);
+            return new Bid(auction, bidder, price * 908 / 1000, time, extra);
         }
     }
 

@@ -47,17 +47,27 @@ fn greatest(values: impl Iterator<Item = (i64, (u64, u64))>) -> impl Iterator<It
     BTreeMap::from_iter(BTreeSet::from_iter(values)).into_values()
 }
 
+#[derive(Serialize)]
+struct Row {
+    auction: u64,
+    bidder: u64,
+    price: u64,
+    time: highwater_streams::Time,
+    extra: String,
+}
+
 #[test]
 fn queries_without_state() {
     let bids = || read::<Bid>("bids").map(|(_, bid)| bid);
-    assert_answer("q0", bids());
-    assert_answer(
-        "q1",
-        bids().map(|bid| Bid {
-            price: bid.price * 908 / 1000,
-            ..bid
-        }),
-    );
+    let row = |bid: Bid, rate| Row {
+        auction: bid.auction,
+        bidder: bid.bidder,
+        price: bid.price * rate / 1000,
+        time: bid.time,
+        extra: bid.extra,
+    };
+    assert_answer("q0", bids().map(|bid| row(bid, 1000)));
+    assert_answer("q1", bids().map(|bid| row(bid, 908)));
     let selected = bids().filter(|bid| bid.auction % 123 == 0);
     let offer = |bid: Bid| BTreeMap::from([("auction", bid.auction), ("price", bid.price)]);
     assert_answer("q2", selected.map(offer));
