@@ -6,7 +6,9 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::Duration;
 
 use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 use highwater_client::TopicId;
@@ -16,18 +18,30 @@ use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
-use crate::state::{Checkpoint, Store, Visit};
+use crate::state::{Change, Checkpoint, Store, Visit};
 
-/// The only part of the state folder that is ever deleted.
+/// This and [`REPLACEMENT`] are the only parts of the state folder that are ever deleted.
 const DATABASE: &str = "highwater-checkpoints-1";
+/// Takes over from a database with a stuck write, which may still write to its old paths. The next
+/// process renames it.
+const REPLACEMENT: &str = "highwater-checkpoints-1.new";
+/// A write has at most 64 MiB, so one that takes this long is stuck.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
 pub(super) struct Disk {
     folder: PathBuf,
-    /// Opened at the first use.
-    database: Mutex<Option<Database>>,
+    current: Mutex<Current>,
+    /// Whether a write to the current database has timed out.
+    is_stuck: Arc<AtomicBool>,
     _lock: File,
+}
+
+struct Current {
+    path: PathBuf,
+    /// Opened at the first use.
+    database: Option<Database>,
 }
 
 impl Disk {
@@ -59,34 +73,42 @@ impl Disk {
             fs::create_dir_all(folder).and_then(|()| File::create(folder.join("highwater.lock")));
         let file = file.map_err(|error| unusable(folder, &error))?;
         match file.try_lock() {
-            Ok(()) => Ok(Some(Self {
-                folder: folder.to_owned(),
-                database: Mutex::new(None),
-                _lock: file,
-            })),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(unusable(folder, &error)),
+            Ok(()) => adopt_replacement(folder).map_err(|error| unusable(folder, &error))?,
+            Err(TryLockError::WouldBlock) => return Ok(None),
+            Err(TryLockError::Error(error)) => return Err(unusable(folder, &error)),
         }
+        Ok(Some(Self {
+            folder: folder.to_owned(),
+            current: Mutex::new(Current {
+                path: folder.join(DATABASE),
+                database: None,
+            }),
+            is_stuck: Arc::default(),
+            _lock: file,
+        }))
+    }
+
+    fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn with_database<T>(&self, call: impl FnOnce(&Database) -> fjall::Result<T>) -> Result<T> {
-        let mut database = self.database.lock().unwrap_or_else(PoisonError::into_inner);
-        guarded(&self.folder, || match &*database {
+        let Current { path, database } = &mut *self.current();
+        guarded(&self.folder, || match database {
             Some(open) => call(open),
-            None => call(
-                database.insert(
-                    Database::builder(self.folder.join(DATABASE))
-                        .worker_threads(1)
-                        .open()?,
-                ),
-            ),
+            None => call(database.insert(Database::builder(path).worker_threads(1).open()?)),
         })
     }
 
     pub(super) fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
-        let name = format!("{log}-{partition}");
+        let (saved, offset) = self.checkpoint(&format!("{log}-{partition}"))?;
+        Ok(Store::new(Some(Box::new(saved)), offset))
+    }
+
+    /// A task's checkpoint, and its offset in the state log.
+    fn checkpoint(&self, name: &str) -> Result<(Saved, u64)> {
         self.with_database(|database| {
-            let mut keyspace = database.keyspace(&name, KeyspaceCreateOptions::default)?;
+            let mut keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
             let header = keyspace
                 .get(HEADER_KEY)?
                 .and_then(|bytes| postcard::from_bytes(&bytes).ok());
@@ -94,20 +116,20 @@ impl Disk {
             let header = header.filter(|header: &Header| header.written_at > oldest);
             if header.is_none() && !keyspace.is_empty()? {
                 database.delete_keyspace(keyspace)?;
-                keyspace = database.keyspace(&name, KeyspaceCreateOptions::default)?;
+                keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
             }
             let Header { offset, written_at } = header.unwrap_or(Header {
                 offset: 0,
                 written_at: wall_clock(),
             });
-            Ok(Store::new(
-                Some(Box::new(Saved {
-                    folder: self.folder.clone(),
-                    keyspace,
-                    written_at,
-                })),
-                offset,
-            ))
+            let saved = Saved {
+                folder: self.folder.clone(),
+                database: database.clone(),
+                keyspace,
+                written_at,
+                is_stuck: Arc::clone(&self.is_stuck),
+            };
+            Ok((saved, offset))
         })
     }
 
@@ -125,10 +147,28 @@ impl Disk {
     }
 
     pub(super) fn discard(&self) -> Result<()> {
-        *self.database.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        fs::remove_dir_all(self.folder.join(DATABASE))
-            .map_err(|error| unusable(&self.folder, &error))
+        let mut current = self.current();
+        current.database = None;
+        let removed = fs::remove_dir_all(&current.path);
+        if self.is_stuck.swap(false, Ordering::Relaxed) {
+            // The stuck write may have added a file meanwhile. The next process deletes the rest.
+            current.path = self.folder.join(REPLACEMENT);
+            return Ok(());
+        }
+        removed.map_err(|error| unusable(&self.folder, &error))
     }
+}
+
+/// Puts the replacement that an earlier process made, if any, in place of the database.
+fn adopt_replacement(folder: &Path) -> io::Result<()> {
+    let (database, replacement) = (folder.join(DATABASE), folder.join(REPLACEMENT));
+    if !replacement.try_exists()? {
+        return Ok(());
+    }
+    if database.try_exists()? {
+        fs::remove_dir_all(&database)?;
+    }
+    fs::rename(replacement, database)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -139,8 +179,40 @@ struct Header {
 
 struct Saved {
     folder: PathBuf,
+    database: Database,
     keyspace: Keyspace,
     written_at: Time,
+    is_stuck: Arc<AtomicBool>,
+}
+
+impl Saved {
+    /// Runs a write on a thread of its own, which is abandoned after `timeout`.
+    fn write_within(
+        &self,
+        timeout: Duration,
+        write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let (folder, keyspace) = (self.folder.clone(), self.keyspace.clone());
+        // Closing a stuck database could block too, so the writer keeps it open.
+        let database = self.database.clone();
+        let (report, ended) = mpsc::channel();
+        let writer = move || {
+            let written = guarded(&folder, || write(&keyspace));
+            drop((keyspace, database));
+            drop(report.send(written));
+        };
+        let thread = std::thread::Builder::new().name("highwater-store".to_owned());
+        let spawned = thread.spawn(writer);
+        spawned.map_err(|error| Error::Invalid(format!("cannot start a thread: {error}")))?;
+        ended.recv_timeout(timeout).unwrap_or_else(|_| {
+            self.is_stuck.store(true, Ordering::Relaxed);
+            Err(Error::Store {
+                folder: self.folder.clone(),
+                problem: format!("a write did not end within {timeout:?}"),
+                is_damaged: true,
+            })
+        })
+    }
 }
 
 impl Checkpoint for Saved {
@@ -162,18 +234,18 @@ impl Checkpoint for Saved {
         Ok(())
     }
 
-    fn write(&mut self, changes: &[(&[u8], Option<&[u8]>)], offset: u64) -> Result<()> {
+    fn write(&mut self, changes: Vec<Change>, offset: u64) -> Result<()> {
         self.written_at = wall_clock();
         let header = Header {
             offset,
             written_at: self.written_at,
         };
-        guarded(&self.folder, || {
-            let mut ingestion = self.keyspace.start_ingestion()?;
-            for &(key, value) in changes {
+        self.write_within(WRITE_TIMEOUT, move |keyspace| {
+            let mut ingestion = keyspace.start_ingestion()?;
+            for (key, value) in changes {
                 match value {
-                    Some(value) => ingestion.write(key, value)?,
-                    None => ingestion.write_tombstone(key)?,
+                    Some(value) => ingestion.write(&*key, &*value)?,
+                    None => ingestion.write_tombstone(&*key)?,
                 }
             }
             ingestion.write(
@@ -240,6 +312,39 @@ fn bytes_in(folder: &Path) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
+        let folder = tempfile::tempdir().unwrap();
+        let start = || Disk::lock(folder.path()).unwrap().unwrap();
+        let (resume, stuck) = mpsc::channel::<()>();
+        let (report, ended) = mpsc::channel::<()>();
+
+        let disk = start();
+        let (saved, _) = disk.checkpoint("task").unwrap();
+        let abandoned = saved.write_within(Duration::ZERO, move |keyspace| {
+            let (_report, _) = (report, stuck.recv());
+            let mut ingestion = keyspace.start_ingestion()?;
+            ingestion.write("key", "stale")?;
+            ingestion.finish()
+        });
+        assert!(matches!(abandoned, Err(Error::Store { is_damaged, .. }) if is_damaged));
+        drop(saved);
+        disk.discard().unwrap();
+
+        let (mut saved, offset) = disk.checkpoint("task").unwrap();
+        assert_eq!(offset, 0);
+        let change = (b"key"[..].into(), Some(b"rebuilt"[..].into()));
+        saved.write(vec![change], 7).unwrap();
+        drop(resume);
+        ended.recv().unwrap_err();
+        drop((saved, disk));
+
+        let (saved, offset) = start().checkpoint("task").unwrap();
+        assert_eq!(saved.get(b"key").unwrap().unwrap(), b"rebuilt");
+        assert_eq!(offset, 7);
+        assert!(!folder.path().join(REPLACEMENT).exists());
+    }
 
     #[test]
     fn a_full_disk_is_no_damage_and_the_error_says_what_to_do() {

@@ -22,7 +22,7 @@ pub(crate) trait Checkpoint: Send {
     fn may_have_prefix(&self, prefix: &[u8]) -> bool;
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<()>;
     /// Atomically adds changes, sorted by key, that bring it up to `offset`.
-    fn write(&mut self, changes: &[(&[u8], Option<&[u8]>)], offset: u64) -> Result<()>;
+    fn write(&mut self, changes: Vec<Change>, offset: u64) -> Result<()>;
     /// Whether it must be written even without changes, to show that it is still current.
     fn needs_renewal(&self) -> bool;
     fn bytes(&self) -> u64;
@@ -124,19 +124,15 @@ impl Store {
         self.recent_bytes as u64 + self.checkpoint.as_ref().map_or(0, |saved| saved.bytes())
     }
 
+    /// After an error the store lacks changes, and must be dropped.
     pub(crate) fn write_checkpoint(&mut self) -> Result<()> {
         if let Some(checkpoint) = &mut self.checkpoint
             && (!self.recent.is_empty() || checkpoint.needs_renewal())
         {
-            let changes = self
-                .recent
-                .iter()
-                .map(|(key, value)| (&**key, value.as_deref()));
-            let mut changes: Vec<_> = changes.collect();
-            changes.sort_unstable_by_key(|(key, _)| *key);
-            checkpoint.write(&changes, self.offset)?;
-            self.recent = HashMap::default();
+            let mut changes = Vec::from_iter(std::mem::take(&mut self.recent));
             self.recent_bytes = 0;
+            changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            checkpoint.write(changes, self.offset)?;
         }
         Ok(())
     }
