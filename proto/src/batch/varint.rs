@@ -28,6 +28,7 @@ pub(super) fn write(value: i64, out: &mut [u8]) -> usize {
 
 /// Reads an [`i32`] from the start of `bytes`: the value and the bytes it took. `None` when the
 /// bytes end inside it or it does not fit.
+#[inline]
 pub(super) fn read_i32(bytes: &[u8]) -> Option<(i32, usize)> {
     let (raw, len) = read_raw(bytes, MAX_I32_BYTES)?;
     let raw = u32::try_from(raw).ok()?;
@@ -36,12 +37,23 @@ pub(super) fn read_i32(bytes: &[u8]) -> Option<(i32, usize)> {
 
 /// Reads an [`i64`] from the start of `bytes`: the value and the bytes it took. `None` when the
 /// bytes end inside it or it does not fit.
+#[inline]
 pub(super) fn read_i64(bytes: &[u8]) -> Option<(i64, usize)> {
     let (raw, len) = read_raw(bytes, MAX_I64_BYTES)?;
     Some(((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed(), len))
 }
 
+/// Most integers of a record take one or two bytes.
+#[inline]
 fn read_raw(bytes: &[u8], max_bytes: usize) -> Option<(u64, usize)> {
+    match *bytes {
+        [only @ ..0x80, ..] => Some((only.into(), 1)),
+        [low, high @ ..0x80, ..] => Some((u64::from(low & 0x7f) | u64::from(high) << 7, 2)),
+        _ => read_long(bytes, max_bytes),
+    }
+}
+
+fn read_long(bytes: &[u8], max_bytes: usize) -> Option<(u64, usize)> {
     let mut raw = 0_u64;
     for (place, byte) in bytes.iter().take(max_bytes).enumerate() {
         let bits = u64::from(byte & 0x7f);
