@@ -218,24 +218,10 @@ impl ClusterImage {
         Ok(())
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
     fn apply_one(&mut self, event: &Event) -> Result<(), String> {
         match event {
-            Event::ClusterFounded { cluster_id } => {
-                if let Some(founded) = self.cluster_id {
-                    return Err(format!("cluster {founded} is founded a second time"));
-                }
-                self.cluster_id = Some(*cluster_id);
-            }
-            Event::FeatureLevelSet { level } => {
-                if *level < self.feature_level {
-                    return Err(format!(
-                        "feature level {level} is below {}",
-                        self.feature_level
-                    ));
-                }
-                self.feature_level = *level;
-            }
+            Event::ClusterFounded { cluster_id } => self.found_cluster(*cluster_id)?,
+            Event::FeatureLevelSet { level } => self.raise_feature_level(*level)?,
             Event::BrokerRegistered(broker) => self.register_broker(broker)?,
             Event::TopicCreated(topic) => self.create_topic(topic)?,
             Event::TopicConfigsAltered {
@@ -250,13 +236,7 @@ impl ClusterImage {
             Event::PartitionsAdded {
                 topic_id,
                 partitions,
-            } => {
-                self.use_ids(partitions)?;
-                self.partition_count += partitions.len();
-                self.change_topic(*topic_id, |topic| {
-                    topic.partitions.extend_from_slice(partitions)
-                })?;
-            }
+            } => self.add_partitions(*topic_id, partitions)?,
             Event::TopicDeleted { topic_id } => self.delete_topic(*topic_id)?,
             Event::TopicDeletionReported { topic_id, broker } => {
                 self.report_deletion(*topic_id, *broker)?;
@@ -282,12 +262,7 @@ impl ClusterImage {
             Event::ReplicationFactorSet {
                 topic_id,
                 replication_factor,
-            } => {
-                self.change_topic(*topic_id, |topic| {
-                    topic.replication_factor = *replication_factor;
-                })?;
-                self.settle_recoveries(*topic_id)?;
-            }
+            } => self.set_replication_factor(*topic_id, *replication_factor)?,
             Event::PartitionRecovered {
                 topic_id,
                 partition,
@@ -306,6 +281,34 @@ impl ClusterImage {
             Event::PolicyChanged { delta, .. } => Arc::make_mut(&mut self.policy).apply(delta),
         }
         Ok(())
+    }
+
+    fn found_cluster(&mut self, cluster_id: Uuid) -> Result<(), String> {
+        if let Some(founded) = self.cluster_id {
+            return Err(format!("cluster {founded} is founded a second time"));
+        }
+        self.cluster_id = Some(cluster_id);
+        Ok(())
+    }
+
+    fn raise_feature_level(&mut self, level: u32) -> Result<(), String> {
+        let current = self.feature_level;
+        if level < current {
+            return Err(format!("feature level {level} is below {current}"));
+        }
+        self.feature_level = level;
+        Ok(())
+    }
+
+    fn add_partitions(&mut self, id: TopicId, partitions: &[Partition]) -> Result<(), String> {
+        self.use_ids(partitions)?;
+        self.partition_count += partitions.len();
+        self.change_topic(id, |topic| topic.partitions.extend_from_slice(partitions))
+    }
+
+    fn set_replication_factor(&mut self, id: TopicId, factor: u32) -> Result<(), String> {
+        self.change_topic(id, |topic| topic.replication_factor = factor)?;
+        self.settle_recoveries(id)
     }
 
     fn register_broker(&mut self, broker: &Broker) -> Result<(), String> {

@@ -56,8 +56,20 @@ pub struct Seed {
     pub broker: BrokerId,
     /// Host of its listener for brokers.
     pub host: String,
-    /// Port of it.
+    /// Port of that listener.
     pub port: u16,
+}
+
+/// As `cluster.seeds` spells it: `1@host:7411`.
+impl std::fmt::Display for Seed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { broker, host, port } = self;
+        if host.contains(':') {
+            write!(f, "{broker}@[{host}]:{port}")
+        } else {
+            write!(f, "{broker}@{host}:{port}")
+        }
+    }
 }
 
 impl ClusterConfig {

@@ -2,6 +2,7 @@
 //! listens for a while before it founds one.
 
 mod decision;
+mod obstacle;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::config::{ClusterConfig, Seed};
 use crate::health::Readiness;
 use crate::peer::{Peers, Stranger};
 
-use decision::{Answer, Decision, Obstacle, Seen, decide};
+use decision::{Answer, Decision, Seen, decide};
+use obstacle::Obstacle;
 
 pub(super) use decision::Myself;
 

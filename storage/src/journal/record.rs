@@ -150,17 +150,14 @@ impl Record {
         finish(out, start, out.len() - start - HEADER_BYTES);
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
     fn encode_body(&self, out: &mut Vec<u8>) {
         match self {
             Self::LogOpened { spec, applied, .. } => {
-                put_u64(out, applied.index.0);
-                put_u64(out, applied.term.0);
+                put_numbers(out, &[applied.index.0, applied.term.0]);
                 put_u64(out, spec.max_segment_bytes);
                 out.push(u8::from(spec.write_caching));
                 put_string(out, spec.directory.as_bytes());
-                put_string(out, &applied.conf_state);
-                put_string(out, &applied.snapshot);
+                put_state(out, applied);
             }
             Self::LogDeleted { .. } => {}
             Self::SegmentOpened { segment, .. } => segment.encode(out),
@@ -168,10 +165,7 @@ impl Record {
                 next,
                 first_removed,
                 ..
-            } => {
-                put_u64(out, u64::from(next.0));
-                put_u64(out, first_removed.0);
-            }
+            } => put_numbers(out, &[u64::from(next.0), first_removed.0]),
             Self::HardStateSet { hard_state, .. } => hard_state.encode(out),
             Self::FramesWritten {
                 generation,
@@ -179,8 +173,7 @@ impl Record {
                 frames,
                 ..
             } => {
-                put_u64(out, u64::from(generation.0));
-                put_u64(out, *position);
+                put_numbers(out, &[u64::from(generation.0), *position]);
                 out.extend_from_slice(frames);
             }
             Self::SnapshotInstalled {
@@ -189,12 +182,9 @@ impl Record {
                 log_start,
                 ..
             } => {
-                put_u64(out, applied.index.0);
-                put_u64(out, applied.term.0);
-                put_u64(out, next_offset.0);
-                put_u64(out, log_start.0);
-                put_string(out, &applied.conf_state);
-                put_string(out, &applied.snapshot);
+                put_numbers(out, &[applied.index.0, applied.term.0]);
+                put_numbers(out, &[next_offset.0, log_start.0]);
+                put_state(out, applied);
             }
             Self::SpecChanged {
                 max_segment_bytes,
@@ -220,13 +210,9 @@ impl Record {
                 ..
             } => {
                 put_numbers(out, &[applied.index.0, applied.term.0, log_start.0]);
-                put_string(out, &applied.conf_state);
-                put_string(out, &applied.snapshot);
+                put_state(out, applied);
                 put_numbers(out, &[start.index.0, start.offset.0, start.term_before.0]);
-                put_count(out, terms.len());
-                for (first, term) in terms {
-                    put_numbers(out, &[first.0, term.0]);
-                }
+                put_terms(out, terms);
                 put_count(out, segments.len());
                 for (spec, end) in segments {
                     spec.encode(out);
@@ -396,6 +382,18 @@ fn finish(out: &mut Vec<u8>, start: usize, body_bytes: usize) {
 
 fn put_u64(out: &mut Vec<u8>, value: u64) {
     out.extend_from_slice(&value.to_le_bytes());
+}
+
+fn put_state(out: &mut Vec<u8>, applied: &AppliedState) {
+    put_string(out, &applied.conf_state);
+    put_string(out, &applied.snapshot);
+}
+
+fn put_terms(out: &mut Vec<u8>, terms: &[(RaftIndex, Term)]) {
+    put_count(out, terms.len());
+    for (first, term) in terms {
+        put_numbers(out, &[first.0, term.0]);
+    }
 }
 
 #[cfg(test)]

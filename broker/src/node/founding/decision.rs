@@ -9,11 +9,11 @@
 //! Those brokers keep calling the seeds, and such a call to any seed prevents founding.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use highwater_proto::BrokerId;
 use uuid::Uuid;
 
+use super::obstacle::Obstacle;
 use crate::config::Seed;
 use crate::peer::Stranger;
 
@@ -68,39 +68,6 @@ pub(in crate::node) enum Decision {
     },
     /// Ask again later.
     Wait(Vec<Obstacle>),
-}
-
-/// What a broker waits for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::node) enum Obstacle {
-    /// A seed does not answer.
-    Unreachable { seed: Seed, cause: String },
-    /// Another broker answers at the address of a seed.
-    OtherBroker { seed: Seed, found: BrokerId },
-    /// A broker with the number of this one and another data directory answers at its address.
-    Impostor { seed: Seed, found: Uuid },
-    /// Two seeds have the same data directory, or copies of it.
-    SameDirectory { seed: Seed, other: BrokerId },
-    /// Seeds belong to different clusters.
-    TwoClusters {
-        seed: Seed,
-        found: Uuid,
-        other: Uuid,
-    },
-    /// A seed was given other seeds.
-    OtherSeeds { seed: Seed, found: Vec<Seed> },
-    /// A seed without a cluster holds something.
-    NotEmpty { seed: Seed },
-    /// This broker began to found a cluster, and now there is one.
-    FoundedMeanwhile { seed: Seed, cluster_id: Uuid },
-    /// This broker began to found a cluster, and the seeds are others now.
-    BegunWithOtherSeeds { first: BrokerId },
-    /// Another broker founds the cluster.
-    NotFirst { first: Seed },
-    /// This broker is no seed, and no seed has a cluster yet.
-    NoCluster,
-    /// A broker of this cluster has called a seed.
-    Called { by: BrokerId, cluster_id: Uuid },
 }
 
 /// Decides on what each seed said last, and on who has called this broker.
@@ -283,104 +250,6 @@ impl Obstacle {
     /// Whether it resolves without an operator as the other brokers proceed.
     pub(in crate::node) fn is_expected(&self) -> bool {
         matches!(self, Self::NotFirst { .. } | Self::NoCluster)
-    }
-}
-
-/// A seed as it is configured.
-struct Shown<'a>(&'a Seed);
-
-impl fmt::Display for Shown<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Seed { broker, host, port } = self.0;
-        if host.contains(':') {
-            write!(f, "{broker}@[{host}]:{port}")
-        } else {
-            write!(f, "{broker}@{host}:{port}")
-        }
-    }
-}
-
-impl fmt::Display for Obstacle {
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable { seed, cause } => {
-                write!(
-                    f,
-                    "seed {} does not answer: {cause}. Where the cluster is there without it, name \
-                     one of its brokers in cluster.seeds",
-                    Shown(seed)
-                )
-            }
-            Self::OtherBroker { seed, found } => write!(
-                f,
-                "at the address of seed {} broker {found} answers: correct cluster.seeds, or \
-                 broker_id there",
-                Shown(seed)
-            ),
-            Self::Impostor { seed, found } => write!(
-                f,
-                "at this broker's own address, {}, a broker with the same number and the data \
-                 directory {found} answers: stop one of them, or give it a number of its own",
-                Shown(seed)
-            ),
-            Self::SameDirectory { seed, other } => write!(
-                f,
-                "seed {} has the data directory of broker {other}, or a copy of it: each broker \
-                 needs its own",
-                Shown(seed)
-            ),
-            Self::TwoClusters { seed, found, other } => write!(
-                f,
-                "seed {} belongs to cluster {found} and another seed to {other}: give this broker \
-                 the seeds of one cluster",
-                Shown(seed)
-            ),
-            Self::OtherSeeds { seed, found } => {
-                let found: Vec<_> = found.iter().map(|seed| Shown(seed).to_string()).collect();
-                write!(
-                    f,
-                    "seed {} was given the seeds `{}`: cluster.seeds must be the same on each seed",
-                    Shown(seed),
-                    found.join(",")
-                )
-            }
-            Self::NotEmpty { seed } => write!(
-                f,
-                "seed {} belongs to no cluster, yet its data directory is not empty: it may hold \
-                 records of a cluster that is not here. Start it with an empty data directory",
-                Shown(seed)
-            ),
-            Self::FoundedMeanwhile { seed, cluster_id } => write!(
-                f,
-                "this broker began to found a cluster and was interrupted, and now seed {} belongs \
-                 to cluster {cluster_id}: start this broker with an empty data directory, so that \
-                 it can join",
-                Shown(seed)
-            ),
-            Self::BegunWithOtherSeeds { first } => write!(
-                f,
-                "this broker began to found a cluster when it was the first seed, which is now \
-                 broker {first}: start it with an empty data directory"
-            ),
-            Self::NotFirst { first } => write!(
-                f,
-                "seed {} founds the cluster when it has met all seeds",
-                Shown(first)
-            ),
-            Self::NoCluster => {
-                f.write_str("no seed belongs to a cluster yet, and this broker is no seed")
-            }
-            Self::Called { by, cluster_id } => write!(
-                f,
-                "the seeds are empty, and broker {by} of cluster {cluster_id} calls them: they \
-                 were in that cluster, and no other is founded beside it. To get back into it, \
-                 name broker {by} in cluster.seeds and say which data directories are lost \
-                 (`highwater cluster replace`); if its controllers are permanently lost, see \
-                 `highwater-broker recover --help`. To begin anew without it, stop broker {by} for \
-                 good and start the seeds again"
-            ),
-        }
     }
 }
 

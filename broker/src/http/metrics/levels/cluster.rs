@@ -1,0 +1,111 @@
+//! The state of partitions and of the controller.
+
+use prometheus::{IntGauge, IntGaugeVec};
+
+use super::level;
+use crate::cluster::Partitions;
+use crate::metrics::Catalog;
+use crate::partition::PartitionRole;
+use crate::raft::machine::Role;
+use crate::replica::HostedPartitions;
+
+#[derive(Debug)]
+pub(super) struct ClusterLevels {
+    topics: IntGauge,
+    partitions: IntGaugeVec,
+    under_replicated: IntGauge,
+    leaderless: IntGauge,
+    below_min_in_sync: IntGauge,
+    controller: IntGauge,
+    leads_controller: IntGauge,
+    rules_index: IntGauge,
+}
+
+impl ClusterLevels {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        catalog.section("Cluster");
+        Self {
+            topics: catalog.gauge("highwater_topics", "Topics of the cluster"),
+            partitions: catalog.gauges(
+                "highwater_partitions",
+                "Partitions on this broker: led here; electing a leader; led elsewhere; idle, not \
+                 needed since the start, and led here as soon as they are; failed, which take no \
+                 records",
+                &["state"],
+            ),
+            under_replicated: catalog.gauge(
+                "highwater_under_replicated_partitions",
+                "Partitions that are led here and have replicas that are not in sync",
+            ),
+            leaderless: catalog.gauge(
+                "highwater_partitions_without_leader",
+                "Partitions of the whole cluster that are neither written nor read, as this \
+                 broker sees it: too few of their replicas are up, or they have elected no leader \
+                 for 5 s. Those of the coordinators of groups are among them",
+            ),
+            below_min_in_sync: catalog.gauge(
+                "highwater_partitions_below_min_insync",
+                "Partitions that are led here and refuse records, because fewer replicas keep up \
+                 than min.insync.replicas wants",
+            ),
+            controller: catalog.gauge(
+                "highwater_controller_broker_id",
+                "Id of the broker that leads the controller, as far as this one knows; 0: there \
+                 is no leader, and topics cannot be changed",
+            ),
+            leads_controller: catalog.gauge(
+                "highwater_controller_leader",
+                "1 on the broker that leads the controller",
+            ),
+            rules_index: catalog.gauge(
+                "highwater_rules_index",
+                "Index in the controller's log of the last change of users, access rules or \
+                 quotas that this broker applies. A broker with a lower value than the others is \
+                 behind",
+            ),
+        }
+    }
+
+    pub(super) fn read(&self, partitions: &Partitions) {
+        self.read_states(&partitions.hosted.load());
+        self.under_replicated
+            .set(level(partitions.under_replicated().len()));
+        let unwritable = partitions.unwritable();
+        self.leaderless.set(level(unwritable.leaderless));
+        self.below_min_in_sync
+            .set(level(unwritable.below_min_in_sync));
+        let controller = partitions.controller();
+        self.controller
+            .set(i64::from(controller.map_or(0, |broker| broker.0)));
+        let image = partitions.cluster.image();
+        self.topics.set(level(image.client_topics().count()));
+        self.rules_index.set(level(image.policy_index().0));
+        let leads = matches!(partitions.cluster.role(), Some(Role::Leader { .. }));
+        self.leads_controller.set(i64::from(leads));
+    }
+
+    fn read_states(&self, partitions: &HostedPartitions) {
+        let mut states = [
+            ("leading", 0),
+            ("electing", 0),
+            ("following", 0),
+            ("idle", 0),
+            ("failed", 0),
+        ];
+        for partition in partitions.iter() {
+            let state = match partition.shared.role() {
+                PartitionRole::Serving { .. } => 0,
+                PartitionRole::Opening { .. } => 1,
+                PartitionRole::Following {
+                    leader: Some(_), ..
+                } => 2,
+                PartitionRole::Following { leader: None, .. } => 3,
+                PartitionRole::Quarantined => 4,
+            };
+            states[state].1 += 1;
+        }
+        for (state, count) in states {
+            self.partitions.with_label_values(&[state]).set(count);
+        }
+    }
+}
