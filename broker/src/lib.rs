@@ -89,4 +89,4 @@ pub use highwater_storage::fs;
 pub use highwater_topic as topic;
 pub use node::Error;
 pub use open_files::raise_open_file_limit;
-pub use server::{Addresses, Broker, BrokerBuilder, Connector, command_line};
+pub use server::{Addresses, Broker, BrokerBuilder, Connector, command_line, keep_freed_buffers};

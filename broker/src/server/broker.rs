@@ -114,7 +114,6 @@ impl Broker {
         fs: Arc<dyn Fs>,
         clock: Clock,
     ) -> Result<Self, Error> {
-        super::allocator::keep_freed_buffers();
         let config = Arc::new(config);
         let (stop, abort) = (CancellationToken::new(), CancellationToken::new());
         // A failed or cancelled start stops the tasks that it spawned.

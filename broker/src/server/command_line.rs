@@ -315,6 +315,7 @@ async fn serve(config: Config, clock: Clock) -> anyhow::Result<()> {
         }
     };
     crate::raise_open_file_limit();
+    crate::keep_freed_buffers();
     let removed = Error::removed(&config);
     let broker = tokio::select! {
         started = Broker::start_by(config, clock) => started?,

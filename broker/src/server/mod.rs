@@ -14,6 +14,7 @@ mod otlp;
 mod rights;
 mod services;
 
+pub use allocator::keep_freed_buffers;
 pub use broker::{Addresses, Broker};
 pub use builder::BrokerBuilder;
 pub use connector::Connector;

@@ -31,6 +31,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     config.server.peer.address = "127.0.0.1:0".into();
     config.server.http.address = "127.0.0.1:0".into();
     highwater_broker::raise_open_file_limit();
+    highwater_broker::keep_freed_buffers();
     let broker = Broker::start(config)
         .await
         .map_err(|error| Failure::new("cannot start a broker", error))?;

@@ -74,6 +74,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let mut stop_signals =
         StopSignals::new().map_err(|error| Failure::new("cannot listen for signals", error))?;
     highwater_broker::raise_open_file_limit();
+    highwater_broker::keep_freed_buffers();
     let listen = resolve(&options.listen).await?;
     let mut builders = match options.broker_count {
         1 => vec![single(&options, listen)?],
