@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use highwater_proto::ApiError;
-use highwater_proto::batch::{BadBatch, BatchHeader, Records};
+use highwater_proto::batch::{BadBatch, Records};
 use highwater_storage::Offset;
 
 use super::batch_intake::max_decompressed_bytes;
-use super::reader::{Reader, StoredBatches};
+use super::reader::{Reader, StoredBatches, stored_header};
 use crate::api_error;
 
 impl Reader {
@@ -29,7 +29,7 @@ impl Reader {
 
 /// Whether compaction has taken records out of a batch.
 fn is_sparse(batch: &Bytes) -> bool {
-    BatchHeader::parse(batch).is_ok_and(|header| !header.is_dense())
+    stored_header(batch).is_some_and(|header| !header.is_dense())
 }
 
 /// Splits sparse batches into runs of adjacent offsets from `from` on. These may be larger than
@@ -87,10 +87,7 @@ fn runs_of(
 
 /// Makes the reader continue directly after the last returned batch.
 fn cut_short(mut stored: StoredBatches, from: Offset) -> StoredBatches {
-    let last = stored
-        .batches
-        .last()
-        .and_then(|last| BatchHeader::parse(last).ok());
+    let last = stored.batches.last().and_then(|last| stored_header(last));
     stored.next_offset = last.map_or(from, |last| Offset(last.next_offset().0));
     stored
 }

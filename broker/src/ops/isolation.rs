@@ -3,7 +3,7 @@
 use highwater_proto::batch::BatchHeader;
 use highwater_storage::Offset;
 
-use super::reader::{Marks, StoredBatches};
+use super::reader::{Marks, StoredBatches, stored_header};
 use crate::partition::{AbortedIndex, AbortedTransaction};
 
 /// Which records of transactions a reader wants.
@@ -54,8 +54,8 @@ impl StoredBatches {
         }
         self.batches.retain(|batch| {
             let is_hidden = BatchHeader::is_transactional(batch)
-                && BatchHeader::parse(batch)
-                    .is_ok_and(|header| header.control || aborted.contains(&header));
+                && stored_header(batch)
+                    .is_some_and(|header| header.control || aborted.contains(&header));
             if is_hidden {
                 self.bytes -= batch.len() as u64;
             }

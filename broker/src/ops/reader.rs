@@ -452,6 +452,11 @@ pub(super) struct StoredBatches {
     pub(super) bytes: u64,
 }
 
+/// The header of a stored batch. `None` if it is damaged, which the batch's reader will report.
+pub(super) fn stored_header(batch: &[u8]) -> Option<batch::BatchHeader> {
+    batch::BatchHeader::parse(batch).ok()
+}
+
 impl StoredBatches {
     /// Extracts the batches from the frames. Readers skip offsets that a repair marked as lost.
     fn of(found: Batches, offset: Offset) -> Self {
