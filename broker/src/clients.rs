@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use highwater_access::{Login, Policy, QuotaEntity, Scope};
+
+use crate::mutex::lock;
 
 /// Topics that are remembered of a connection in each direction.
 const MAX_TOPICS: usize = 16;
@@ -178,11 +180,6 @@ impl Drop for Listing {
     fn drop(&mut self) {
         lock(&self.clients.0).open.remove(&self.client.id);
     }
-}
-
-/// Locks a mutex whose data stays valid if a holder panics.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

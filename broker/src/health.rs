@@ -7,12 +7,13 @@ mod repair;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use highwater_consensus::now_ms;
 use highwater_storage::{LogId, Store};
 
 use self::first_found::FirstFound;
+use crate::mutex::lock;
 use crate::tls::Tls;
 
 pub(crate) use log_finding::{Help, LogFinding, Trouble};
@@ -293,11 +294,6 @@ impl Health {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.state));
         findings
     }
-}
-
-/// Each value is replaced as a whole: a panic elsewhere left the one before.
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The severity of a finding.

@@ -67,6 +67,7 @@ mod http;
 mod kafka;
 mod login;
 mod metrics;
+mod mutex;
 mod net;
 mod node;
 mod open_files;

@@ -3,11 +3,12 @@
 mod finding;
 mod judgement;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use highwater_consensus::Clock;
 use highwater_proto::BrokerId;
 
+use crate::mutex::lock;
 use crate::raft::machine::Timestamp;
 
 pub(crate) use finding::clock_finding;
@@ -74,8 +75,6 @@ impl TrustedClock {
 
     /// A panic while the lock was held leaves an older judgement, which the next look replaces.
     fn judgement(&self) -> MutexGuard<'_, Judgement> {
-        self.judgement
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.judgement)
     }
 }

@@ -133,6 +133,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
 /// [`EVERYBODYS`]. With `HIGHWATER_UPDATE_DOCS=1` the table in ARCHITECTURE.md is written from
 /// here.
 const MODULES: &[(&str, &[&str])] = &[
+    ("mutex", &[]),
     ("audit", &[]),
     ("clients", &[]),
     ("budget", &[]),
@@ -266,7 +267,14 @@ const MODULES: &[(&str, &[&str])] = &[
 const MACHINES: &[&str] = &["controller", "coordinator", "partition"];
 
 /// Small modules that all may use.
-const EVERYBODYS: &[&str] = &["access", "audit", "budget", "clients", "open_files"];
+const EVERYBODYS: &[&str] = &[
+    "access",
+    "audit",
+    "budget",
+    "clients",
+    "mutex",
+    "open_files",
+];
 
 /// Files and folders that hold rules only.
 const PURE: &[&str] = &[
@@ -857,6 +865,24 @@ fn lines_stay_short() {
         wrong.extend(long.map(|(number, _)| format!("{name}:{number}")));
     }
     assert!(wrong.is_empty(), "wrap them: {wrong:?}");
+}
+
+/// Stdout belongs to the program. The command line writes it through its context, which copes with a
+/// closed pipe.
+#[test]
+fn libraries_do_not_print() {
+    let prints = |line: &str| {
+        let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '!');
+        !is_comment(line) && words.any(|word| matches!(word, "print!" | "println!"))
+    };
+    let wrong: Vec<_> = sources()
+        .into_iter()
+        .filter(|(name, _)| name.contains("/src/") && !name.contains("tests"))
+        .filter(|(name, _)| !name.starts_with("broker/src/server/offline"))
+        .filter(|(_, text)| before_tests(text).any(|(_, line)| prints(line)))
+        .map(|(name, _)| name)
+        .collect();
+    assert!(wrong.is_empty(), "return or log it: {wrong:?}");
 }
 
 #[test]

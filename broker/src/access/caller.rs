@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use super::{Authorizer, Permission, Resource};
 use crate::audit::Event;
-use crate::clients::{Client, Readable, lock};
+use crate::clients::{Client, Readable};
+use crate::mutex::lock;
 
 /// The identity behind a call. Only a listener's gate creates one, once per call.
 #[derive(Clone, Debug)]

@@ -13,7 +13,8 @@ use highwater_proto::{ApiError, Reason};
 use tokio::time::Instant;
 
 use super::Caller;
-use crate::clients::{Client, lock};
+use crate::clients::Client;
+use crate::mutex::lock;
 
 /// The retry delay sent to a client that has too many connections.
 const RETRY_CONNECTION: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use highwater_access::Principal;
 use highwater_proto::ApiError;
 
 use crate::access::Caller;
-use crate::clients::lock;
+use crate::mutex::lock;
 use crate::{api_error, coordinator};
 
 /// Members in one generation of the table.

@@ -1,6 +1,6 @@
 //! Asks a coordinator on this broker about a transaction.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use highwater_proto::{ApiError, Reason};
@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::coordinator::transaction::{Answer, Command};
+use crate::mutex::lock;
 use crate::raft::machine::Refusal;
 use crate::raft::{Acks, Outcome, Reply, ReplySink, Request};
 use crate::replica::{self, GroupMachine, HostedCoordinator};
@@ -132,7 +133,7 @@ impl ReplySink<GroupMachine> for HookedReply {
         {
             (self.hook)(*number);
         }
-        let mut reply = self.reply.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reply = lock(&self.reply);
         if let Some(reply) = reply.take() {
             reply.answer(outcome);
         }

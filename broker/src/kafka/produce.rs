@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use super::frames::{self, Disconnect, Response};
 use super::{ids, metadata, transactions};
 use crate::access::QuotaKind;
 use crate::budget::Charge;
+use crate::mutex::lock;
 use crate::ops::{
     Acks, Appender, FirstSequence, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending,
 };
@@ -175,9 +176,7 @@ impl Pipeline {
     }
 
     fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, (ProducerStamp, Instant)>> {
-        self.oldest_open
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.oldest_open)
     }
 }
 

@@ -13,7 +13,6 @@ use highwater_proto::{ApiError, Reason};
 use rustls::pki_types::CertificateDer;
 
 use super::failures::{Failure, Penalties};
-use super::lock;
 use super::origin::Origin;
 use super::passwords::{Account, PlainPasswords};
 use super::sessions::{Identity, Session};
@@ -22,6 +21,7 @@ use crate::audit::{Audit, Event};
 use crate::config::{AuthMethod, Config};
 use crate::controller::ClusterView;
 use crate::health::Health;
+use crate::mutex::lock;
 use crate::{metrics, tls};
 
 /// How often open sessions are checked: the longest that a stream outlives its login.

@@ -11,9 +11,9 @@ use highwater_proto::ApiError;
 
 use super::authenticator::Authenticator;
 use super::failures::Failure;
-use super::lock;
 use super::origin::Origin;
 use super::sessions::{Identity, Session, session_expired};
+use crate::mutex::lock;
 
 /// Tells a session token from a JWT.
 const SESSION_PREFIX: &str = "hw1.";

@@ -14,8 +14,6 @@ mod passwords;
 mod sessions;
 mod tokens;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use crate::budget::Budget;
 
 pub(crate) use authenticator::{Authenticator, Sources};
@@ -31,8 +29,4 @@ pub(crate) const MAX_MESSAGE_BYTES: u32 = 32 << 10;
 /// strangers must not be able to use up.
 pub(crate) fn separate_budget() -> Budget {
     Budget::new(64 * u64::from(MAX_MESSAGE_BYTES))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

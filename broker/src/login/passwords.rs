@@ -12,8 +12,8 @@ use highwater_proto::Reason;
 use tokio::sync::Semaphore;
 
 use super::failures::Failure;
-use super::lock;
 use super::sessions::Identity;
+use crate::mutex::lock;
 
 /// Passwords that are hashed at once, so that logins cannot take all cores.
 const HASHING_THREADS: usize = 2;

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use tonic::Status;
 
 use super::meter::{Measure, Meter, Need};
 use crate::budget::{Budget, Charge};
+use crate::mutex::lock;
 
 /// The memory charges of received messages that no handler has taken over yet, oldest first.
 ///
@@ -40,7 +41,7 @@ impl MessageCharges {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Charge>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -5,13 +5,14 @@
 //! client takes that or not. So being asked says nothing, nor does being dropped, and the memory
 //! goes with the bytes themselves.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use tonic::body::Body;
 
 use crate::budget::Charge;
+use crate::mutex::lock;
 
 /// The memory of the messages of an answer that were given out and are not encoded yet. Put a clone
 /// into the extensions of the response.
@@ -34,7 +35,7 @@ impl AnswerCharges {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<Charge>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -4,7 +4,7 @@
 //! their bytes and their calls are limited.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use super::half_open::HalfOpen;
 use super::listener::Connections;
 use crate::config::AuthConfig;
 use crate::metrics;
+use crate::mutex::lock;
 
 /// After so many bytes a connection is not read until it has logged in.
 pub(super) const MAX_BYTES_BEFORE_LOGIN: usize = 128 << 10;
@@ -92,7 +93,7 @@ impl Place {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 use tracing::warn;
+
+use crate::mutex::lock;
 
 /// Cuts a connection off.
 #[derive(Clone, Debug, Default)]
@@ -118,7 +120,7 @@ impl Stalls {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Progress>>> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.answers)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Appends batches for single requests and for pipelined streams.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use crate::cluster::{Partitions, ProducerIds, TransactionSteps};
 use crate::config::Config;
 use crate::coordinator::transaction::Owner;
 use crate::metrics::Metrics;
+use crate::mutex::lock;
 use crate::partition;
 use crate::peer::Peers;
 use crate::raft::{self, GroupId, Reply, ReplySink};
@@ -133,7 +134,7 @@ pub(crate) struct OutcomeQueue {
 impl OutcomeQueue {
     /// Drains the queue.
     pub(crate) fn take(&self) -> Vec<(u64, ShardOutcome)> {
-        std::mem::take(&mut *self.outcomes.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.outcomes))
     }
 
     /// Registers a waker for the next outcome, replacing the previous waker.
@@ -144,10 +145,7 @@ impl OutcomeQueue {
 
 impl ReplySink<GroupMachine> for OutcomeQueue {
     fn answer(&self, tag: u64, outcome: raft::Outcome<GroupMachine>) {
-        self.outcomes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push((tag, ShardOutcome(outcome)));
+        lock(&self.outcomes).push((tag, ShardOutcome(outcome)));
         self.waker.wake();
     }
 }

@@ -13,7 +13,7 @@
 //! and one and a half to two with zstd.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use highwater_proto::batch::Records;
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
@@ -26,6 +26,7 @@ use crate::cluster::TransactionSteps;
 use crate::config::Config;
 use crate::coordinator::transaction::Participants;
 use crate::metrics::Metrics;
+use crate::mutex::lock;
 use crate::partition;
 use crate::raft::{Acks, GroupId, Reply, Request, SenderId};
 use crate::replica::{self, GroupMachine, HostedPartition};
@@ -262,7 +263,7 @@ impl Sending {
 impl Lanes {
     /// A panic while the lock was held leaves the queues whole.
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.held)
     }
 
     /// The next batch that waits for a partition. Where there is none, later ones need not wait any

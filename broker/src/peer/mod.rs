@@ -58,6 +58,7 @@ use uuid::Uuid;
 use crate::config::Config;
 use crate::controller::ClusterView;
 use crate::metrics;
+use crate::mutex::lock;
 use crate::partition::Leaderships;
 use crate::raft::{NoPeers, PeerTransport, Pull};
 use crate::tls::Tls;
@@ -350,7 +351,7 @@ impl Peers {
             .with("broker_id", broker)
         };
         let address = self.routes().address(broker).ok_or_else(unknown)?;
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = lock(&self.channels);
         match channels.get(&broker) {
             Some((known, channel)) if *known == address => Ok(channel.clone()),
             _ => {

@@ -6,13 +6,14 @@
 //! dropped, because they depend on the queued ones.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use highwater_proto::internal::v1::Heartbeat;
 use raft::eraftpb::MessageType;
 use tokio::sync::Notify;
 
+use crate::mutex::lock;
 use crate::raft::{GroupId, Leadership, PeerMessage};
 
 /// Entry bytes that are sent as one piece; a larger append goes alone. Smaller pieces cost more
@@ -225,7 +226,7 @@ impl Outbox {
 
     /// A panic while the lock was held leaves the queues whole.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -23,6 +23,7 @@ use super::routes::Routes;
 use super::strangers::Strangers;
 use super::{outbox, wire};
 use crate::metrics;
+use crate::mutex::lock;
 use crate::raft::{
     self, GroupId, LogCopyProgress, PeerMessage, Pull, Pulled, ReplicaId, ShardOperation, Shards,
     Source, SourceRefusal,
@@ -324,7 +325,7 @@ impl Shared {
 
     /// A panic while the lock was held leaves each broker's state whole.
     pub(super) fn liveness(&self) -> MutexGuard<'_, Liveness> {
-        self.liveness.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.liveness)
     }
 
     fn now_ms(&self) -> u64 {

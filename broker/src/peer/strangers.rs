@@ -6,11 +6,13 @@
 //! are reported to the operator.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use highwater_proto::BrokerId;
 use uuid::Uuid;
+
+use crate::mutex::lock;
 
 /// Silence after which a broker does not call any more: one that is refused tries again each
 /// second.
@@ -77,11 +79,6 @@ impl Strangers {
             .map(|(id, cluster)| (*id, *cluster))
             .collect()
     }
-}
-
-/// A panic while the lock was held leaves the map whole.
-fn lock<T>(map: &Mutex<T>) -> MutexGuard<'_, T> {
-    map.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

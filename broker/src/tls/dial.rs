@@ -11,7 +11,7 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{Tls, broker_name};
+
+use crate::mutex::lock;
 
 /// Addresses of one name that are tried. Brokers have one or two.
 const MAX_ADDRESSES: usize = 8;
@@ -97,13 +99,13 @@ impl Directory {
     }
 
     fn last(&self, broker: BrokerId, host: &str, port: u16) -> Option<SocketAddr> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = lock(&self.last);
         let (of_host, of_port, address) = last.get(&broker)?;
         (of_host == host && *of_port == port).then_some(*address)
     }
 
     fn keep(&self, broker: BrokerId, host: &str, port: u16, address: SocketAddr) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         last.insert(broker, (host.to_owned(), port, address));
     }
 }

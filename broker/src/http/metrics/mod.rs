@@ -14,9 +14,10 @@ mod reference;
 mod slow_log;
 pub(super) mod topics;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use crate::metrics::Catalog;
+use crate::mutex::lock;
 use levels::Levels;
 use process::Process;
 use slow_log::SlowTime;
@@ -58,10 +59,7 @@ impl MainPage {
     /// The page for Prometheus. `sources` are absent while the broker starts. Reads files; blocks
     /// shortly.
     pub(super) fn render(&self, sources: Option<&Sources>) -> String {
-        let on_scrape = self
-            .on_scrape
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let on_scrape = lock(&self.on_scrape);
         on_scrape.process.read();
         on_scrape
             .levels

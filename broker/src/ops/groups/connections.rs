@@ -4,10 +4,11 @@
 //! ended. Nothing of this is stored: a new coordinator learns it from the next heartbeats.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use crate::clients::Client;
+use crate::mutex::lock;
 
 type Table = HashMap<(Arc<str>, Arc<str>), Senders>;
 
@@ -81,7 +82,7 @@ impl MemberConnections {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

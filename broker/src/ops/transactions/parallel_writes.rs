@@ -5,7 +5,7 @@
 //! hand-over to the request's thread and back, and what is for that shard arrives in one turn and
 //! so shares one sync.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use highwater_proto::batch::Compression;
 
@@ -13,6 +13,7 @@ use super::memory_of;
 use crate::budget::Charge;
 use crate::cluster::{NumberHook, SentCommand};
 use crate::coordinator::transaction::{Action, Command, End, Owner};
+use crate::mutex::lock;
 use crate::ops::batch_intake::CheckedBatch;
 use crate::ops::produce::Appender;
 use crate::ops::{Acks, Lanes, Pending, Writable};
@@ -108,8 +109,4 @@ impl Unsent {
         let end = SentCommand::new(&self.coordinator, command, bytes, None);
         Sent { end, batches }
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

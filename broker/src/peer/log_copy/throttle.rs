@@ -1,7 +1,9 @@
 //! How fast logs are copied, to another broker or by the cleaner.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use crate::mutex::lock;
 
 /// Without a write for so long, a broker counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
@@ -42,7 +44,7 @@ impl Throttle {
             return Duration::ZERO;
         }
         // A panic while the lock was held leaves points in time.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         let before = std::mem::replace(&mut state.written_bytes, written_bytes);
         let is_known = state.known_until.is_some_and(|until| now < until);
         if is_known && before != written_bytes {
