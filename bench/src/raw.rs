@@ -85,6 +85,7 @@ pub(crate) async fn start(
 async fn leaders(client: &Client, topic: &str) -> Result<BTreeMap<String, Vec<u32>>, Error> {
     let metadata = client
         .admin()
+        .raw()
         .metadata(&[topic.to_owned()])
         .await
         .map_err(|error| Error::broker(CANNOT_START, error))?;

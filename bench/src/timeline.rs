@@ -89,7 +89,7 @@ impl SlowLogs {
     }
 
     async fn read(&mut self, admin: &Admin) -> Result<(), highwater_client::Error> {
-        let brokers = admin.metadata(&[]).await?.brokers;
+        let brokers = admin.raw().metadata(&[]).await?.brokers;
         for broker in brokers.iter().filter(|broker| broker.alive) {
             let last_id = self.last_ids.entry(broker.broker_id).or_default();
             for operation in admin.slow_operations(broker.broker_id, *last_id).await? {

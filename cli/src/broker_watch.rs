@@ -110,7 +110,7 @@ impl Broker {
         let known = match self.client.take() {
             Some(client) => {
                 let topics = std::slice::from_ref(&self.topic);
-                client.admin().metadata(topics).await.map(|_| client)
+                client.admin().raw().metadata(topics).await.map(|_| client)
             }
             None => self.connect().await,
         };

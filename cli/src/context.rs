@@ -217,10 +217,10 @@ impl CommandContext {
         admin: &Admin,
         what: &str,
     ) -> Result<ClusterMetadata, Failure> {
-        if let Ok(Some(metadata)) = self.newest(admin.linearizable_metadata(&[])).await {
+        if let Ok(Some(metadata)) = self.newest(admin.raw().linearizable_metadata(&[])).await {
             return Ok(metadata);
         }
-        let known = admin.metadata(&[]).await;
+        let known = admin.raw().metadata(&[]).await;
         known.map_err(|error| explain(what, &error))
     }
 
@@ -304,7 +304,11 @@ pub(crate) async fn explain_topic(
 
 /// The failure to do `what` because there is no topic `name`, with similar names.
 pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: &str) -> Failure {
-    let metadata = admin.metadata(&[name.to_owned()]).await.unwrap_or_default();
+    let metadata = admin
+        .raw()
+        .metadata(&[name.to_owned()])
+        .await
+        .unwrap_or_default();
     if !metadata.unauthorized_topics.is_empty() {
         return Failure::new(
             what,
@@ -319,6 +323,6 @@ pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: 
 /// The names of all topics; none where they cannot be had, since the failure at hand is worth
 /// telling without them.
 pub(crate) async fn known_topics(admin: &Admin) -> Vec<String> {
-    let known = admin.metadata(&[]).await.unwrap_or_default().topics;
+    let known = admin.raw().metadata(&[]).await.unwrap_or_default().topics;
     known.into_iter().map(|topic| topic.name).collect()
 }

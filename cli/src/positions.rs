@@ -60,11 +60,11 @@ pub(crate) async fn partitions(
         let existing: Vec<u32> = partitions.map(|partition| partition.partition).collect();
         Some(select(&existing, wanted))
     };
-    let known = admin.metadata(&names).await;
+    let known = admin.raw().metadata(&names).await;
     let mut selected = select_from(known.map_err(|error| explain(what, &error))?);
     // They may have been created a moment ago, through another broker.
     if !matches!(selected, Some(Ok(_)))
-        && let Ok(Ok(newest)) = timeout(PATIENCE, admin.linearizable_metadata(&names)).await
+        && let Ok(Ok(newest)) = timeout(PATIENCE, admin.raw().linearizable_metadata(&names)).await
     {
         selected = select_from(newest);
     }

@@ -36,7 +36,7 @@ pub(crate) async fn records_lost<'a>(
             continue;
         }
         let of_topic = async {
-            let topic = admin.describe_topic(name).await.ok()?;
+            let topic = admin.raw().describe_topic(name).await.ok()?;
             records_lost_of(admin, &topic, &changes).await.ok()
         };
         lost += timeout(PATIENCE, of_topic)

@@ -36,10 +36,11 @@ impl<'a> View<'a> {
     /// A topic in detail.
     pub(crate) async fn topic(&self, name: &str) -> Result<DescribeTopicResponse, Error> {
         let admin = self.admin;
-        if let Some(topic) = self.newest(admin.describe_topic(name)).await? {
+        if let Some(topic) = self.newest(admin.raw().describe_topic(name)).await? {
             return Ok(topic);
         }
-        let answers = self.ask_all(async |broker| admin.describe_topic_on(broker, name).await);
+        let answers =
+            self.ask_all(async |broker| admin.raw().describe_topic_on(broker, name).await);
         combined(answers.await?).ok_or_else(|| {
             let why = "no broker that answers knows such a topic";
             ApiError::new(Reason::UnknownTopicOrPartition, why).into()
@@ -49,10 +50,10 @@ impl<'a> View<'a> {
     /// The changes of replicas that are under way, of one topic or all.
     pub(crate) async fn moves(&self, topic: Option<&str>) -> Result<Vec<Move>, Error> {
         let admin = self.admin;
-        if let Some(moves) = self.newest(admin.moves(topic)).await? {
+        if let Some(moves) = self.newest(admin.raw().moves(topic)).await? {
             return Ok(moves);
         }
-        let answers = self.ask_all(async |broker| admin.moves_on(broker, topic).await);
+        let answers = self.ask_all(async |broker| admin.raw().moves_on(broker, topic).await);
         let mut moves: Vec<Move> = Vec::new();
         for seen in answers.await?.into_iter().flat_map(|(_, moves)| moves) {
             let mut known = moves.iter_mut();
@@ -82,7 +83,13 @@ impl<'a> View<'a> {
         &self,
         ask: impl AsyncFn(&Broker) -> Result<T, Error>,
     ) -> Result<Vec<(u32, T)>, Error> {
-        let find = async || self.admin.metadata(&[]).await.map(|known| known.brokers);
+        let find = async || {
+            self.admin
+                .raw()
+                .metadata(&[])
+                .await
+                .map(|known| known.brokers)
+        };
         let brokers = self.brokers.get_or_try_init(find).await?;
         let ask = &ask;
         let asked = brokers.iter().map(|broker| async move {

@@ -20,6 +20,7 @@ const PROBES: &str = "compaction-figures-probes";
 const RECORD_BYTES: usize = 200;
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const PROBES_BEFORE: usize = 2_000;
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::main]
@@ -58,13 +59,15 @@ async fn main() -> Result<()> {
             .await?;
         anyhow::Ok(sent.elapsed())
     };
+    println!("beside a producer:");
+    fill(&client, SMALL_TABLE, keys.div_ceil(4), records / 4).await?;
+    // The disk is still busy with the fill for a while, which is not the cleaner's doing.
+    tokio::time::sleep(SETTLE_TIME).await;
     let mut before = Vec::new();
     while before.len() < PROBES_BEFORE {
         before.push(probe().await?);
     }
 
-    println!("beside a producer:");
-    fill(&client, SMALL_TABLE, keys.div_ceil(4), records / 4).await?;
     let meanwhile = clean(&client, SMALL_TABLE, records / 4, None, probe).await?;
     println!(
         "the producer's p99: {:.2?} before, {:.2?} meanwhile",
@@ -120,6 +123,7 @@ async fn clean<T>(
     let (mut meanwhile, mut cleaning) = (Vec::new(), Duration::ZERO);
     let partition = async || {
         admin
+            .raw()
             .describe_topic(topic)
             .await?
             .partitions

@@ -9,7 +9,7 @@ async fn main() -> anyhow::Result<()> {
         .nth(1)
         .unwrap_or_else(|| "flights".to_owned());
     let client = Client::connect("127.0.0.1:7410").await?;
-    let described = client.admin().describe_topic(&topic).await?;
+    let described = client.admin().topic(&topic).await?;
     let mut builder = client.consumer();
     for partition in described.partitions {
         builder = builder.assign(&topic, partition.partition, StartOffset::Earliest);

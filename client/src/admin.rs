@@ -1,15 +1,11 @@
 //! The admin client, with its calls for topics and metadata.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::future::join_all;
-use highwater_proto::{BrokerId, Reason, TopicId, v1};
+use highwater_proto::{Reason, TopicId, v1};
 use v1::admin_service_client::AdminServiceClient;
-use v1::cluster_service_client::ClusterServiceClient;
 
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
-use crate::metadata;
 use crate::{Error, Isolation};
 
 /// Manages topics, consumer groups and brokers. Made by [`Client::admin`](crate::Client::admin).
@@ -91,6 +87,7 @@ mod connections;
 mod deprecated;
 mod group;
 mod moves;
+mod raw;
 mod reassignment;
 mod records;
 mod recovery;
@@ -105,6 +102,7 @@ pub use cluster::{BrokerDescription, BrokerStatus, ClusterDescription, Finding};
 pub use connections::ClientConnection;
 pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};
 pub use moves::Moves;
+pub use raw::RawAdmin;
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
 pub use slow_log::SlowOperation;
 pub use topic::{PartitionDescription, TopicDescription, TopicSummary};
@@ -175,7 +173,7 @@ impl Admin {
             Ok(_) => Ok(true),
             // A user may be allowed to use a topic without being allowed to create it.
             Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
-                let existing = self.linearizable_metadata(&[name]).await?.topics;
+                let existing = self.raw().linearizable_metadata(&[name]).await?.topics;
                 if existing.is_empty() {
                     Err(error)
                 } else {
@@ -185,220 +183,6 @@ impl Admin {
             Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
             Err(error) => Err(error),
         }
-    }
-
-    /// Like [`Admin::describe_topic`], for a caller that cannot do without the topic's configs.
-    ///
-    /// # Errors
-    /// Also `TOPIC_AUTHORIZATION_FAILED` if the broker withholds them from this user.
-    #[doc(hidden)]
-    pub async fn describe_topic_with_configs(
-        &self,
-        name: &str,
-    ) -> Result<v1::DescribeTopicResponse, Error> {
-        let topic = self.describe_topic(name).await?;
-        if topic.configs.is_empty() {
-            let message = format!(
-                "this user may not read the configs of topic {name}. To allow it: `highwater \
-                 grant USER describe-configs topic {name}`"
-            );
-            return Err(crate::ApiError::new(Reason::TopicAuthorizationFailed, message).into());
-        }
-        Ok(topic)
-    }
-
-    /// Describes a topic as [`Admin::topic`] does, in the protocol's message. Use it for details
-    /// that only the message has.
-    ///
-    /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION`.
-    pub async fn describe_topic(&self, name: &str) -> Result<v1::DescribeTopicResponse, Error> {
-        let request = v1::DescribeTopicRequest {
-            name: name.to_owned(),
-            as_known_here: false,
-        };
-        let mut topic = ask!(
-            self,
-            AdminServiceClient.describe_topic,
-            request.clone(),
-            Repeat::Safe
-        )?;
-        let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
-        let is_from_leader = |partition: &v1::PartitionDescription| {
-            let replica = partition.replica.as_ref();
-            replica.is_some_and(|replica| replica.standing() == v1::ReplicaStanding::Leading)
-        };
-        let led_elsewhere = topic.partitions.iter().filter(|p| !is_from_leader(p));
-        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader_broker_id).collect();
-        // The metadata is not held while waiting: each update meanwhile would copy all topics.
-        let asked = leaders.into_iter().map(move |leader| {
-            let request = request.clone();
-            let address = metadata.address(BrokerId(leader));
-            let channel = address.and_then(|address| self.cluster.channel(address).ok());
-            async move {
-                let channel = channel?;
-                let mut client =
-                    AdminServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-                let request = self.cluster.short_request(request);
-                let described = client.describe_topic(request).await.ok()?;
-                Some((leader, described.into_inner()))
-            }
-        });
-        for (leader, described) in join_all(asked).await.into_iter().flatten() {
-            if described.topic_id != topic.topic_id {
-                continue;
-            }
-            for seen_there in described.partitions {
-                let mut partitions = topic.partitions.iter_mut();
-                let seen_here = partitions.find(|here| here.partition == seen_there.partition);
-                if let Some(seen_here) = seen_here
-                    && seen_there.leader_broker_id == Some(leader)
-                    && seen_there.leader_epoch >= seen_here.leader_epoch
-                {
-                    *seen_here = seen_there;
-                }
-            }
-        }
-        Ok(topic)
-    }
-
-    /// Describes a topic as [`Admin::topic_on`] does, in the protocol's message, which also has the
-    /// replicas on that broker.
-    ///
-    /// # Errors
-    /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
-    pub async fn describe_topic_on(
-        &self,
-        broker: &v1::Broker,
-        name: &str,
-    ) -> Result<v1::DescribeTopicResponse, Error> {
-        self.describe_topic_at(&metadata::address_of(broker), name)
-            .await
-    }
-
-    async fn describe_topic_at(
-        &self,
-        address: &str,
-        name: &str,
-    ) -> Result<v1::DescribeTopicResponse, Error> {
-        let request = v1::DescribeTopicRequest {
-            name: name.to_owned(),
-            as_known_here: true,
-        };
-        let channel = self.cluster.channel(address)?;
-        let mut client =
-            AdminServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let request = self.cluster.short_request(request);
-        Ok(client.describe_topic(request).await?.into_inner())
-    }
-
-    /// Lists all topics as [`Admin::topics`] does, in the protocol's messages, which also name
-    /// leaders and replicas.
-    ///
-    /// # Errors
-    /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
-    pub async fn list_topics(&self) -> Result<Vec<v1::TopicMetadata>, Error> {
-        Ok(self.linearizable_metadata(&[]).await?.topics)
-    }
-
-    /// [`Admin::linearizable_topology`] in the protocol's message.
-    ///
-    /// # Errors
-    /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
-    pub async fn linearizable_metadata(
-        &self,
-        topics: &[String],
-    ) -> Result<v1::ClusterMetadata, Error> {
-        let request = v1::GetMetadataRequest {
-            topics: topics.to_vec(),
-            linearizable: true,
-        };
-        // A broker that is cut off from the controller is not waited for long: another one may not
-        // be.
-        self.ask_for_metadata(|| self.cluster.short_request(request.clone()))
-            .await
-    }
-
-    /// Asks the brokers of this cluster only.
-    async fn ask_for_metadata(
-        &self,
-        request: impl Fn() -> tonic::Request<v1::GetMetadataRequest>,
-    ) -> Result<v1::ClusterMetadata, Error> {
-        let asked = self.cluster.ask(Repeat::Safe, |line| {
-            let request = request();
-            async move {
-                let mut client = ClusterServiceClient::new(line.clone())
-                    .max_decoding_message_size(MAX_RESPONSE_BYTES);
-                let answer = client.get_metadata(request).await?;
-                if let Some(metadata) = &answer.get_ref().metadata {
-                    self.cluster.check_answer(&line, metadata)?;
-                }
-                Ok(answer)
-            }
-        });
-        Ok(asked.await?.metadata.unwrap_or_default())
-    }
-
-    /// [`Admin::topology`] in the protocol's message.
-    ///
-    /// # Errors
-    /// The broker cannot be reached.
-    pub async fn metadata(&self, topics: &[String]) -> Result<v1::ClusterMetadata, Error> {
-        let request = v1::GetMetadataRequest {
-            topics: topics.to_vec(),
-            linearizable: false,
-        };
-        self.ask_for_metadata(|| self.cluster.request(request.clone()))
-            .await
-    }
-
-    /// Describes the cluster as [`Admin::cluster`] does, in the protocol's message. Use it for
-    /// details that only the message has, such as the disk space of the broker that answered.
-    ///
-    /// # Errors
-    /// The broker cannot be reached.
-    pub async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse, Error> {
-        let request = v1::DescribeClusterRequest {};
-        ask!(
-            self,
-            ClusterServiceClient.describe_cluster,
-            request,
-            Repeat::Safe
-        )
-    }
-
-    /// [`Admin::broker_status`] of each broker, in the protocol's messages. A broker that fails to
-    /// answer comes with its error.
-    pub async fn describe_brokers(
-        &self,
-        brokers: Vec<v1::Broker>,
-    ) -> Vec<(v1::Broker, Result<v1::DescribeClusterResponse, Error>)> {
-        let asked = brokers.into_iter().map(|broker| async move {
-            let described = self.describe_broker(&metadata::address_of(&broker)).await;
-            (broker, described)
-        });
-        join_all(asked).await
-    }
-
-    async fn describe_broker(&self, address: &str) -> Result<v1::DescribeClusterResponse, Error> {
-        let channel = self.cluster.channel(address)?;
-        let mut client =
-            ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let request = self.cluster.short_request(v1::DescribeClusterRequest {});
-        Ok(client.describe_cluster(request).await?.into_inner())
-    }
-
-    /// One broker's local metadata. The command line uses it to compare brokers.
-    #[doc(hidden)]
-    pub async fn metadata_on(&self, broker: &v1::Broker) -> Result<v1::ClusterMetadata, Error> {
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
-        let mut client =
-            ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let request = self
-            .cluster
-            .short_request(v1::GetMetadataRequest::default());
-        let answer = client.get_metadata(request).await?.into_inner();
-        Ok(answer.metadata.unwrap_or_default())
     }
 
     /// Changes the configs of a topic.

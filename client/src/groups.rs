@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use highwater_proto::{ApiError, Offset, v1};
+use highwater_proto::{Offset, v1};
 use v1::groups_service_client::GroupsServiceClient;
 
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 use crate::line::Line;
-use crate::{Admin, Error, metadata};
+use crate::{Admin, Error};
 
-fn client(channel: Line) -> GroupsServiceClient<Line> {
+pub(crate) fn client(channel: Line) -> GroupsServiceClient<Line> {
     GroupsServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
@@ -49,81 +49,6 @@ macro_rules! ask_coordinator {
 pub(crate) use ask_coordinator;
 
 impl Admin {
-    /// Lists all consumer groups as [`Admin::groups`] does, in the protocol's messages.
-    ///
-    /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete when the request timeout has
-    /// passed.
-    pub async fn list_groups(&self) -> Result<Vec<v1::ListedGroup>, Error> {
-        let listed = self.cluster.ask_all_coordinators(|line| async move {
-            let answer = client(line)
-                .list_groups(self.cluster.request(v1::ListGroupsRequest {}))
-                .await?;
-            Ok(answer.map(|answer| (answer.groups, answer.elsewhere)))
-        });
-        let mut groups = listed.await?;
-        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        groups.dedup_by(|a, b| a.group_id == b.group_id);
-        Ok(groups)
-    }
-
-    /// The groups that one broker coordinates, and how many coordinators are elsewhere or nowhere.
-    /// For the command line, while some have none.
-    #[doc(hidden)]
-    pub async fn groups_on(&self, broker: &v1::Broker) -> Result<v1::ListGroupsResponse, Error> {
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
-        let request = self.cluster.request(v1::ListGroupsRequest {});
-        Ok(client(channel).list_groups(request).await?.into_inner())
-    }
-
-    /// Describes a group as [`Admin::group`] does, in the protocol's message. Use it for details
-    /// that only the message has, such as the state of each member.
-    ///
-    /// # Errors
-    /// `GROUP_ID_NOT_FOUND`.
-    pub async fn describe_group(&self, group: &str) -> Result<v1::DescribedGroup, Error> {
-        let request = v1::DescribeGroupsRequest {
-            group_ids: vec![group.to_owned()],
-        };
-        let cluster = &self.cluster;
-        let time = cluster.settings.request_timeout;
-        cluster
-            .ask_coordinator(group, Repeat::Safe, time, |channel| {
-                let request = cluster.request(request.clone());
-                async move {
-                    let answer = client(channel).describe_groups(request).await?.into_inner();
-                    let described = answer.groups.into_iter().next().unwrap_or_default();
-                    match described.error {
-                        Some(error) => Err(ApiError::from(error)),
-                        None => Ok(described),
-                    }
-                }
-            })
-            .await
-    }
-
-    /// Lists the committed offsets of a group as [`Admin::committed_offsets`] does, in the
-    /// protocol's messages, which also say when each was committed.
-    ///
-    /// # Errors
-    /// The coordinator cannot be reached.
-    pub async fn group_offsets(&self, group: &str) -> Result<Vec<v1::CommittedOffset>, Error> {
-        let request = v1::FetchOffsetsRequest {
-            group_id: group.to_owned(),
-            ..Default::default()
-        };
-        let answer = ask_coordinator!(self, group, fetch_offsets, request, Repeat::Safe)?;
-        let mut offsets = answer.offsets;
-        let place = |offset: &v1::CommittedOffset| {
-            offset
-                .partition
-                .as_ref()
-                .map(|named| (named.topic.clone(), named.partition))
-        };
-        offsets.sort_by_key(place);
-        Ok(offsets)
-    }
-
     /// Sets committed offsets (topic, partition, offset) of a group without members. Members that
     /// join later start there.
     ///

@@ -78,6 +78,8 @@ mod tls;
 mod transaction;
 mod watch;
 
+#[doc(hidden)]
+pub use admin::RawAdmin;
 pub use admin::{
     Admin, BrokerDescription, BrokerStatus, ClientConnection, ClusterDescription, ConfigChanges,
     CopyProgress, CreatedTopic, Finding, GroupDescription, GroupState, GroupSummary,
@@ -113,7 +115,7 @@ pub use transaction::{
     Isolation, OffsetCommit, Transaction, TransactionOwner, TransactionalProducer,
 };
 
-/// The messages of the protocol, which some methods of [`Admin`] return.
+/// The messages of the protocol, which the deprecated methods of [`Admin`] return.
 pub use highwater_proto::v1 as protocol;
 
 // The names of the first release. A type alias would not allow `use Start::Earliest`.

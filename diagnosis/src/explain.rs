@@ -43,8 +43,8 @@ pub async fn explain_group(
     commit_within: Duration,
 ) -> Result<Vec<Line>, Error> {
     let asked = async {
-        let described = admin.describe_group(group).await?;
-        let offsets = admin.group_offsets(group).await?;
+        let described = admin.raw().describe_group(group).await?;
+        let offsets = admin.raw().group_offsets(group).await?;
         Ok((described, offsets))
     };
     let (described, offsets) = match tokio::time::timeout(COORDINATOR_PATIENCE, asked).await {
@@ -58,7 +58,7 @@ pub async fn explain_group(
     };
     let commit_within_ms = u64::try_from(commit_within.as_millis()).unwrap_or(u64::MAX);
     let (mut facts, deleted) = GroupFacts::new(described, offsets, now_ms(), commit_within_ms);
-    let existing = admin.metadata(&[]).await?.topics;
+    let existing = admin.raw().metadata(&[]).await?.topics;
     let existing: BTreeSet<String> = existing.into_iter().map(|topic| topic.name).collect();
     let mut topics = facts.topics();
     topics.extend(existing.iter().filter(|_| wanted.is_some()).cloned());

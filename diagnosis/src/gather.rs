@@ -45,7 +45,7 @@ impl Brokers {
     /// # Errors
     /// None answers, or the user may not describe the cluster.
     pub async fn ask(admin: &Admin) -> Result<Self, Error> {
-        let metadata = admin.metadata(&[]).await?;
+        let metadata = admin.raw().metadata(&[]).await?;
         let brokers = question::describe_brokers(admin, &metadata.brokers).await?;
         let brokers: Vec<_> = brokers
             .into_iter()
@@ -56,7 +56,7 @@ impl Brokers {
         if answers.any(|answer| answer.controller_broker_id.is_some()) {
             // These details are left out if they take long.
             let (asked, open) = futures::join!(
-                tokio::time::timeout(ANSWER_LIMIT, admin.moves(None)),
+                tokio::time::timeout(ANSWER_LIMIT, admin.raw().moves(None)),
                 tokio::time::timeout(ANSWER_LIMIT, admin.open_transactions())
             );
             open_transactions = open.ok().and_then(Result::ok).unwrap_or_default();
@@ -75,7 +75,7 @@ impl Brokers {
         let answering = self.brokers.iter().filter(|(_, said)| said.is_ok());
         let asked = answering.map(|(broker, _)| async move {
             let described = async {
-                match admin.describe_topic_on(broker, name).await {
+                match admin.raw().describe_topic_on(broker, name).await {
                     Err(error) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
                     described => described.map(Some),
                 }

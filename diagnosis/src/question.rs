@@ -116,7 +116,7 @@ pub async fn describe_brokers(
     let asked = brokers.iter().map(|broker| async move {
         let mut refusal = None;
         let described = async {
-            let mut answers = admin.describe_brokers(vec![broker.clone()]).await;
+            let mut answers = admin.raw().describe_brokers(vec![broker.clone()]).await;
             let (_, described) = answers.pop().expect("one broker was asked");
             described.inspect_err(|error| {
                 refusal =

@@ -36,7 +36,11 @@ impl Cluster for HighwaterCluster {
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
-        let mut metadata = self.admin.linearizable_metadata(&[name.into()]).await?;
+        let mut metadata = self
+            .admin
+            .raw()
+            .linearizable_metadata(&[name.into()])
+            .await?;
         let Some(found) = metadata.topics.pop() else {
             return Ok(None);
         };
@@ -49,7 +53,12 @@ impl Cluster for HighwaterCluster {
     }
 
     async fn configs(&self, name: &str) -> Result<BTreeMap<String, Config>> {
-        let configs = self.admin.describe_topic_with_configs(name).await?.configs;
+        let configs = self
+            .admin
+            .raw()
+            .describe_topic_with_configs(name)
+            .await?
+            .configs;
         let configs = configs.into_iter().map(|config| {
             let is_override = config.source() == v1::ConfigSource::Topic;
             let value = config.value;
@@ -131,7 +140,7 @@ impl Cluster for HighwaterCluster {
 
     async fn commits(&self, group: &str) -> Result<Commits> {
         let mut commits = Commits::new();
-        for found in self.admin.group_offsets(group).await? {
+        for found in self.admin.raw().group_offsets(group).await? {
             if let Some(error) = found.error {
                 return Err(highwater_client::Error::from(ApiError::from(error)).into());
             }

@@ -166,6 +166,7 @@ fn now_ms() -> i64 {
 async fn skew(client: &Client) -> Option<String> {
     let described = client
         .admin()
+        .raw()
         .describe_cluster()
         .await
         .expect("it works in this test");

@@ -72,7 +72,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     pub async fn cluster(&self) -> Result<ClusterDescription, Error> {
-        Ok(self.describe_cluster().await?.into())
+        Ok(self.raw().describe_cluster().await?.into())
     }
 
     /// Asks one broker about its disk, its memory and its view of the cluster.
@@ -80,7 +80,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     pub async fn broker_status(&self, broker: &BrokerDescription) -> Result<BrokerStatus, Error> {
-        Ok(self.describe_broker(&broker.address).await?.into())
+        Ok(self.raw().describe_broker(&broker.address).await?.into())
     }
 }
 

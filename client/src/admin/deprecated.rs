@@ -6,6 +6,112 @@ use super::{Admin, Moves, PlannedMove, Reassignment};
 use crate::Error;
 
 impl Admin {
+    /// Describes a topic.
+    ///
+    /// # Errors
+    /// As [`Admin::topic`].
+    #[deprecated(note = "use `Admin::topic`")]
+    pub async fn describe_topic(&self, name: &str) -> Result<v1::DescribeTopicResponse, Error> {
+        self.raw().describe_topic(name).await
+    }
+
+    /// Describes a topic from the view of one broker.
+    ///
+    /// # Errors
+    /// As [`Admin::topic_on`].
+    #[deprecated(note = "use `Admin::topic_on`")]
+    pub async fn describe_topic_on(
+        &self,
+        broker: &v1::Broker,
+        name: &str,
+    ) -> Result<v1::DescribeTopicResponse, Error> {
+        self.raw().describe_topic_on(broker, name).await
+    }
+
+    /// Lists all topics.
+    ///
+    /// # Errors
+    /// As [`Admin::topics`].
+    #[deprecated(note = "use `Admin::topics`")]
+    pub async fn list_topics(&self) -> Result<Vec<v1::TopicMetadata>, Error> {
+        self.raw().list_topics().await
+    }
+
+    /// The brokers and topics, including every change acknowledged before the call.
+    ///
+    /// # Errors
+    /// As [`Admin::linearizable_topology`].
+    #[deprecated(note = "use `Admin::linearizable_topology`")]
+    pub async fn linearizable_metadata(
+        &self,
+        topics: &[String],
+    ) -> Result<v1::ClusterMetadata, Error> {
+        self.raw().linearizable_metadata(topics).await
+    }
+
+    /// The brokers and topics, as one broker knows them.
+    ///
+    /// # Errors
+    /// As [`Admin::topology`].
+    #[deprecated(note = "use `Admin::topology`")]
+    pub async fn metadata(&self, topics: &[String]) -> Result<v1::ClusterMetadata, Error> {
+        self.raw().metadata(topics).await
+    }
+
+    /// Describes the cluster.
+    ///
+    /// # Errors
+    /// As [`Admin::cluster`].
+    #[deprecated(note = "use `Admin::cluster`")]
+    pub async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse, Error> {
+        self.raw().describe_cluster().await
+    }
+
+    /// Asks each broker about itself. A broker that fails to answer comes with its error.
+    #[deprecated(note = "use `Admin::broker_status`")]
+    pub async fn describe_brokers(
+        &self,
+        brokers: Vec<v1::Broker>,
+    ) -> Vec<(v1::Broker, Result<v1::DescribeClusterResponse, Error>)> {
+        self.raw().describe_brokers(brokers).await
+    }
+
+    /// Lists all consumer groups.
+    ///
+    /// # Errors
+    /// As [`Admin::groups`].
+    #[deprecated(note = "use `Admin::groups`")]
+    pub async fn list_groups(&self) -> Result<Vec<v1::ListedGroup>, Error> {
+        self.raw().list_groups().await
+    }
+
+    /// Describes a consumer group.
+    ///
+    /// # Errors
+    /// As [`Admin::group`].
+    #[deprecated(note = "use `Admin::group`")]
+    pub async fn describe_group(&self, group: &str) -> Result<v1::DescribedGroup, Error> {
+        self.raw().describe_group(group).await
+    }
+
+    /// Lists the committed offsets of a group.
+    ///
+    /// # Errors
+    /// As [`Admin::committed_offsets`].
+    #[deprecated(note = "use `Admin::committed_offsets`")]
+    pub async fn group_offsets(&self, group: &str) -> Result<Vec<v1::CommittedOffset>, Error> {
+        self.raw().group_offsets(group).await
+    }
+
+    /// Lists the moves that are under way.
+    ///
+    /// # Errors
+    /// As [`Admin::reassignments`].
+    #[deprecated(note = "use `Admin::reassignments`")]
+    pub async fn moves(&self, topic: Option<&str>) -> Result<Vec<v1::Move>, Error> {
+        self.raw().moves(topic).await
+    }
+
     /// Moves replicas to other brokers.
     ///
     /// # Errors

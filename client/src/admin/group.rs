@@ -74,7 +74,7 @@ impl Admin {
     /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete when the request timeout has
     /// passed.
     pub async fn groups(&self) -> Result<Vec<GroupSummary>, Error> {
-        let groups = self.list_groups().await?;
+        let groups = self.raw().list_groups().await?;
         Ok(groups.into_iter().map(GroupSummary::from).collect())
     }
 
@@ -83,7 +83,7 @@ impl Admin {
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
     pub async fn group(&self, id: &str) -> Result<GroupDescription, Error> {
-        Ok(self.describe_group(id).await?.into())
+        Ok(self.raw().describe_group(id).await?.into())
     }
 
     /// The offset at which a group continues in each partition, for all partitions with a commit.
@@ -96,7 +96,7 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<GroupPartition, Offset>, Error> {
         let mut committed = BTreeMap::new();
-        for found in self.group_offsets(group).await? {
+        for found in self.raw().group_offsets(group).await? {
             of_partition(found.partition.as_ref(), found.error)?;
             if let (Some(named), Some(offset)) = (found.partition, found.offset) {
                 let partition = GroupPartition {

@@ -1,13 +1,12 @@
 //! Which brokers hold the replicas of partitions, and which brokers there are.
 
-use futures::future::join_all;
 use highwater_proto::v1;
 use v1::placement_service_client::PlacementServiceClient;
 
 use super::Admin;
 use crate::Error;
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
-use crate::{metadata, offsets};
+use crate::offsets;
 
 /// New replicas for some partitions, for [`Admin::reassign`]. Either all of these moves start,
 /// or none.
@@ -45,70 +44,6 @@ impl Moves {
 }
 
 impl Admin {
-    /// Lists moves as [`Admin::reassignments`] does, in the protocol's messages.
-    ///
-    /// # Errors
-    /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
-    pub async fn moves(&self, topic: Option<&str>) -> Result<Vec<v1::Move>, Error> {
-        let request = v1::ListMovesRequest {
-            topic: topic.unwrap_or_default().to_owned(),
-            as_known_here: false,
-        };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.list_moves,
-            request.clone(),
-            Repeat::Safe
-        )?;
-        let mut moves = answer.moves;
-        if moves.is_empty() {
-            return Ok(moves);
-        }
-        let brokers = self.metadata(&[]).await?.brokers;
-        let asked = brokers.iter().filter(|broker| broker.alive).map(|broker| {
-            let request = request.clone();
-            async move {
-                let channel = self.cluster.channel(&metadata::address_of(broker)).ok()?;
-                let mut client = PlacementServiceClient::new(channel)
-                    .max_decoding_message_size(MAX_RESPONSE_BYTES);
-                let request = self.cluster.short_request(request);
-                let answer = client.list_moves(request).await.ok()?;
-                Some(answer.into_inner().moves)
-            }
-        });
-        for seen_there in join_all(asked).await.into_iter().flatten().flatten() {
-            let mut here = moves.iter_mut();
-            let here = here.find(|here| {
-                (&here.topic, here.partition) == (&seen_there.topic, seen_there.partition)
-            });
-            if let Some(here) = here
-                && seen_there.progress.is_some()
-            {
-                here.progress = seen_there.progress;
-            }
-        }
-        Ok(moves)
-    }
-
-    /// The moves in one broker's local metadata, for one topic or all. The command line uses it
-    /// while the controller has no leader.
-    #[doc(hidden)]
-    pub async fn moves_on(
-        &self,
-        broker: &v1::Broker,
-        topic: Option<&str>,
-    ) -> Result<Vec<v1::Move>, Error> {
-        let request = v1::ListMovesRequest {
-            topic: topic.unwrap_or_default().to_owned(),
-            as_known_here: true,
-        };
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
-        let mut client =
-            PlacementServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let request = self.cluster.short_request(request);
-        Ok(client.list_moves(request).await?.into_inner().moves)
-    }
-
     /// Makes another broker the leader of a partition: `to`, or the one whose replica is most up to
     /// date.
     ///

@@ -154,7 +154,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
     pub async fn reassignments(&self, topic: Option<&str>) -> Result<Vec<OngoingMove>, Error> {
-        self.moves(topic).await.map(convert)
+        self.raw().moves(topic).await.map(convert)
     }
 
     /// Cancels moves and restores the previous replicas: of one partition, of a topic, or all. A

@@ -19,7 +19,7 @@ impl Admin {
     /// No broker can be reached, or a broker that is up does not answer. Its replicas would wrongly
     /// count as lost.
     pub async fn lost_partitions(&self, topics: &[String]) -> Result<Vec<OfflinePartition>, Error> {
-        let brokers = self.metadata(&[]).await?.brokers;
+        let brokers = self.raw().metadata(&[]).await?.brokers;
         let up = brokers.into_iter().filter(|broker| broker.alive);
         let asked = up.map(|broker| async move {
             let channel = self.cluster.channel(&metadata::address_of(&broker))?;
@@ -46,7 +46,7 @@ impl Admin {
     /// [`OfflinePartition::silent`].
     pub async fn recover_partition(&self, lost: &OfflinePartition) -> Result<(), Error> {
         let survivor = lost.survivor.as_ref().map(|survivor| survivor.broker);
-        let brokers = self.metadata(&[]).await?.brokers;
+        let brokers = self.raw().metadata(&[]).await?.brokers;
         let holder = brokers.iter().find(|at| Some(at.broker_id) == survivor);
         let holder = holder.ok_or_else(|| {
             let message = "no replica of the partition is left to recover it from";

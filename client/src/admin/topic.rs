@@ -63,7 +63,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
     pub async fn topics(&self) -> Result<Vec<TopicSummary>, Error> {
-        let topics = self.list_topics().await?;
+        let topics = self.raw().list_topics().await?;
         topics.into_iter().map(TopicSummary::try_from).collect()
     }
 
@@ -74,7 +74,7 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`.
     pub async fn topic(&self, name: &str) -> Result<TopicDescription, Error> {
-        self.describe_topic(name).await?.try_into()
+        self.raw().describe_topic(name).await?.try_into()
     }
 
     /// Describes a topic from the view of one broker. Answers or fails quickly, even while
@@ -87,7 +87,8 @@ impl Admin {
         broker: &BrokerDescription,
         name: &str,
     ) -> Result<TopicDescription, Error> {
-        self.describe_topic_at(&broker.address, name)
+        self.raw()
+            .describe_topic_at(&broker.address, name)
             .await?
             .try_into()
     }

@@ -69,6 +69,7 @@ async fn offsets(instance: &Instance) -> Result<Vec<protocol::CommittedOffset>> 
     match instance
         .client
         .admin()
+        .raw()
         .group_offsets(&instance.settings.name)
         .await
     {

@@ -154,7 +154,7 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     scene.runtime.block_on(begun).unwrap();
     let coordinator = |scene: &Scene| {
         scene.wait_for("a coordinator", || {
-            let described = scene.runtime.block_on(admin.describe_group(GROUP));
+            let described = scene.runtime.block_on(admin.raw().describe_group(GROUP));
             Some(described.ok()?.coordinator_broker_id)
         })
     };
@@ -178,7 +178,10 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     scene.cluster.kill(leads).unwrap();
     coordinator(&scene);
     let offsets = scene.wait_for("the offsets", || {
-        scene.runtime.block_on(admin.group_offsets(GROUP)).ok()
+        scene
+            .runtime
+            .block_on(admin.raw().group_offsets(GROUP))
+            .ok()
     });
     assert_eq!(offsets[0].metadata, "back");
 }

@@ -277,7 +277,7 @@ fn damaged_coordinators_of_groups_are_rebuilt_and_the_groups_go_on() {
     }
     let admin = scene.admin();
     let coordinators = scene.wait_for("where groups are kept", || {
-        let described = admin.describe_topic("__consumer_groups");
+        let described = admin.raw().describe_topic("__consumer_groups");
         scene.runtime.block_on(described).ok()
     });
     let topic = TopicId::from_slice(&coordinators.topic_id).unwrap();
@@ -313,7 +313,10 @@ fn damaged_coordinators_of_groups_are_rebuilt_and_the_groups_go_on() {
     scene.cluster.kill(1).unwrap();
     for group in &groups {
         let offsets = scene.wait_for("the group's offsets", || {
-            scene.runtime.block_on(admin.group_offsets(group)).ok()
+            scene
+                .runtime
+                .block_on(admin.raw().group_offsets(group))
+                .ok()
         });
         assert_eq!(offsets[0].metadata, "here");
         let committing = commit(&addresses, group, partitions, 1, "on");
@@ -324,7 +327,7 @@ fn damaged_coordinators_of_groups_are_rebuilt_and_the_groups_go_on() {
 /// Waits until the replicas of a partition move, or do not any more.
 fn wait_for_moves(scene: &Scene, admin: &Admin, what: &str, wanted: impl Fn(&[v1::Move]) -> bool) {
     scene.wait_for(what, || {
-        let moves = scene.runtime.block_on(admin.moves(Some("events")));
+        let moves = scene.runtime.block_on(admin.raw().moves(Some("events")));
         moves.ok().filter(|moves| wanted(moves))
     });
 }

@@ -144,7 +144,7 @@ impl Play {
             let group = self
                 .scene
                 .runtime
-                .block_on(admin.describe_group(GROUP))
+                .block_on(admin.raw().describe_group(GROUP))
                 .ok()?;
             let mut members = group.members.iter();
             (members.any(|member| member.client_id == name) == is_there).then_some(())
@@ -158,7 +158,7 @@ impl Play {
             let group = self
                 .scene
                 .runtime
-                .block_on(admin.describe_group(GROUP))
+                .block_on(admin.raw().describe_group(GROUP))
                 .ok()?;
             Some(group.coordinator_broker_id)
         })
@@ -220,7 +220,7 @@ impl Play {
         let offsets = self
             .scene
             .runtime
-            .block_on(admin.group_offsets(GROUP))
+            .block_on(admin.raw().group_offsets(GROUP))
             .unwrap();
         for offset in offsets {
             let partition = offset.partition.unwrap().partition;

@@ -153,7 +153,7 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
 
 /// The committed offset of each partition, which must not have gone back.
 async fn committed(client: &Client, before: &mut BTreeMap<u32, u64>) {
-    let offsets = client.admin().group_offsets(GROUP).await.unwrap();
+    let offsets = client.admin().raw().group_offsets(GROUP).await.unwrap();
     for offset in offsets {
         let partition = offset.partition.unwrap().partition;
         let offset = offset.offset.expect("what is listed was committed");

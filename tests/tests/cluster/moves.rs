@@ -20,7 +20,7 @@ impl Scene {
     /// Waits until nothing moves any more.
     fn until_moved(&self, admin: &Admin) {
         self.wait_for("the end of all moves", || {
-            let moves = self.runtime.block_on(admin.moves(None));
+            let moves = self.runtime.block_on(admin.raw().moves(None));
             moves.ok().filter(Vec::is_empty)
         });
     }
@@ -41,7 +41,9 @@ impl Scene {
 
     fn replicas(&self, admin: &Admin, partition: u32) -> Vec<u32> {
         let described = self.wait_for("the topic's replicas", || {
-            self.runtime.block_on(admin.describe_topic(TOPIC)).ok()
+            self.runtime
+                .block_on(admin.raw().describe_topic(TOPIC))
+                .ok()
         });
         let mut partitions = described.partitions.into_iter();
         let found = partitions.find(|one| one.partition == partition);
@@ -164,7 +166,10 @@ fn a_broker_that_lost_its_disk_is_replaced_under_load() {
         scene.cluster.start(lost).unwrap();
         wait_for_acks_in(&load, &places, 20);
         scene.wait_for("all replicas in sync", || {
-            let described = scene.runtime.block_on(admin.describe_topic(TOPIC)).ok()?;
+            let described = scene
+                .runtime
+                .block_on(admin.raw().describe_topic(TOPIC))
+                .ok()?;
             let mut partitions = described.partitions.iter();
             let is_whole = partitions.all(|one| one.in_sync_broker_ids.len() == 3);
             is_whole.then_some(())

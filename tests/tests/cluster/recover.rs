@@ -319,7 +319,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     let place = scene.topic("events", 1)[0];
     let (client, leader) = (client(&scene), scene.leader(place));
     let admin = client.admin();
-    let described = scene.runtime.block_on(admin.describe_topic("events"));
+    let described = scene.runtime.block_on(admin.raw().describe_topic("events"));
     let holders = described.unwrap().partitions[0].replica_broker_ids.clone();
     let survivor = *holders.iter().find(|broker| **broker != leader).unwrap();
     let mut doomed = holders;

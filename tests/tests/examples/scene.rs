@@ -95,7 +95,13 @@ impl Scene {
                 consumer = consumer.assign(topic, partition, StartOffset::Earliest);
             }
             let mut consumer = consumer.build().await.unwrap();
-            let described = self.client.admin().describe_topic(topic).await.unwrap();
+            let described = self
+                .client
+                .admin()
+                .raw()
+                .describe_topic(topic)
+                .await
+                .unwrap();
             let total: u64 = described
                 .partitions
                 .iter()
@@ -140,7 +146,10 @@ impl Scene {
     /// Ends the broker that leads a partition as a crash does.
     pub(crate) fn kill_leader(&mut self, topic: &str, partition: usize) {
         let admin = self.client.admin();
-        let described = self.runtime.block_on(admin.describe_topic(topic)).unwrap();
+        let described = self
+            .runtime
+            .block_on(admin.raw().describe_topic(topic))
+            .unwrap();
         let leader = described.partitions[partition].leader_broker_id.unwrap();
         self.cluster.kill(leader).unwrap();
     }
@@ -149,12 +158,12 @@ impl Scene {
     pub(crate) fn assert_all_committed(&self, topic: &str, group: &str) {
         self.runtime.block_on(async {
             let admin = self.client.admin();
-            let ends = admin.describe_topic(topic).await.unwrap().partitions;
+            let ends = admin.raw().describe_topic(topic).await.unwrap().partitions;
             let ends: BTreeMap<_, _> = ends
                 .into_iter()
                 .map(|each| (each.partition, Some(each.high_watermark)))
                 .collect();
-            let committed = admin.group_offsets(group).await.unwrap();
+            let committed = admin.raw().group_offsets(group).await.unwrap();
             let committed: BTreeMap<_, _> = committed
                 .into_iter()
                 .map(|each| (each.partition.unwrap().partition, each.offset))

@@ -158,7 +158,7 @@ async fn a_topic_is_ensured_twice() {
 async fn brokers_list_the_client_by_its_name_and_version() {
     let stage = Stage::new(1).await;
     let admin = stage.client.admin();
-    let broker = admin.metadata(&[]).await.unwrap().brokers[0].broker_id;
+    let broker = admin.raw().metadata(&[]).await.unwrap().brokers[0].broker_id;
     let name = &admin.connections(broker).await.unwrap()[0].client_id;
     let expected = concat!("highwater-client/", env!("CARGO_PKG_VERSION"));
     assert!(name.starts_with(expected), "{name}");

@@ -93,15 +93,15 @@ async fn check(client: &Client) {
     assert_eq!(trimmed.first().map(|record| record.offset), Some(1190));
     assert_eq!(trimmed.len(), 10);
 
-    let topics = admin.list_topics().await.unwrap();
+    let topics = admin.raw().list_topics().await.unwrap();
     assert!(topics.iter().all(|topic| topic.name != "deleted"));
-    let keyed = admin.describe_topic("keyed").await.unwrap();
+    let keyed = admin.raw().describe_topic("keyed").await.unwrap();
     let set = keyed
         .configs
         .iter()
         .find(|one| one.name == "max.message.bytes");
     assert_eq!(set.map(|one| one.value.as_str()), Some("500000"));
-    let committed = admin.group_offsets("readers").await.unwrap();
+    let committed = admin.raw().group_offsets("readers").await.unwrap();
     let plain = committed
         .iter()
         .find(|one| one.partition.as_ref().is_some_and(|at| at.topic == "plain"));

@@ -21,7 +21,7 @@ async fn a_directory_with_tasks_and_an_owner_opens_whole() {
             .await
             .unwrap_err();
         assert_eq!(refused.reason(), Reason::PolicyViolation);
-        let group = client.admin().describe_group("app").await.unwrap();
+        let group = client.admin().raw().describe_group("app").await.unwrap();
         assert_eq!(group.assignor, "task");
         let member = |name| {
             group

@@ -119,13 +119,13 @@ impl Scene {
     }
 
     pub(crate) fn feature_level(&self) -> u32 {
-        let cluster = self.runtime.block_on(self.admin.describe_cluster());
+        let cluster = self.runtime.block_on(self.admin.raw().describe_cluster());
         cluster.unwrap().feature_level
     }
 
     /// What a group has committed, by partition.
     pub(crate) fn committed(&self, group: &str) -> Vec<u64> {
-        let offsets = self.runtime.block_on(self.admin.group_offsets(group));
+        let offsets = self.runtime.block_on(self.admin.raw().group_offsets(group));
         let offsets = offsets.unwrap().into_iter();
         offsets.map(|one| one.offset.unwrap()).collect()
     }

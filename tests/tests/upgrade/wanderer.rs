@@ -38,11 +38,11 @@ impl Wanderer {
             let moves = Moves::new().partition(TOPIC, 0, &[broker]);
             admin.reassign(moves).await.unwrap();
             let deadline = Instant::now() + PATIENCE;
-            while !admin.moves(Some(TOPIC)).await.unwrap().is_empty() {
+            while !admin.raw().moves(Some(TOPIC)).await.unwrap().is_empty() {
                 assert!(Instant::now() < deadline, "it does not get to {broker}");
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
-            let topic = admin.describe_topic(TOPIC).await.unwrap();
+            let topic = admin.raw().describe_topic(TOPIC).await.unwrap();
             assert_eq!(topic.partitions[0].leader_broker_id, Some(broker));
             self.read().await.unwrap();
         });

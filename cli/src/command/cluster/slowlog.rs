@@ -63,7 +63,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 /// A sentence on the longest recent stall of any broker that answers, if there was one.
 pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
-    let brokers = admin.metadata(&[]).await.ok()?.brokers;
+    let brokers = admin.raw().metadata(&[]).await.ok()?.brokers;
     let alive = brokers.iter().filter(|broker| broker.alive);
     let answers = join_all(alive.map(|broker| ask(admin, broker, RECENT))).await;
     let holds_up_requests = |entry: &Entry| ["queue", "turn", "journal"].contains(&&*entry.kind);

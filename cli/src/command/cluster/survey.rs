@@ -113,7 +113,7 @@ impl Cluster {
 /// What each of the brokers that answer knows of leaders.
 async fn views(admin: &Admin, brokers: &[Broker]) -> HashMap<u32, Leaders> {
     let asked = brokers.iter().map(|broker| async move {
-        let known = question::ask(broker, admin.metadata_on(broker))
+        let known = question::ask(broker, admin.raw().metadata_on(broker))
             .await
             .ok()?;
         Some((broker.broker_id, leaders(known)))

@@ -52,11 +52,11 @@ pub(super) async fn find_plan(
 /// The declared topics that there are, or all.
 async fn look(admin: &Admin, declared: &[Declared], all: bool) -> Result<Vec<Existing>, Error> {
     let declared: BTreeSet<&str> = declared.iter().map(|topic| topic.name.as_str()).collect();
-    let topics = admin.list_topics().await?;
+    let topics = admin.raw().list_topics().await?;
     let names = topics.into_iter().map(|topic| topic.name);
     let names = names.filter(|name| all || declared.contains(name.as_str()));
     let asked = names.map(|name| async move {
-        let described = admin.describe_topic_with_configs(&name).await?;
+        let described = admin.raw().describe_topic_with_configs(&name).await?;
         Ok(Existing::from(described))
     });
     let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);

@@ -98,8 +98,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 async fn describe(admin: &Admin, group: &str) -> Result<Described, Error> {
-    let found = admin.describe_group(group).await?;
-    let offsets = admin.group_offsets(group).await?;
+    let found = admin.raw().describe_group(group).await?;
+    let offsets = admin.raw().group_offsets(group).await?;
     let partitions = partitions(admin, &found, offsets).await;
     let (lag, lag_seconds) = together(&partitions);
     Ok(Described {

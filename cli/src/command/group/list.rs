@@ -81,18 +81,18 @@ async fn groups(
     what: &str,
     context: &CommandContext,
 ) -> Result<Vec<ListedGroup>, Failure> {
-    match timeout(COORDINATOR_PATIENCE, admin.list_groups()).await {
+    match timeout(COORDINATOR_PATIENCE, admin.raw().list_groups()).await {
         Ok(Ok(groups)) => return Ok(groups),
         Ok(Err(error)) if !error.is_retriable() => {
             return Err(explain(what, &error));
         }
         Ok(Err(_)) | Err(_) => {}
     }
-    let brokers = admin.metadata(&[]).await;
+    let brokers = admin.raw().metadata(&[]).await;
     let brokers = brokers.map_err(|error| explain(what, &error))?.brokers;
     let asked = brokers
         .iter()
-        .map(|broker| question::ask_within(ANSWER_PATIENCE, broker, admin.groups_on(broker)));
+        .map(|broker| question::ask_within(ANSWER_PATIENCE, broker, admin.raw().groups_on(broker)));
     let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     let (groups, missing) = combined(answers);
     let why = match missing {

@@ -46,7 +46,7 @@ struct Forgotten {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot forget offsets of group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.group_offsets(&options.group).await;
+    let committed = admin.raw().group_offsets(&options.group).await;
     let committed = committed.map_err(|error| explain(&what, &error))?;
     let is_meant =
         |partition: u32| options.partitions.is_empty() || options.partitions.contains(&partition);

@@ -77,7 +77,7 @@ struct Sought {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot seek group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.group_offsets(&options.group).await;
+    let committed = admin.raw().group_offsets(&options.group).await;
     let committed = by_place(committed.map_err(|error| explain(&what, &error))?);
     let mut plan = match (options.to, &options.to_file) {
         (Some(to), _) => plan(&admin, &what, &options, to, &committed).await?,

@@ -50,7 +50,7 @@ impl Selection {
             regex: self.regex,
         };
         let known = async {
-            let groups = admin.list_groups().await?;
+            let groups = admin.raw().list_groups().await?;
             Ok(groups.into_iter().map(|group| group.group_id).collect())
         };
         selection.resolve(known).await

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Takes a sample. Also returns the error if groups could not be listed.
 pub(super) async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Error> {
-    let metadata = admin.metadata(&[]).await?;
+    let metadata = admin.raw().metadata(&[]).await?;
     let (topics, groups) = futures::join!(topics(admin, metadata.topics), groups(admin));
     let (groups, problem) = match groups {
         Ok(groups) => (groups, None),
@@ -39,7 +39,7 @@ pub(super) async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Err
 
 async fn topics(admin: &Admin, known: Vec<TopicMetadata>) -> Result<Vec<Topic>, Error> {
     let asked = known.into_iter().map(|known| async move {
-        match timeout(PATIENCE, admin.describe_topic(&known.name)).await {
+        match timeout(PATIENCE, admin.raw().describe_topic(&known.name)).await {
             Ok(Ok(topic)) => Ok(Some(Topic::from(topic))),
             // It was deleted meanwhile.
             Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
@@ -56,13 +56,13 @@ async fn topics(admin: &Admin, known: Vec<TopicMetadata>) -> Result<Vec<Topic>, 
 }
 
 async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
-    let Ok(groups) = timeout(PATIENCE, admin.list_groups()).await else {
+    let Ok(groups) = timeout(PATIENCE, admin.raw().list_groups()).await else {
         let seconds = PATIENCE.as_secs();
         let why = format!("groups have no coordinator that answers within {seconds} s");
         return Err(ApiError::new(Reason::CoordinatorNotAvailable, why).into());
     };
     let asked = groups?.into_iter().map(|group| async move {
-        let offsets = admin.group_offsets(&group.group_id).await?;
+        let offsets = admin.raw().group_offsets(&group.group_id).await?;
         let assigned = assigned(admin, &group).await;
         Ok(Group {
             assigned,
@@ -77,7 +77,7 @@ async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
 async fn assigned(admin: &Admin, group: &ListedGroup) -> BTreeSet<(String, u32)> {
     let mut assigned = BTreeSet::new();
     if group.members > 0
-        && let Ok(described) = admin.describe_group(&group.group_id).await
+        && let Ok(described) = admin.raw().describe_group(&group.group_id).await
     {
         for topic in described.members.iter().flat_map(|member| &member.assigned) {
             assigned.extend(

@@ -144,7 +144,7 @@ struct Changes {
 
 async fn alter(admin: &Admin, name: &str, options: &Changes) -> Result<Vec<Changed>, Failure> {
     let what = format!("cannot alter topic \"{name}\"");
-    let before = match admin.describe_topic(name).await {
+    let before = match admin.raw().describe_topic(name).await {
         Ok(topic) => topic,
         Err(error) => return Err(explain_topic(admin, what, name, &error).await),
     };

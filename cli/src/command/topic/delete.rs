@@ -65,7 +65,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 /// What is to be deleted, as it is now. Topics that do not exist are reported.
 async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> Vec<Deleted> {
     let look_up = async |name: &String| {
-        let topic = admin.describe_topic(name).await?;
+        let topic = admin.raw().describe_topic(name).await?;
         Ok(Deleted {
             topic: name.clone(),
             topic_id: id_text(&topic.topic_id),

@@ -66,7 +66,7 @@ impl Selection {
     /// The selected names, each once. Plain names are taken as they are, whether there are such
     /// topics or not; expressions that match no topic are a failure.
     pub(crate) async fn names(&self, admin: &Admin) -> Result<Vec<String>, Failure> {
-        let topics = admin.list_topics();
+        let topics = admin.raw().list_topics();
         self.resolve(topics).await
     }
 
@@ -78,9 +78,9 @@ impl Selection {
         context: &CommandContext,
     ) -> Result<Vec<String>, Failure> {
         let topics = async {
-            match context.newest(admin.list_topics()).await? {
+            match context.newest(admin.raw().list_topics()).await? {
                 Some(topics) => Ok(topics),
-                None => Ok(admin.metadata(&[]).await?.topics),
+                None => Ok(admin.raw().metadata(&[]).await?.topics),
             }
         };
         self.resolve(topics).await

@@ -82,7 +82,7 @@ async fn partitions_that_change_hands() {
     first.beat().await;
     let second = Member::join(&stage, "second", topics(&["t"])).await;
     // Which of the two partitions is to go, the assignor says.
-    let described = stage.admin.describe_group("g").await.unwrap();
+    let described = stage.admin.raw().describe_group("g").await.unwrap();
     let of_second = described
         .members
         .iter()

@@ -1,0 +1,102 @@
+//! Metadata, and descriptions of brokers.
+
+use futures::future::join_all;
+use highwater_proto::v1;
+use v1::cluster_service_client::ClusterServiceClient;
+
+use super::RawAdmin;
+use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::{Error, metadata};
+
+impl RawAdmin<'_> {
+    /// What [`Admin::topology`](crate::Admin::topology) is made from.
+    pub async fn metadata(self, topics: &[String]) -> Result<v1::ClusterMetadata, Error> {
+        let request = v1::GetMetadataRequest {
+            topics: topics.to_vec(),
+            linearizable: false,
+        };
+        self.ask_for_metadata(|| self.cluster.request(request.clone()))
+            .await
+    }
+
+    /// What [`Admin::linearizable_topology`](crate::Admin::linearizable_topology) is made from.
+    pub async fn linearizable_metadata(
+        self,
+        topics: &[String],
+    ) -> Result<v1::ClusterMetadata, Error> {
+        let request = v1::GetMetadataRequest {
+            topics: topics.to_vec(),
+            linearizable: true,
+        };
+        // A broker that is cut off from the controller is not waited for long: another one may not
+        // be.
+        self.ask_for_metadata(|| self.cluster.short_request(request.clone()))
+            .await
+    }
+
+    /// Asks the brokers of this cluster only.
+    async fn ask_for_metadata(
+        self,
+        request: impl Fn() -> tonic::Request<v1::GetMetadataRequest>,
+    ) -> Result<v1::ClusterMetadata, Error> {
+        let asked = self.cluster.ask(Repeat::Safe, |line| {
+            let request = request();
+            async move {
+                let mut client = ClusterServiceClient::new(line.clone())
+                    .max_decoding_message_size(MAX_RESPONSE_BYTES);
+                let answer = client.get_metadata(request).await?;
+                if let Some(metadata) = &answer.get_ref().metadata {
+                    self.cluster.check_answer(&line, metadata)?;
+                }
+                Ok(answer)
+            }
+        });
+        Ok(asked.await?.metadata.unwrap_or_default())
+    }
+
+    /// One broker's local metadata.
+    pub async fn metadata_on(self, broker: &v1::Broker) -> Result<v1::ClusterMetadata, Error> {
+        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+        let mut client =
+            ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let request = self
+            .cluster
+            .short_request(v1::GetMetadataRequest::default());
+        let answer = client.get_metadata(request).await?.into_inner();
+        Ok(answer.metadata.unwrap_or_default())
+    }
+
+    /// What [`Admin::cluster`](crate::Admin::cluster) is made from.
+    pub async fn describe_cluster(self) -> Result<v1::DescribeClusterResponse, Error> {
+        let request = v1::DescribeClusterRequest {};
+        ask!(
+            self,
+            ClusterServiceClient.describe_cluster,
+            request,
+            Repeat::Safe
+        )
+    }
+
+    /// What [`Admin::broker_status`](crate::Admin::broker_status) is made from, for each of these brokers.
+    pub async fn describe_brokers(
+        self,
+        brokers: Vec<v1::Broker>,
+    ) -> Vec<(v1::Broker, Result<v1::DescribeClusterResponse, Error>)> {
+        let asked = brokers.into_iter().map(|broker| async move {
+            let described = self.describe_broker(&metadata::address_of(&broker)).await;
+            (broker, described)
+        });
+        join_all(asked).await
+    }
+
+    pub(in crate::admin) async fn describe_broker(
+        self,
+        address: &str,
+    ) -> Result<v1::DescribeClusterResponse, Error> {
+        let channel = self.cluster.channel(address)?;
+        let mut client =
+            ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let request = self.cluster.short_request(v1::DescribeClusterRequest {});
+        Ok(client.describe_cluster(request).await?.into_inner())
+    }
+}

@@ -1,0 +1,71 @@
+//! Descriptions of consumer groups, and their offsets.
+
+use highwater_proto::{ApiError, v1};
+
+use super::RawAdmin;
+use crate::cluster::Repeat;
+use crate::groups::{ask_coordinator, client};
+use crate::{Error, metadata};
+
+impl RawAdmin<'_> {
+    /// What [`Admin::groups`](crate::Admin::groups) is made from.
+    pub async fn list_groups(self) -> Result<Vec<v1::ListedGroup>, Error> {
+        let listed = self.cluster.ask_all_coordinators(|line| async move {
+            let answer = client(line)
+                .list_groups(self.cluster.request(v1::ListGroupsRequest {}))
+                .await?;
+            Ok(answer.map(|answer| (answer.groups, answer.elsewhere)))
+        });
+        let mut groups = listed.await?;
+        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        groups.dedup_by(|a, b| a.group_id == b.group_id);
+        Ok(groups)
+    }
+
+    /// The groups that one broker coordinates, and the coordinators that it does not lead.
+    pub async fn groups_on(self, broker: &v1::Broker) -> Result<v1::ListGroupsResponse, Error> {
+        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+        let request = self.cluster.request(v1::ListGroupsRequest {});
+        Ok(client(channel).list_groups(request).await?.into_inner())
+    }
+
+    /// What [`Admin::group`](crate::Admin::group) is made from.
+    pub async fn describe_group(self, group: &str) -> Result<v1::DescribedGroup, Error> {
+        let request = v1::DescribeGroupsRequest {
+            group_ids: vec![group.to_owned()],
+        };
+        let cluster = self.cluster;
+        let time = cluster.settings.request_timeout;
+        cluster
+            .ask_coordinator(group, Repeat::Safe, time, |channel| {
+                let request = cluster.request(request.clone());
+                async move {
+                    let answer = client(channel).describe_groups(request).await?.into_inner();
+                    let described = answer.groups.into_iter().next().unwrap_or_default();
+                    match described.error {
+                        Some(error) => Err(ApiError::from(error)),
+                        None => Ok(described),
+                    }
+                }
+            })
+            .await
+    }
+
+    /// What [`Admin::committed_offsets`](crate::Admin::committed_offsets) is made from.
+    pub async fn group_offsets(self, group: &str) -> Result<Vec<v1::CommittedOffset>, Error> {
+        let request = v1::FetchOffsetsRequest {
+            group_id: group.to_owned(),
+            ..Default::default()
+        };
+        let answer = ask_coordinator!(self, group, fetch_offsets, request, Repeat::Safe)?;
+        let mut offsets = answer.offsets;
+        let place = |offset: &v1::CommittedOffset| {
+            offset
+                .partition
+                .as_ref()
+                .map(|named| (named.topic.clone(), named.partition))
+        };
+        offsets.sort_by_key(place);
+        Ok(offsets)
+    }
+}
