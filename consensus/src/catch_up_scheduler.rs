@@ -22,7 +22,7 @@ pub(super) struct CatchUpScheduler<R> {
     /// The maximum number of active groups.
     at_once: usize,
     at_work: Vec<AtWork>,
-    /// Reads of the others, in the order in which they came, with the last index of each.
+    /// Queued reads of the other groups in arrival order, with the last index of each.
     waiting: VecDeque<(GroupId, RaftIndex, R)>,
 }
 
@@ -51,8 +51,8 @@ impl<R> CatchUpScheduler<R> {
         }
     }
 
-    /// Whether entries up to `upto` are to be read for followers of a group now. Otherwise it has
-    /// to [wait](Self::wait).
+    /// Whether the group may read entries up to `upto` for its followers now. Otherwise it must
+    /// [wait](Self::wait).
     pub(super) fn admit(&mut self, group: GroupId, upto: RaftIndex) -> bool {
         if self.extend(group, upto) {
             return true;
@@ -64,7 +64,7 @@ impl<R> CatchUpScheduler<R> {
         is_admitted
     }
 
-    /// Has a read up to `upto` wait for its group's turn.
+    /// Queues a read up to `upto` until its group's turn.
     pub(super) fn wait(&mut self, group: GroupId, upto: RaftIndex, read: R) {
         self.waiting.push_back((group, upto, read));
     }
@@ -78,7 +78,7 @@ impl<R> CatchUpScheduler<R> {
         withdrawn
     }
 
-    /// Ends the turns of groups whose followers have what was read for them, as `has` says.
+    /// Ends the turns of groups whose followers, according to `has`, received what was read.
     pub(super) fn end(&mut self, has: impl Fn(GroupId, RaftIndex) -> bool) {
         let is_under_way = |one: &AtWork| one.ticks_left > 0 && !has(one.group, one.upto);
         self.at_work.retain(is_under_way);

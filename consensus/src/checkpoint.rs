@@ -21,7 +21,7 @@ use super::request::ShardOperation;
 use super::thread::ShardPort;
 use super::{Error, ReplicaId};
 
-/// How long after a failed checkpoint the next is tried.
+/// The delay before a failed checkpoint is retried.
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
 /// The interval at which the throttle is polled.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -95,8 +95,8 @@ impl CheckpointSignal {
         drop(waited);
     }
 
-    /// Waits for a request and answers the number of the checkpoint to make; `None` when there will
-    /// be none.
+    /// Waits for a request and returns the number of the checkpoint to make; `None` if no more will
+    /// be made.
     fn wait(&self) -> Option<u64> {
         let mut state = self.state();
         while !state.is_requested && !state.is_stopping {

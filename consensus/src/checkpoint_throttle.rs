@@ -16,13 +16,12 @@ const MOST_TIME: Duration = Duration::from_secs(1);
 pub(super) struct CheckpointThrottle {
     /// After so long every segment is due.
     time: Duration,
-    /// After so many bytes that are written meanwhile, too.
+    /// Every segment is also due once this many bytes have been written meanwhile.
     bytes: u64,
 }
 
 impl CheckpointThrottle {
-    /// The pace of a checkpoint that begins so long, and so many written bytes, after the last
-    /// began.
+    /// The pace of a checkpoint, given the time and the bytes written since the last one began.
     pub(super) fn after(time: Duration, bytes: u64) -> Self {
         Self {
             time: (time / 2).min(MOST_TIME),
@@ -30,7 +29,7 @@ impl CheckpointThrottle {
         }
     }
 
-    /// How many of `all` segments are to be synced now, where `done` are; 0 while it is too early
+    /// How many of `all` segments to sync now, given that `done` are synced; 0 if it is too early
     /// for more.
     pub(super) fn due(&self, done: usize, all: usize, elapsed: Duration, written: u64) -> usize {
         let of_time = share(all, elapsed.as_nanos(), self.time.as_nanos());

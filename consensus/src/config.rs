@@ -8,7 +8,7 @@ pub const TERM_LIMIT: u64 = 1 << 31;
 /// Configuration of every group, mailbox and shard of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Ticks without a word from the leader before a follower campaigns, before jitter.
+    /// Ticks without a message from the leader before a follower campaigns, excluding jitter.
     pub election_ticks: u32,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
@@ -23,7 +23,7 @@ pub struct Config {
     pub tick_interval_ms: u64,
     /// Entry bytes in one append message; a larger entry goes alone.
     pub append_message_bytes: u64,
-    /// Append messages to one follower that may be unanswered.
+    /// The most append messages in flight to one follower.
     pub inflight_messages: usize,
     /// Bytes of entries a leader holds that are not committed; a proposal beyond it is refused as
     /// busy.
@@ -36,7 +36,7 @@ pub struct Config {
     /// Groups per shard whose lagging followers catch up concurrently. Groups that need such a
     /// follower to commit are exempt.
     pub catch_ups: usize,
-    /// The largest snapshot of a machine that is sent or taken, in bytes.
+    /// The largest machine snapshot that is sent or accepted, in bytes.
     pub snapshot_bytes: usize,
     /// Ticks after which an unanswered snapshot counts as lost.
     pub snapshot_ticks: u32,
@@ -62,7 +62,7 @@ pub struct Config {
     pub mailbox_bytes: usize,
     /// Operations (start, stop, capture ...) that wait for one shard.
     pub mailbox_operations: usize,
-    /// Bytes of one sender in one sync of the journal, while others send too.
+    /// Bytes that one sender may add to one journal sync while other senders are active.
     pub fair_share_bytes: usize,
 }
 
@@ -170,8 +170,8 @@ impl Config {
 
     /// The crate's configuration for one replica.
     ///
-    /// Its election timeout has no range of its own: the crate would draw it from the thread's
-    /// generator. The group adds its jitter itself. Priorities and leases stay off.
+    /// The election timeout has no random range, because the `raft` crate would draw from the
+    /// thread's generator. The group adds its own jitter. Priorities and leases stay off.
     pub(super) fn of_replica(&self, id: u64, applied: u64) -> raft::Config {
         raft::Config {
             id,

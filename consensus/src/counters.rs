@@ -29,7 +29,7 @@ impl ShardCounters {
         self.entry_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether some group needs ticks: then turns are made without end.
+    /// Whether a group needs ticks. The shard then keeps running turns.
     pub fn is_ticking(&self) -> bool {
         self.is_ticking.load(Ordering::Relaxed)
     }

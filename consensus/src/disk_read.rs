@@ -1,4 +1,4 @@
-//! Reading entries for a follower that is behind, where that may have to wait for the disk.
+//! Disk reads of entries for a lagging follower.
 //!
 //! A shard's thread never waits for the disk: entries that are not in memory are read by a small
 //! thread pool, and come back as an operation. Raft continues without them and asks again at the
@@ -27,7 +27,7 @@ pub struct DiskRead {
     pub(super) from: RaftIndex,
     /// One past the last.
     pub(super) to: RaftIndex,
-    /// Payload bytes at most, but for the first entry.
+    /// The most payload bytes to read. The first entry may exceed it.
     pub(super) max_bytes: u64,
     /// Shows the waiting replica that the read is still in progress.
     pub(super) ticket: Arc<()>,
@@ -80,7 +80,7 @@ impl<M: Machine> Default for DiskReadPool<M> {
 }
 
 impl<M: Machine> DiskReadPool<M> {
-    /// Has something read for the shard behind `port`, or drops it where too much waits.
+    /// Queues a read for the shard behind `port`, or drops it if the queue is full.
     pub(super) fn submit(&self, read: DiskRead, port: &Arc<ShardPort<M>>) {
         let mut state = self.state();
         if state.waiting.len() < MAX_WAITING {
@@ -94,7 +94,7 @@ impl<M: Machine> DiskReadPool<M> {
     pub(super) fn run(&self) {
         while let Some((read, port)) = self.next() {
             if port.mailbox.operate(read.run()).is_err() {
-                tracing::debug!("a shard took no disk read; it will ask again");
+                tracing::debug!("a shard refused a disk read; it will ask again");
             }
         }
     }

@@ -25,7 +25,7 @@ pub(super) struct Effects {
     pub(super) fetch: Vec<Fetch>,
     /// Followers that need a snapshot.
     pub(super) snapshots: Vec<ReplicaId>,
-    /// A snapshot that can be taken once the frames before it are here.
+    /// A snapshot that can be installed once the frames before it have arrived.
     pub(super) offer: Option<Box<Message>>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Applicable {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WriteNumber(pub(super) u64);
 
-/// Numbers the rounds in which a leader asks whether it still leads.
+/// Numbers the rounds in which a leader confirms its leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ReadNumber(pub(super) u64);
 

@@ -24,7 +24,7 @@ pub(super) struct ElectionClock {
     random: SplitMix64,
     /// The term, role and leader that the present limit was drawn for.
     seen: Option<(u64, StateRole, u64)>,
-    /// Since the leader was lost, until there is another.
+    /// Set from the loss of a leader until the next one is known.
     hurry: Option<Hurry>,
 }
 
@@ -61,7 +61,7 @@ impl ElectionClock {
         true
     }
 
-    /// Draws anew when term, role or leader changed, or an attempt was made.
+    /// Draws a new timeout after a change of term, role or leader, or after a campaign.
     pub(super) fn observe(&mut self, raft: &mut Raft<LogStorage>) {
         let now = (raft.term, raft.state, raft.leader_id);
         if self.seen.replace(now) == Some(now) {
@@ -82,7 +82,8 @@ impl ElectionClock {
         }
     }
 
-    /// The leader is gone: lets a replica campaign at its turn, the first one at the next tick.
+    /// Schedules a staggered campaign after the leader was lost. The first replica campaigns at the
+    /// next tick.
     pub(super) fn hurry(&mut self, raft: &mut Raft<LogStorage>, turn: u32) {
         self.seen = Some((raft.term, raft.state, raft.leader_id));
         self.hurry = Some(Hurry {

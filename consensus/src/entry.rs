@@ -13,8 +13,7 @@ use raft::eraftpb::{Entry, EntryType};
 use super::config::TERM_LIMIT;
 use super::machine::{CommittedEntry, EntryKind, NewEntry};
 
-/// The longest membership change that is taken from a peer, in bytes. A parser's recursion is
-/// bounded by it.
+/// The longest membership change accepted from a peer, in bytes. It bounds the parser's recursion.
 const MAX_CHANGE_BYTES: usize = 4096;
 
 /// Bytes of a lost frame's data: offset count (u32) and max timestamp (i64), little-endian.
@@ -93,8 +92,8 @@ pub(super) fn from_frame(frame: Frame) -> Entry {
     entry
 }
 
-/// The entry of this kind and with this data that a peer sent. A filler that begins at `index`
-/// gets the index at which it ends.
+/// Builds the entry for a kind and data that a peer sent. A filler that begins at `index` gets the
+/// index at which it ends.
 pub fn from_peer(kind: FrameKind, index: u64, term: u64, data: Bytes) -> Entry {
     let mut entry = Entry {
         index,
@@ -130,7 +129,7 @@ pub(super) fn to_filler(entry: &Entry) -> Option<NewFrame> {
     })
 }
 
-/// Which kind an entry of ours is; `None` for what no replica of ours writes.
+/// The kind of an entry; `None` if no correct replica writes such an entry.
 pub fn kind_of(entry: &Entry) -> Option<FrameKind> {
     kind(entry).ok()
 }
@@ -167,7 +166,7 @@ pub(super) fn to_frame(entry: &Entry, content: Content) -> NewFrame {
 pub(super) enum Committed {
     /// The empty entry of a new leader, or of a membership change that its leader ignored.
     NoOp,
-    /// A membership change. Raft has it in force already.
+    /// A membership change. Raft has already applied it.
     MembersChanged,
     /// What stands where records were lost.
     Lost {
@@ -179,7 +178,7 @@ pub(super) enum Committed {
 }
 
 impl Committed {
-    /// The offset after this entry, which stands at `base_offset`.
+    /// The offset after this entry, which starts at `base_offset`.
     pub(super) fn next_offset(&self, base_offset: Offset) -> Offset {
         match self {
             Self::NoOp | Self::MembersChanged => base_offset,
@@ -244,7 +243,7 @@ pub(super) fn kind(entry: &Entry) -> Result<FrameKind, BadEntry> {
     };
     match entry.get_entry_type() {
         EntryType::EntryConfChangeV2 => Ok(FrameKind::ConfChange),
-        EntryType::EntryConfChange => Err(bad("it is a membership change of the old form")),
+        EntryType::EntryConfChange => Err(bad("it is a membership change in the v1 format")),
         EntryType::EntryNormal if entry.data.is_empty() && entry.context.is_empty() => {
             Ok(FrameKind::NoOp)
         }
@@ -254,7 +253,7 @@ pub(super) fn kind(entry: &Entry) -> Result<FrameKind, BadEntry> {
             };
             match FrameKind::from_code(code) {
                 Some(FrameKind::NoOp | FrameKind::ConfChange) | None => {
-                    Err(bad("its context names no kind of entry"))
+                    Err(bad("its context is an unknown entry kind"))
                 }
                 Some(kind) => Ok(kind),
             }
@@ -275,13 +274,13 @@ pub(super) fn content(entry: &Entry) -> Result<Content, BadEntry> {
         FrameKind::Events => Ok(Content::ForMachine(EntryKind::Events)),
         FrameKind::Batch => {
             let header =
-                BatchHeader::parse(&entry.data).map_err(|_| bad("it is no record batch"))?;
+                BatchHeader::parse(&entry.data).map_err(|_| bad("it is not a record batch"))?;
             Ok(Content::ForMachine(EntryKind::Batch((&header).into())))
         }
         FrameKind::Lost => {
             let data: &[u8; LOST_BYTES] = entry.data[..]
                 .try_into()
-                .map_err(|_| bad("a lost entry has 12 bytes"))?;
+                .map_err(|_| bad("a lost entry must have 12 bytes"))?;
             let [c0, c1, c2, c3, time @ ..] = *data;
             Ok(Content::Lost {
                 offset_count: u32::from_le_bytes([c0, c1, c2, c3]),

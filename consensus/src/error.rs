@@ -17,10 +17,10 @@ pub enum Error {
         rule: &'static str,
     },
     /// The group has no replica on this broker.
-    #[error("group {} has no replica here", .0.0)]
+    #[error("group {} has no replica on this broker", .0.0)]
     UnknownGroup(GroupId),
     /// The group, or the replica id, is in use already.
-    #[error("group {} or replica {} is here already", group.0, replica.0)]
+    #[error("group {} or replica {} already exists on this broker", group.0, replica.0)]
     AlreadyStarted {
         /// The group to start.
         group: GroupId,
@@ -28,7 +28,7 @@ pub enum Error {
         replica: ReplicaId,
     },
     /// Another start has the replica's log.
-    #[error("the log of replica {} is in use already", replica.0)]
+    #[error("the log of replica {} is already in use", replica.0)]
     LogTaken {
         /// The replica to start.
         replica: ReplicaId,
@@ -49,7 +49,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The shard's queue of operations is full, or the shard stopped.
-    #[error("the shard takes no more operations")]
+    #[error("the shard is overloaded or has stopped")]
     ShardBusy,
     /// The replica's log and its checkpointed state do not fit together, or the log is damaged.
     #[error("replica {} is damaged: {reason}", replica.0)]
@@ -60,14 +60,14 @@ pub enum Error {
         reason: String,
     },
     /// The replica's machine cannot be built from its snapshot, or refused a committed entry.
-    #[error("replica {} cannot go on: {reason}", replica.0)]
+    #[error("replica {} has stopped: {reason}", replica.0)]
     Machine {
         /// The replica.
         replica: ReplicaId,
         /// What the machine said.
         reason: String,
     },
-    /// The replica is not copying the log, or no longer so.
+    /// The replica is not copying the log, or has stopped copying it.
     #[error("replica {} is not copying the log", replica.0)]
     NotCopyingLog {
         /// The replica.

@@ -32,7 +32,7 @@ pub(super) enum Event {
     ReadIndex(ReadNumber),
     /// The leader's broker is gone.
     LeaderLost,
-    /// The brokers of these replicas, some of them members, are gone.
+    /// The brokers of these replicas are down. Some of the replicas are members.
     MembersLost(Arc<HashSet<ReplicaId>>),
     /// The brokers of these replicas are back.
     MembersBack(Arc<HashSet<ReplicaId>>),
@@ -57,9 +57,10 @@ pub(super) enum Event {
     },
     /// All frames for an offered snapshot have arrived, so Raft can install it.
     LogCopied(Box<Message>),
-    /// A follower pulls what it needs for a snapshot that it was sent.
+    /// A follower is pulling the frames for a snapshot that it was sent.
     LogCopyProgress(ReplicaId, LogCopyProgress),
-    /// A follower cannot get what it needs for a snapshot that it was sent: it needs a later one.
+    /// A follower cannot get the frames for a snapshot that it was sent, and needs a later
+    /// snapshot.
     LogCopyFailed(ReplicaId),
 }
 
@@ -96,8 +97,8 @@ pub(super) enum Ignored {
     Message(Unacceptable),
     /// This replica does not lead.
     NotLeader,
-    /// Raft takes no proposal now: its limit is reached, leadership is being handed over, a change
-    /// is under way.
+    /// Raft accepts no proposal now: its limit is reached, or a leadership transfer or membership
+    /// change is in progress.
     Dropped,
     /// An election cannot be started now.
     NotNow,

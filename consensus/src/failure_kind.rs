@@ -7,12 +7,11 @@ use super::Error;
 /// What is wrong with a quarantined replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
-    /// What it held is damaged or lost: it must not vote with the rest.
+    /// Its data is damaged or lost, so it must not vote.
     Damaged,
     /// The disk failed under its log, which takes no more writes.
     LogFailed,
-    /// The disk failed under what all logs of the data directory need: nothing is written there any
-    /// more.
+    /// The disk failed under files that all logs share. The data directory accepts no more writes.
     DirectoryFailed,
     /// Its state machine cannot proceed. Its data is intact, and any other replica may fail at the
     /// same place.

@@ -17,7 +17,7 @@ use super::request::Request;
 
 /// A sender counts as alone when no other was seen for this long.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
-/// The same for a sender that is newer than the other: it may be its successor.
+/// The same for a sender that is newer than the other, and so may be its successor.
 const SUCCESSOR_ALONE_AFTER: Duration = Duration::from_millis(100);
 /// The longest round. Requests must reach their groups to be refused when the disk is stuck.
 const MAX_ROUND: Duration = Duration::from_millis(100);
@@ -41,7 +41,7 @@ pub(super) struct JournalProgress {
     pub(super) synced: Ticket,
 }
 
-/// The requests of one shard that are beyond their senders' shares.
+/// The requests of one shard that exceed their senders' shares.
 pub(super) struct FairQueue<M: Machine> {
     share_bytes: usize,
     /// Those who sent in this round.
@@ -115,7 +115,7 @@ impl<M: Machine> FairQueue<M> {
         holds.then_some(if is_over { now } else { self.round_ends })
     }
 
-    /// The bytes of a sender in a round, given who has just sent.
+    /// A sender's share of a round in bytes, given the recent senders.
     fn share(&mut self, arrived: &[Request<M>], now: Instant) -> usize {
         for sender in arrived.iter().filter_map(|request| request.sender) {
             let until = match self.last_sender.replace((sender, now)) {

@@ -51,7 +51,7 @@ use super::{Error, GroupId, ReplicaId, logger};
 
 /// The Raft state of one replica.
 ///
-/// Invariants: `applied <= commit <= last index`; `unsynced` is in order of number; nothing of a
+/// Invariants: `applied <= commit <= last index`; `unsynced` is ordered by number; no message of a
 /// term above `durable_term` was sent.
 pub(super) struct Group {
     replica: ReplicaId,
@@ -67,7 +67,7 @@ pub(super) struct Group {
     /// The members as of `applied`.
     conf_state: ConfState,
     members: Members,
-    /// The last change of the members, or where the replica began if none was applied since.
+    /// The last membership change, or the replica's starting point if it has applied none.
     members_since: RaftIndex,
     /// The last index handed out for applying, and its term.
     applied: (RaftIndex, Term),
@@ -308,7 +308,7 @@ impl Group {
         &self.members
     }
 
-    /// The index of the change that made them members, or a later one.
+    /// The index of the change that set the current members, or a later one.
     pub(super) fn members_since(&self) -> RaftIndex {
         self.members_since
     }
@@ -332,8 +332,8 @@ impl Group {
             && raft.prs().get(self.replica.0).is_some()
     }
 
-    /// Whether `bytes` more may be proposed together with `gathered` bytes before them. One entry
-    /// always may.
+    /// Whether `bytes` more may be proposed after the `gathered` bytes. A single entry is always
+    /// allowed.
     pub(super) fn has_room(&self, gathered: usize, bytes: usize) -> bool {
         let held = self.node.raft.uncommitted_size().saturating_add(gathered);
         let limit = usize::try_from(self.config.uncommitted_bytes).unwrap_or(usize::MAX);
@@ -373,7 +373,7 @@ impl Group {
             && message.commit > last
         {
             return Err(Ignored::LostLog(format!(
-                "replica {} counts on entry {} here, but the log ends at {last}",
+                "replica {} expects this log to hold entry {}, but it ends at {last}",
                 message.from, message.commit
             )));
         }

@@ -1,4 +1,4 @@
-//! What shards, journal and checkpoints measure of themselves.
+//! Metrics of the shards, the journal and the checkpoints.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub struct Instruments {
     pub group_bytes: Histogram,
     /// Duration of checkpoints, in seconds.
     pub checkpoint_seconds: Histogram,
-    /// Bytes of logs that one checkpoint let the journal forget.
+    /// Bytes of logs that one checkpoint released from the journal.
     pub checkpoint_bytes: Histogram,
     /// Checkpoints that failed.
     pub checkpoint_failures: IntCounter,

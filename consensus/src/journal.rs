@@ -1,9 +1,9 @@
 //! Who syncs the journal, and when.
 //!
 //! One sync covers everything all shards submitted, and the next begins when it ends: there is no
-//! timer. A shard with nothing else to do syncs itself, since each hand-over between threads costs
-//! more than many a sync. A shard with more work leaves it to the journal thread and goes on with
-//! its next turn. Whoever synced wakes the shards that wait.
+//! timer. A shard with nothing else to do runs the sync itself, because a hand-over between threads
+//! often costs more than a sync. A busy shard leaves the sync to the journal thread and starts its
+//! next turn. The thread that synced wakes the waiting shards.
 //!
 //! The journal thread also writes the heartbeat of a journal that fell idle (see
 //! [`Store::heartbeat_journal`]). Another thread prepares the next file when one is half full.
@@ -20,7 +20,7 @@ use super::instruments::Instruments;
 /// idleness is noticed one period late at most.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(5);
 
-/// How long after a sync that found no room, or no file handle, the next is tried.
+/// The delay before retrying a sync that lacked disk space or a file handle.
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
 
 /// A shard that may wait for a sync.
@@ -53,12 +53,12 @@ pub(super) struct Journal {
     measured_ticket: AtomicU64,
 }
 
-/// When the sync under way began; it outlives the journal.
+/// When the running sync began. It outlives the journal.
 #[derive(Debug, Default)]
 pub(super) struct SyncClock(Mutex<Option<Instant>>);
 
 impl SyncClock {
-    /// For how long the sync under way has been so; `None` while there is none.
+    /// How long the current sync has been running; `None` if there is none.
     pub(super) fn age(&self) -> Option<Duration> {
         let began = *self.began();
         began.map(|began| began.elapsed())
@@ -76,7 +76,7 @@ impl SyncClock {
 #[derive(Default)]
 struct State {
     is_requested: bool,
-    /// Whether a sync failed for want of something that comes back, and is to be tried again.
+    /// Whether a sync failed on a transient shortage and must be retried.
     is_retrying: bool,
     /// Whether the last sync failed so.
     is_held_up: bool,
@@ -115,7 +115,7 @@ impl Journal {
         }
     }
 
-    /// Why the data directory takes no more writes, once that is so.
+    /// Why the data directory accepts no more writes, if it has failed.
     pub(super) fn failure(&self) -> Option<&Arc<str>> {
         self.failure.get()
     }
@@ -130,8 +130,8 @@ impl Journal {
         }
     }
 
-    /// Syncs on the calling thread, unless a sync runs: then the journal thread does it next. True
-    /// when all that was submitted is durable.
+    /// Syncs on the calling thread. If a sync is running, the journal thread does the next one
+    /// instead. Returns true if everything submitted is durable.
     pub(super) fn sync_here(&self) -> bool {
         if self.is_syncing.swap(true, Ordering::Acquire) {
             self.request();
@@ -240,11 +240,11 @@ impl Journal {
                 let was_held_up = std::mem::take(&mut state.is_held_up);
                 let wants_file =
                     std::mem::replace(&mut state.half_full_file, half_full) < half_full;
-                // Under the lock, the journal thread is either waiting or about to look.
+                // Under the lock, the journal thread is either waiting or about to check.
                 let was_armed = self.is_armed.swap(true, Ordering::AcqRel);
                 drop(state);
                 if was_held_up {
-                    tracing::info!("the journal goes on");
+                    tracing::info!("journal writes have resumed");
                 }
                 if wants_file {
                     self.file_wanted.notify_one();
@@ -263,7 +263,7 @@ impl Journal {
                 if !std::mem::replace(&mut state.is_held_up, true) {
                     tracing::warn!(
                         %error,
-                        "the journal cannot be written now: it is tried until it can"
+                        "the journal cannot be written now; retrying until it can"
                     );
                 }
                 drop(state);
@@ -312,8 +312,8 @@ impl Journal {
         }
         match self.store.heartbeat_journal() {
             Ok(()) => {
-                // It may have synced what was submitted meanwhile: that has waiters, and a
-                // heartbeat to come.
+                // The heartbeat may have synced newly submitted turns. They have waiters and need
+                // another heartbeat.
                 if self.store.needs_heartbeat() {
                     self.is_armed.store(true, Ordering::Release);
                 }
@@ -321,8 +321,7 @@ impl Journal {
                     waiter.sync_ended();
                 }
             }
-            // Without room the next sync says what the heartbeat would have said, and syncs what
-            // has gathered.
+            // On a full disk, the next sync replaces the heartbeat and also syncs the queued turns.
             Err(error) if error.is_retriable() => {
                 self.state().is_retrying |= self.store.has_unsynced();
             }

@@ -11,8 +11,8 @@ pub(super) fn of_group(group: GroupId) -> Logger {
     Logger::root(ToTracing { group }, slog::o!())
 }
 
-/// Writes a line as one `tracing` event. An election is news for the one who debugs it, not for the
-/// operator of ten thousand groups: what the crate calls information is `debug` here.
+/// Writes a line as one `tracing` event. The crate's `info` becomes `debug`, because single
+/// elections do not interest an operator of ten thousand groups.
 struct ToTracing {
     group: GroupId,
 }

@@ -133,11 +133,11 @@ pub enum Refusal {
     /// Definite.
     #[error("this replica does not lead the group")]
     NotLeader {
-        /// The replica that leads as far as this one knows.
+        /// The leader, as far as this replica knows.
         leader: Option<crate::ReplicaId>,
     },
     /// The group is not on this broker. Definite.
-    #[error("the group has no replica here")]
+    #[error("the group has no replica on this broker")]
     UnknownGroup,
     /// Proposed, then leadership was lost or the broker stopped: it may commit yet. Indefinite.
     #[error("leadership was lost before the outcome was known")]
@@ -274,7 +274,7 @@ pub trait Machine: Send + 'static {
     /// only if [`Machine::snapshot_replaces_log`] is true. An error explains why the snapshot is
     /// unusable and stops the replica.
     fn restore(&mut self, _snapshot: &[u8]) -> Result<(), String> {
-        Err("its log is needed, too".to_owned())
+        Err("a snapshot cannot replace the log of this machine".to_owned())
     }
 
     /// The first offset to retain; whole segments below it may be deleted. Machines without records

@@ -61,7 +61,7 @@ struct State<M: Machine> {
 pub(super) struct Take {
     /// Take only operations, because the journal is full.
     pub(super) operations_only: bool,
-    /// Wait until something is there; with a time, no longer than that.
+    /// Wait for input, but no longer than the timeout if there is one.
     pub(super) wait: Wait,
 }
 
@@ -73,7 +73,7 @@ pub(super) enum Wait {
     ForEver,
 }
 
-/// What waits for a shard, or inside it for an election.
+/// The load that waits in a shard's mailbox, or inside the shard for an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MailboxLevel {
     /// Commands and messages.
@@ -109,7 +109,7 @@ impl<M: Machine> Mailbox<M> {
         }
     }
 
-    /// Sends a request, or answers it: with [`Refusal::Busy`] where the mailbox is full.
+    /// Queues a request, or answers it with [`Refusal::Busy`] if the mailbox is full.
     pub(super) fn send(&self, request: Request<M>) {
         let mut state = self.state();
         let refusal = if state.is_closed {
@@ -140,7 +140,7 @@ impl<M: Machine> Mailbox<M> {
     /// Sends an operation.
     ///
     /// # Errors
-    /// [`Error::ShardBusy`] when too many wait or the shard stopped; the operation is dropped.
+    /// [`Error::ShardBusy`] if the queue is full or the shard stopped; the operation is dropped.
     pub(super) fn operate(&self, operation: ShardOperation<M>) -> Result<(), Error> {
         self.operate_within(self.max_operations, operation)
     }
@@ -192,8 +192,8 @@ impl<M: Machine> Mailbox<M> {
         }
     }
 
-    /// Takes what waits into the empty `inbox`. False when the mailbox is closed and nothing waits
-    /// any more.
+    /// Moves the queued input into the empty `inbox`. Returns false if the mailbox is closed and
+    /// empty.
     pub(super) fn take(&self, inbox: &mut Inbox<M>, take: Take) -> bool {
         let mut state = self.state();
         loop {

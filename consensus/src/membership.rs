@@ -10,12 +10,11 @@ use super::{Error, ReplicaId};
 /// The members of a group as of one applied index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The voters; while a change is under way, those of the configuration to come.
+    /// The voters; during a change, those of the incoming configuration.
     pub voters: Vec<ReplicaId>,
     /// The learners.
     pub learners: Vec<ReplicaId>,
-    /// The voters of the configuration that is being left; empty unless a joint configuration is in
-    /// force.
+    /// The voters of the outgoing configuration; empty unless the configuration is joint.
     pub outgoing: Vec<ReplicaId>,
 }
 
@@ -62,12 +61,12 @@ impl Members {
         self.voters == [replica] && (self.outgoing.is_empty() || self.outgoing == [replica])
     }
 
-    /// Whether `replica` has a vote, in the configuration that is being left, too.
+    /// Whether `replica` is a voter of the incoming or the outgoing configuration.
     pub fn votes(&self, replica: ReplicaId) -> bool {
         self.voters.contains(&replica) || self.outgoing.contains(&replica)
     }
 
-    /// Whether those who are there can elect and commit.
+    /// Whether the available voters form a quorum.
     pub fn have_majority(&self, is_there: impl Fn(&ReplicaId) -> bool) -> bool {
         let is_majority = |voters: &[ReplicaId]| {
             voters.iter().filter(|id| is_there(id)).count() > voters.len() / 2
@@ -107,7 +106,7 @@ impl Members {
             || !self.outgoing.is_empty()
         {
             return Err(Error::Members {
-                reason: "a group begins with at least one voter, nobody named twice, no id 0",
+                reason: "a new group needs at least one voter, and distinct nonzero member ids",
             });
         }
         encode(&ConfState {
@@ -130,17 +129,18 @@ pub(super) fn encode(state: &ConfState) -> Result<Bytes, Error> {
 pub(super) fn decode(bytes: &[u8]) -> Result<ConfState, Error> {
     let mut state = ConfState::default();
     state.merge_from_bytes(bytes).map_err(|_| Error::Members {
-        reason: "the kept members cannot be decoded",
+        reason: "the stored members cannot be decoded",
     })?;
     if state.voters.is_empty() && state != ConfState::default() {
         return Err(Error::Members {
-            reason: "the kept members have no voter",
+            reason: "the stored members have no voter",
         });
     }
     Ok(state)
 }
 
-/// The change as Raft proposes it: one change is simple, several are joint and leave by themselves.
+/// The change as Raft proposes it. A single change is simple; several use a joint configuration
+/// that Raft leaves automatically.
 pub(super) fn conf_change(changes: &[MemberChange]) -> ConfChangeV2 {
     let single = |change: &MemberChange| {
         let (id, kind) = match change {

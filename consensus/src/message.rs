@@ -1,4 +1,4 @@
-//! Messages between the replicas of a group, and what is taken from a peer.
+//! Messages between the replicas of a group, and their validation.
 
 use highwater_storage::Term;
 use raft::eraftpb::{Message, MessageType};
@@ -7,7 +7,7 @@ use super::config::{Config, TERM_LIMIT};
 use super::log_copy::Pull;
 use super::{GroupId, ReplicaId, entry, snapshot};
 
-/// A Raft message on its way between two replicas of a group; both stand in it.
+/// A Raft message between two replicas of a group. It names both replicas.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerMessage {
     /// The group.
@@ -16,8 +16,8 @@ pub struct PeerMessage {
     pub message: Message,
 }
 
-/// A replica that leads its group and serves: it has applied an entry of its own term, so nothing
-/// that was committed before is missing in what it shows.
+/// A serving leader. It has applied an entry of its own term, so its state includes everything
+/// committed earlier.
 ///
 /// Of two leaderships of one group, the one with the higher term is newer. A term has at most one
 /// leader, and of two announcements for it the later one counts. The end of a leadership is not
@@ -30,13 +30,13 @@ pub struct Leadership {
     pub term: Term,
     /// The leading replica.
     pub replica: ReplicaId,
-    /// The voters that keep up with the leader, the leader among them, in order.
+    /// The in-sync voters in order, including the leader.
     pub in_sync: Vec<ReplicaId>,
 }
 
-/// The way to the other replicas: the door that the network will be behind.
+/// The transport to the other replicas.
 pub trait PeerTransport: Send {
-    /// Sends the messages, or loses them: Raft repeats what matters. Must not block.
+    /// Sends the messages. It may drop them, because Raft retransmits. Must not block.
     fn send(&mut self, messages: Vec<PeerMessage>);
 
     /// Notifies this broker and its peers of local replicas that began to lead and serve, or whose
@@ -44,8 +44,8 @@ pub trait PeerTransport: Send {
     /// peers that connect later. Must not block.
     fn announce(&mut self, leaderships: Vec<Leadership>);
 
-    /// Has frames pulled from other brokers, or loses what it is asked for: a leader offers its
-    /// snapshot again. Must not block.
+    /// Starts pulling frames from other brokers. It may drop a request, because the leader offers
+    /// its snapshot again. Must not block.
     fn pull(&mut self, pulls: Vec<Pull>);
 }
 
@@ -94,7 +94,7 @@ impl PeerMessage {
 pub(super) enum Unacceptable {
     #[error("it is for replica {0}")]
     NotForUs(u64),
-    #[error("its sender is no other replica")]
+    #[error("its sender is not another replica")]
     Sender,
     #[error("peers do not send {0:?}")]
     Kind(MessageType),
@@ -104,7 +104,7 @@ pub(super) enum Unacceptable {
     TermJump { found: u64, own: u64 },
     #[error("its entries are not in order")]
     Order,
-    #[error("its snapshot cannot be: {0}")]
+    #[error("its snapshot is invalid: {0}")]
     Snapshot(&'static str),
     #[error(transparent)]
     Entry(#[from] entry::BadEntry),
@@ -165,8 +165,8 @@ fn check_entries(message: &Message, config: &Config) -> Result<(), Unacceptable>
     Ok(())
 }
 
-/// What every replica says to another. Proposals are never forwarded, reads go through the leader's
-/// own broker, and the rest is a replica's own affair.
+/// The message types that replicas exchange. Proposals are never forwarded, reads go through the
+/// leader's broker, and the other types are local.
 fn is_for_peers(kind: MessageType) -> bool {
     matches!(
         kind,

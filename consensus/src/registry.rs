@@ -8,7 +8,7 @@ use super::{GroupId, ReplicaId};
 
 /// The replicas of one shard. A slot keeps its number while its replica is here.
 ///
-/// Invariant: a replica id stands in it at most once, and a group has at most one replica that is
+/// Invariant: a replica id occurs in it at most once, and a group has at most one replica that is
 /// not detached.
 pub(super) struct Registry<M: Machine> {
     slots: Vec<Option<Box<GroupReplica<M>>>>,
@@ -64,8 +64,8 @@ impl<M: Machine> Registry<M> {
         }
     }
 
-    /// Makes a replica that was detached the one of its group again. False where another one is
-    /// that.
+    /// Makes a detached replica its group's replica again. Returns false if the group has another
+    /// one.
     pub(super) fn reattach(&mut self, slot: Slot) -> bool {
         let Some(group) = self.get(slot).map(GroupReplica::group_id) else {
             return false;

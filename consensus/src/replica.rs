@@ -53,7 +53,7 @@ pub(super) struct GroupReplica<M: Machine> {
     machine: M,
     consensus: Consensus,
     role: Role,
-    /// The no-op of the present leadership: commands are decided once it is applied.
+    /// The no-op of the current term. Commands are decided once it is applied.
     serving_from: RaftIndex,
     /// Commands that wait to be decided.
     queue: VecDeque<Request<M>>,
@@ -82,9 +82,9 @@ pub(super) struct GroupReplica<M: Machine> {
     captured: AppliedState,
     /// Whether readers have not seen the newest applied state or role.
     is_unpublished: bool,
-    /// The term and the voters in sync that were announced last.
+    /// The term and in-sync voters that were last announced.
     announced: (Term, Vec<ReplicaId>),
-    /// Whether other voters may be in sync than were announced.
+    /// Whether the in-sync voters may have changed since the last announcement.
     is_in_sync_stale: bool,
     /// Whether its shard has it on the list of those to drive.
     pub(super) is_active: bool,
@@ -176,7 +176,7 @@ impl<M: Machine> GroupReplica<M> {
         self.handle(Event::LeaderLost, |_| {})
     }
 
-    /// The brokers of some of its group's members are gone; perhaps that of its leader.
+    /// The brokers of some members are down, perhaps including the leader's.
     pub(super) fn members_lost(&mut self, lost: &Arc<HashSet<ReplicaId>>) -> Result<(), Error> {
         self.is_in_sync_stale = true;
         self.handle(Event::MembersLost(Arc::clone(lost)), |_| {})?;
@@ -271,7 +271,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// What [`GroupReplica::drive`] wrote was submitted as `ticket`. Answers the ticket to wait
+    /// What [`GroupReplica::drive`] wrote was submitted as `ticket`. Returns the ticket to wait
     /// for, if any.
     pub(super) fn submitted(&mut self, ticket: Ticket) -> Option<Ticket> {
         let Consensus::Running(group) = &mut self.consensus else {

@@ -10,15 +10,14 @@ use super::machine::{Machine, Refusal};
 /// What becomes of a command.
 pub type Outcome<M> = Result<<M as Machine>::Response, <M as Machine>::Error>;
 
-/// Takes the answers to many requests, told apart by the tag each was sent with: a stream's channel
-/// of acks. Called on a shard thread: must not block.
+/// Receives the answers to many requests, each with the tag of its request, such as a stream's
+/// acks. Called on a shard thread, so it must not block.
 pub trait ReplySink<M: Machine>: Send + Sync {
     /// The answer to the request with this tag.
     fn answer(&self, tag: u64, outcome: Outcome<M>);
 }
 
-/// The right and the duty to answer one request. It is answered exactly once: dropping it
-/// unanswered answers
+/// The handle that answers one request, exactly once. Dropping it unanswered sends
 /// [`Refusal::Indefinite`].
 pub struct Reply<M: Machine>(Option<Way<M>>);
 

@@ -24,10 +24,9 @@ use super::{Error, GroupId, ReplicaId, RewriteStep, SenderId};
 pub enum Acks {
     /// Immediately. Lost entries are not reported, even if the disk was full.
     None,
-    /// When the leader has the entries on its own disk: another leader may never have seen them.
+    /// When the leader has the entries on its own disk. The next leader may not have them.
     Leader,
-    /// When the entries are committed, which is when a majority of the voters has them on disk, and
-    /// applied.
+    /// When the entries are committed (on disk on a majority of the voters) and applied.
     Quorum {
         /// How many voters, including the leader, must have the entries on disk. A number up to the
         /// majority has no effect. In a joint configuration the number counts in both halves. If
@@ -222,10 +221,10 @@ pub enum ShardOperation<M: Machine> {
     ReadIndex {
         /// The group.
         group: GroupId,
-        /// Answered once that index is applied here;
-        /// [`Refusal::NotLeader`](super::machine::Refusal::NotLeader) where this replica does not
-        /// lead, has not applied an entry of its own term yet, or loses leadership first: as
-        /// definite as any refused read.
+        /// Answered once that index is applied here. The answer is
+        /// [`Refusal::NotLeader`](super::machine::Refusal::NotLeader) if this replica does not
+        /// lead, has not applied an entry of its own term yet, or loses leadership first. The
+        /// refusal is definite.
         answer: Answer<Result<RaftIndex, Error>>,
     },
     /// Asks a leader to change the membership atomically. Answered once the change is in effect and
@@ -254,7 +253,7 @@ pub enum ShardOperation<M: Machine> {
     TransferAway {
         /// The group; `None` means all groups of the shard.
         group: Option<GroupId>,
-        /// Answered when it is over, with the number of groups that this broker leads still: those
+        /// Answered at the end with the number of groups that this broker still leads: those
         /// without another voter, and those whose voters did not take over.
         answer: Answer<usize>,
     },
@@ -334,7 +333,7 @@ pub enum ShardOperation<M: Machine> {
         /// The progress of the copy.
         progress: LogCopyProgress,
     },
-    /// Tells a leader that a follower cannot copy the log by the snapshot that it was sent.
+    /// Tells a leader that a follower cannot copy the log for the snapshot that it was sent.
     LogCopyFailed {
         /// The group.
         group: GroupId,
@@ -382,13 +381,13 @@ pub struct ReplicaStatus {
     pub next_offset: Offset,
     /// The members as of `applied`.
     pub members: Members,
-    /// The entry that made them members, or a later one; 0 where that was before the last start.
+    /// The entry that set the current members, or a later one; 0 if it precedes the last start.
     pub members_since: RaftIndex,
     /// Whether a membership change is in progress: proposed or joint.
     pub is_changing: bool,
     /// Whether it is quiescent: it is idle, and counts no ticks.
     pub is_quiescent: bool,
-    /// The other members as a leader sees them, in order; empty where this replica does not lead.
+    /// The other members as a leader sees them, in order; empty if this replica does not lead.
     pub followers: Vec<FollowerStatus>,
     /// The progress of its log copy, if one is running.
     pub log_copy: Option<LogCopyProgress>,

@@ -69,7 +69,7 @@ pub struct Shard<M: Machine> {
 pub struct TurnReport {
     /// Messages to peers. They can be sent immediately: the writes they depend on are durable.
     pub messages: Vec<PeerMessage>,
-    /// Leaderships that began to serve, or whose voters in sync changed, for
+    /// Leaders that began to serve, or whose in-sync voters changed, for
     /// [`PeerTransport::announce`](super::PeerTransport::announce).
     pub leaderships: Vec<Leadership>,
     /// Reads to run outside the shard. Put the operation that [`DiskRead::run`] returns into the
@@ -204,8 +204,8 @@ impl<M: Machine> Shard<M> {
         })
     }
 
-    /// The data directory failed: nothing that is not durable ever will be. Every replica is
-    /// quarantined.
+    /// The data directory failed, so no pending write will become durable. Quarantines every
+    /// replica.
     pub fn fail(&mut self, reason: &Arc<str>) {
         if self.failure.is_some() {
             return;
@@ -219,8 +219,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Drives the active replicas until none is, submitting once per round. A second round follows
-    /// only where a write needs no sync.
+    /// Drives the active replicas until none is left, submitting once per round. A second round
+    /// follows only if a write needs no sync.
     fn drive(&mut self, context: &mut TurnContext<'_>) {
         loop {
             let active = std::mem::take(&mut self.active);
@@ -235,7 +235,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Reads for the followers of the next groups, in place of those that have caught up.
+    /// Starts reads for the next groups, in place of those whose followers have caught up.
     fn go_on_catching_up(&mut self, context: &mut TurnContext<'_>) {
         let replicas = &self.replicas;
         context.catch_up_scheduler.end(|group, upto| {

@@ -77,7 +77,7 @@ impl<M: Machine> Shards<M> {
     /// Starts the threads.
     ///
     /// # Errors
-    /// [`Error::Config`]; [`Error::Thread`] when the operating system has no more.
+    /// [`Error::Config`]; [`Error::Thread`] if a thread cannot be started.
     pub fn start(spec: ShardsSpec<'_>) -> Result<(Self, ShardThreads<M>), Error> {
         spec.config.validate()?;
         let config = Arc::new(spec.config);
@@ -148,8 +148,8 @@ impl<M: Machine> Shards<M> {
         Ok((shards, threads))
     }
 
-    /// Sends a command to its group. It is answered in any case, at once with [`Refusal::Busy`]
-    /// where the shard's mailbox is full.
+    /// Sends a command to its group. It always gets an answer, an immediate [`Refusal::Busy`] if
+    /// the shard's mailbox is full.
     ///
     /// [`Refusal::Busy`]: super::machine::Refusal::Busy
     pub fn send(&self, request: Request<M>) {
@@ -164,7 +164,7 @@ impl<M: Machine> Shards<M> {
     /// Sends an operation to the shard of `group`, which is the group the operation names.
     ///
     /// # Errors
-    /// [`Error::ShardBusy`] when too many wait or the shards stopped; the operation is dropped.
+    /// [`Error::ShardBusy`] if the queue is full or the shards stopped; the operation is dropped.
     pub fn operate(&self, group: GroupId, operation: ShardOperation<M>) -> Result<(), Error> {
         self.port(group).mailbox.operate(operation)
     }
@@ -199,7 +199,7 @@ impl<M: Machine> Shards<M> {
     /// Sends an operation that is answered, and waits for the answer.
     ///
     /// # Errors
-    /// [`Error::ShardBusy`] when too many wait or the shards stopped.
+    /// [`Error::ShardBusy`] if the queue is full or the shards stopped.
     pub async fn ask<T>(
         &self,
         group: GroupId,
@@ -235,8 +235,8 @@ impl<M: Machine> Shards<M> {
     /// before the call.
     ///
     /// # Errors
-    /// Those of [`ShardOperation::ReadIndex`]; [`Refusal::NotLeader`] also where no majority
-    /// answered until `by`.
+    /// Those of [`ShardOperation::ReadIndex`]; [`Refusal::NotLeader`] also if no majority answered
+    /// before `by`.
     pub async fn confirm_leadership(
         &self,
         group: GroupId,
@@ -280,7 +280,7 @@ impl<M: Machine> Shards<M> {
         }
         let mut staying = 0;
         for answered in answers {
-            // A shard that did not take it, or stopped, drops the answer.
+            // A shard that refused the operation, or stopped, drops the answer.
             staying += answered.await.unwrap_or(0);
         }
         staying

@@ -1,7 +1,7 @@
-//! What a replica tells another that lacks entries which are in no log any more.
+//! The snapshot that a replica sends to another that needs entries no log has any more.
 //!
-//! A snapshot is one applied index: its term, the members as of it, and as its data the machine's
-//! state with the place of the next record:
+//! A snapshot describes one applied index: its term, the members at that index and, as data, the
+//! machine's state and the offset of the next record:
 //!
 //! ```text
 //!   0             8           16
@@ -11,8 +11,8 @@
 //!   +-------------+-----------+------------------+
 //! ```
 //!
-//! Numbers are little-endian. Only for groups whose machine is everything: of the others, the
-//! records are missing here.
+//! Numbers are little-endian. This is the whole state only if the snapshot replaces the log. Other
+//! groups also need their records.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_storage::{AppliedState, Offset, RaftIndex, Term};
@@ -24,7 +24,7 @@ use super::{Error, membership};
 /// Bytes of the data before the machine's.
 const PREFIX_BYTES: usize = 16;
 
-/// The most members that a group is believed to have.
+/// The most members accepted in a snapshot.
 const MAX_MEMBERS: usize = 64;
 
 /// An index that no log reaches.
@@ -78,11 +78,11 @@ pub(super) fn open(snapshot: &Snapshot) -> Result<Installable, Error> {
     })
 }
 
-/// Checks a snapshot that a peer sent in `term`. The rule that it breaks, if it does.
+/// Checks a snapshot that a peer sent in `term`. Returns the rule that it breaks, if any.
 pub(super) fn check(snapshot: &Snapshot, term: u64, config: &Config) -> Result<(), &'static str> {
     let metadata = snapshot.get_metadata();
     if metadata.index == 0 || metadata.index >= INDEX_LIMIT {
-        return Err("its index is 0 or beyond any log");
+        return Err("its index is 0 or too large");
     }
     if metadata.term == 0 || metadata.term > term || metadata.term >= TERM_LIMIT {
         return Err("its term is 0 or later than its sender's");
@@ -94,12 +94,12 @@ pub(super) fn check(snapshot: &Snapshot, term: u64, config: &Config) -> Result<(
         return Err("it is too short");
     }
     if !is_valid(metadata.get_conf_state()) {
-        return Err("its members make no group");
+        return Err("its membership is invalid");
     }
     Ok(())
 }
 
-/// Whether Raft takes these members: anything else would be the end of the replica.
+/// Whether Raft accepts these members. Invalid ones would stop the replica.
 fn is_valid(members: &ConfState) -> bool {
     let (voters, learners) = (&members.voters, &members.learners);
     let (outgoing, next) = (&members.voters_outgoing, &members.learners_next);

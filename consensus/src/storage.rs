@@ -28,7 +28,7 @@ pub(super) struct LogStorage {
     /// The last index that Raft handed over. The log may already hold what the leader is about to
     /// propose.
     last: u64,
-    /// Contiguous entries up to `last`; empty when the log holds all there is.
+    /// Contiguous entries up to `last`; empty if the log holds them all.
     tail: VecDeque<Entry>,
     /// The initial hard state.
     hard_state: HardState,
@@ -39,16 +39,17 @@ pub(super) struct LogStorage {
     failure: RefCell<Option<highwater_storage::Error>>,
     /// Entries on disk that were read for Raft, while it asks for them again.
     fetched: Vec<Entry>,
-    /// The last snapshot that was taken: its index and term. The log itself may not begin after it
+    /// The index and term of the last installed snapshot. The log may not have been reset to it
     /// yet.
     base: Option<(u64, u64)>,
     /// Followers that need a snapshot.
     wanted: RefCell<Vec<ReplicaId>>,
     /// The snapshot that was made for one of them.
     offered: Option<Snapshot>,
-    /// Followers that lack entries below are sent a snapshot, though the log has them.
+    /// Followers that lack entries below this index get a snapshot, although the log has the
+    /// entries.
     copy_below: RaftIndex,
-    /// Whether that holds, for the moment, for a follower that has nothing at all.
+    /// Whether that currently also applies to a follower with an empty log.
     newcomer_copies: bool,
 }
 
@@ -130,13 +131,12 @@ impl LogStorage {
         self.copy_below = index;
     }
 
-    /// Whether, until this is said again, a follower that lacks the first entry is sent a snapshot
-    /// in its place.
+    /// Sets whether a follower that lacks the first entry gets a snapshot instead.
     pub(super) fn set_newcomer_copies(&mut self, newcomer_copies: bool) {
         self.newcomer_copies = newcomer_copies;
     }
 
-    /// Whether a follower that lacks the entry at `low` is not to be sent it.
+    /// Whether a follower that lacks the entry at `low` must get a snapshot instead.
     fn is_for_snapshot(&self, low: u64) -> bool {
         self.offered.is_some() || low < self.copy_below.0 || self.newcomer_copies && low == 1
     }
@@ -167,7 +167,7 @@ impl LogStorage {
         self.failure.take()
     }
 
-    /// Holds what was read for a [`Fetch`]; an empty vector lets it go.
+    /// Holds what was read for a [`Fetch`]; an empty vector releases it.
     pub(super) fn set_fetched(&mut self, entries: Vec<Entry>) {
         self.fetched = entries;
     }

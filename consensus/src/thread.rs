@@ -1,5 +1,4 @@
-//! The thread of one shard: waits for something to do, has the shard do it, sends what comes out,
-//! sees to the sync.
+//! The thread of one shard: waits for input, runs a turn, sends its messages and arranges the sync.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,8 +45,8 @@ impl<M: Machine> SyncWaiter for ShardPort<M> {
     }
 }
 
-/// Closes the mailbox when the thread ends, even by a panic, so that nobody waits for a shard that
-/// is gone.
+/// Closes the mailbox when the thread ends, even by a panic, so that no caller waits for a shard
+/// that is gone.
 struct Closing<M: Machine>(Arc<ShardPort<M>>);
 
 impl<M: Machine> Drop for Closing<M> {
@@ -57,7 +56,7 @@ impl<M: Machine> Drop for Closing<M> {
             operations_only: false,
             wait: Wait::No,
         };
-        // Whatever came too late is answered by being dropped.
+        // Dropping late requests answers them.
         self.0.mailbox.take(&mut Inbox::default(), take);
     }
 }
@@ -134,7 +133,7 @@ impl<M: Machine> ShardThread<M> {
         }
     }
 
-    /// Whether the journal has no room: then only the checkpoint that makes some goes on.
+    /// Whether the journal is full. Only the checkpoint that frees space proceeds then.
     fn must_wait(&self) -> bool {
         let pressure = self.store.checkpoint_pressure();
         if pressure > Pressure::None && self.journal.failure().is_none() {
@@ -143,7 +142,8 @@ impl<M: Machine> ShardThread<M> {
         pressure == Pressure::TurnsMustWait
     }
 
-    /// Sends, syncs or has it synced, and says how long to wait for the next turn.
+    /// Sends the messages, runs or requests the sync, and returns how long to wait for the next
+    /// turn.
     fn after_turn(
         &mut self,
         report: TurnReport,
@@ -193,8 +193,8 @@ impl Ticks {
         }
     }
 
-    /// The ticks that went by. After a pause of the whole process it is one: elections are not held
-    /// for lost time.
+    /// The elapsed ticks. A pause of the whole process counts as one tick, so it causes no
+    /// elections.
     fn passed(&mut self, now: Instant) -> u32 {
         match self.next {
             Some(next) if next <= now => {

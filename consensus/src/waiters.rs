@@ -1,4 +1,4 @@
-//! Callers whose answer is ready but not yet true: their entries are on the way.
+//! Callers whose response is ready but must wait for their entries.
 
 use std::collections::VecDeque;
 
@@ -13,13 +13,13 @@ use super::reply::Reply;
 pub(super) struct Waiters<M: Machine> {
     /// For their index to be applied.
     applied: Queue<M>,
-    /// For their index to be on the leader's own disk.
+    /// Callers that wait for their index to be on the leader's disk.
     synced: Queue<M>,
-    /// For their index to be applied, and on the disks of more voters than a majority.
+    /// Callers that wait for their index to be applied and on more voters than a majority.
     held: Queue<M>,
 }
 
-/// What has to become of an index before the caller that waits for it is answered.
+/// The state that an index must reach before its caller is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Until {
     /// It is applied.
@@ -30,7 +30,7 @@ pub(super) enum Until {
     Held(usize),
 }
 
-/// Invariant: in order of index; callers of one index in the order in which they came.
+/// Invariant: ordered by index, then by arrival.
 struct Queue<M: Machine>(VecDeque<Waiter<M>>);
 
 struct Waiter<M: Machine> {
@@ -50,7 +50,7 @@ impl<M: Machine> Waiters<M> {
         }
     }
 
-    /// Answers `reply` with `response` when `index` is as far as `until`.
+    /// Answers `reply` with `response` once `index` reaches the state `until`.
     pub(super) fn add(
         &mut self,
         index: RaftIndex,
@@ -71,7 +71,7 @@ impl<M: Machine> Waiters<M> {
         });
     }
 
-    /// Answers all who waited for `applied` or before to be applied.
+    /// Answers the callers that wait for an index up to `applied` to be applied.
     pub(super) fn applied(&mut self, applied: RaftIndex) {
         self.applied.answer(applied);
     }
@@ -81,7 +81,7 @@ impl<M: Machine> Waiters<M> {
         !self.synced.0.is_empty()
     }
 
-    /// Answers all who waited for `synced` or before to be on the leader's own disk.
+    /// Answers the callers that wait for an index up to `synced` to be on the leader's disk.
     pub(super) fn synced(&mut self, synced: RaftIndex) {
         self.synced.answer(synced);
     }
@@ -91,8 +91,7 @@ impl<M: Machine> Waiters<M> {
         !self.held.0.is_empty()
     }
 
-    /// Answers those who waited for `applied` or before and for as many voters as `holders` says
-    /// have it.
+    /// Answers the callers whose index is at most `applied` and, by `holders`, on enough voters.
     pub(super) fn held(&mut self, applied: RaftIndex, holders: impl Fn(RaftIndex) -> usize) {
         let end = self.held.end(applied);
         let mut still = VecDeque::new();
@@ -133,7 +132,7 @@ impl<M: Machine> Waiters<M> {
         }
     }
 
-    /// Leadership is over: what was proposed may commit yet, or not.
+    /// Leadership ended. The proposed entries may or may not commit.
     pub(super) fn abandon(&mut self) {
         for queue in [&mut self.applied, &mut self.synced, &mut self.held] {
             for waiter in queue.0.drain(..) {
@@ -149,12 +148,13 @@ impl<M: Machine> Queue<M> {
     }
 
     fn add(&mut self, waiter: Waiter<M>) {
-        // Proposals come in order; only who joins an earlier one stands further ahead.
+        // Proposals arrive in order. Only a caller that joins an earlier one is inserted further
+        // ahead.
         let place = self.end(waiter.index);
         self.0.insert(place, waiter);
     }
 
-    /// Where those who wait for more than `index` begin.
+    /// The position of the first caller that waits for an index above `index`.
     fn end(&self, index: RaftIndex) -> usize {
         self.0.partition_point(|waiter| waiter.index <= index)
     }

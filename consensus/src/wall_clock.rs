@@ -11,8 +11,7 @@ pub fn now_ms() -> i64 {
     i64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Where a broker reads the time: the machine's clock, unless a test sets it wrong or has time
-/// pass. Clones are the same clock.
+/// A broker's clock: the system clock, unless a test shifts or advances it. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Clock {
     began: Instant,
@@ -31,7 +30,7 @@ struct Shift {
 pub struct Reading {
     /// The time of day, in milliseconds since the Unix epoch.
     pub day_ms: i64,
-    /// Milliseconds since some moment, which only grow.
+    /// Monotonic milliseconds since an arbitrary moment.
     pub steady_ms: u64,
 }
 
@@ -51,7 +50,7 @@ impl Clock {
         self.shift.of_day.fetch_add(by_ms, Ordering::SeqCst);
     }
 
-    /// Has so many milliseconds pass at once. What waits by timers does not notice.
+    /// Advances time by this many milliseconds at once. Timers are not affected.
     pub fn pass_ms(&self, by_ms: u32) {
         let passed = &self.shift.passed;
         passed.fetch_add(u64::from(by_ms), Ordering::SeqCst);

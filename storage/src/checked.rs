@@ -22,7 +22,7 @@ pub(crate) fn encode(magic: [u8; 4], version: u32, body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The body; `None` of a file that is not what was written, or is another one.
+/// The body; `None` if the file is corrupt or of another kind.
 pub(crate) fn decode(magic: [u8; 4], version: u32, bytes: Vec<u8>) -> Option<Cursor> {
     let expected = crc32fast::hash(bytes.get(8..)?);
     let mut cursor = Cursor::new(bytes.into());

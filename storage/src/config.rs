@@ -28,7 +28,7 @@ pub struct Config {
     pub open_segments: usize,
     /// Bytes of files kept for reuse instead of being removed.
     pub pool_bytes: u64,
-    /// The largest machine snapshot that stands in the checkpoint itself; larger ones get a file of
+    /// The largest machine snapshot stored in the checkpoint itself; larger ones get a file of
     /// their own.
     pub inline_snapshot_bytes: u64,
     /// The largest payload of one frame.

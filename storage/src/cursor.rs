@@ -1,8 +1,6 @@
-//! Reading numbers and byte strings out of bytes that may be anything. All numbers are
-//! little-endian.
+//! Reads numbers and byte strings from untrusted bytes. All numbers are little-endian.
 //!
-//! Every read is checked against what is left, and no length is believed before it was compared
-//! with that.
+//! Every read and every length is checked against the remaining bytes before use.
 
 use bytes::{Buf, Bytes};
 
@@ -62,8 +60,8 @@ impl Cursor {
         String::from_utf8(self.string()?.into()).ok()
     }
 
-    /// A count of things that take at least `least_bytes` each: one that cannot be true is refused
-    /// before anything is allocated for it.
+    /// Reads a count of items of at least `least_bytes` each. An impossible count is refused before
+    /// anything is allocated.
     pub(crate) fn count(&mut self, least_bytes: usize) -> Option<usize> {
         let count = usize::try_from(self.u32()?).ok()?;
         (count.checked_mul(least_bytes)? <= self.rest.len()).then_some(count)

@@ -239,12 +239,12 @@ impl Directory {
         for segment in segments {
             if let Err(error) = self.files.retire(segment) {
                 // The file is unreferenced, so the next start removes it.
-                tracing::warn!(%error, "a segment file that was not needed could not be put aside");
+                tracing::warn!(%error, "an unused segment file could not be recycled");
             }
         }
     }
 
-    /// Sets space aside again for the journal and the checkpoints, when there is some.
+    /// Refills the reserve for the journal and the checkpoints, if there is space.
     pub(crate) fn restore_reserve(&self) {
         let bytes = self.config.journal_file_bytes;
         let mut count = self.config.reserve_bytes.div_ceil(bytes);
@@ -255,7 +255,7 @@ impl Directory {
         }
         let reserved = self.pool.reserve(bytes, count);
         if let Err(error) = reserved {
-            tracing::warn!(%error, "no space could be set aside for the journal");
+            tracing::warn!(%error, "no space could be reserved for the journal");
         }
     }
 
@@ -273,7 +273,7 @@ impl Directory {
             .sum()
     }
 
-    /// To be called before bytes are written that the journal does not get.
+    /// Call this before writing bytes that bypass the journal.
     ///
     /// # Errors
     /// [`Error::Io`] or a retriable one: nothing may be cached.

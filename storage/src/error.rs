@@ -8,7 +8,7 @@ use crate::{LogId, Offset, RaftIndex};
 /// Storage's own result.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// An error of storage. Each variant is something that a caller treats in its own way.
+/// A storage error. Callers handle each variant differently.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The disk is full, or below its floor. Nothing was changed. It clears by itself.
@@ -19,7 +19,7 @@ pub enum Error {
     },
 
     /// The system is out of file handles or memory. Nothing was changed. The error is transient.
-    #[error("the system has no {shortage} to give: {reason}")]
+    #[error("the system has no {shortage} left: {reason}")]
     Exhausted {
         /// The exhausted resource.
         shortage: Shortage,

@@ -28,8 +28,8 @@
 //!   reading compares them. For every other kind it covers the whole payload.
 //! - Where a header would start, zeros (or too few bytes for one) are the clean end of the frames.
 //!
-//! Not decided here: whether bytes that are no frame are a torn tail or damage. Only who knows what
-//! was durable can tell.
+//! This module does not decide whether invalid bytes are a torn tail or damage. That takes knowing
+//! what was durable.
 
 use bytes::Bytes;
 
@@ -66,7 +66,7 @@ pub enum FrameKind {
     ConfChange,
     /// Events of a state machine.
     Events,
-    /// What stands where frames were lost and a repair gave up on them.
+    /// A placeholder that a repair wrote for lost frames.
     Lost,
     /// Stands for a run of entries of one term that compaction removed, and takes their offsets.
     /// Its index is that of the last of them.
@@ -122,8 +122,8 @@ pub struct NewFrame {
     pub offset_count: u32,
     /// The largest timestamp of its records in milliseconds since 1970.
     pub max_timestamp_ms: i64,
-    /// The contents. A batch is whole; its first 17 bytes count for nothing, its CRC (bytes 17 to
-    /// 21) was checked by the caller.
+    /// The contents. A batch is whole; its first 17 bytes are ignored, and its CRC (bytes 17 to 21)
+    /// was checked by the caller.
     pub payload: Bytes,
 }
 
@@ -156,13 +156,13 @@ pub struct Frame {
     pub term: Term,
     /// What it is.
     pub kind: FrameKind,
-    /// The offset of its first record; of the next record to come when it has none.
+    /// The offset of its first record, or of the next record if it has none.
     pub base_offset: Offset,
     /// How many offsets it takes.
     pub offset_count: u32,
     /// The largest timestamp of its records in milliseconds since 1970.
     pub max_timestamp_ms: i64,
-    /// The contents; of a batch with its first 21 bytes as this log gave them.
+    /// The contents. A batch has its first 21 bytes as this log wrote them.
     pub payload: Bytes,
 }
 
@@ -176,11 +176,10 @@ impl Frame {
 /// Why bytes or an entry are no frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The header is not one, or not one of this file's present life.
+    /// The header is invalid, or left from an earlier use of the file.
     #[error("no frame header")]
     Header,
-    /// The header CRC fits, and yet a field is out of its range: written by a newer version, or by
-    /// a bug.
+    /// The header CRC matches but a field is out of range: a newer version or a bug wrote it.
     #[error("frame header with a field out of range: {0}")]
     Field(&'static str),
     /// The payload is not the one that the header was written with.
@@ -221,7 +220,7 @@ impl FrameHeader {
     /// `base_offset`.
     ///
     /// # Errors
-    /// [`Error::Batch`] or [`Error::Field`] when the entry has no form on disk.
+    /// [`Error::Batch`] or [`Error::Field`] if the entry cannot be encoded.
     pub fn new(frame: &NewFrame, base_offset: Offset) -> Result<Self, Error> {
         let payload_len =
             u32::try_from(frame.payload.len()).map_err(|_| Error::Field("payload length"))?;
@@ -343,7 +342,7 @@ impl FrameHeader {
                 return Err(Error::Batch("shorter than its header"));
             }
             if i32::try_from(self.term.0).is_err() {
-                return Err(Error::Batch("term above the leader epochs"));
+                return Err(Error::Batch("term too large for a leader epoch"));
             }
         }
         Ok(())
@@ -385,7 +384,7 @@ pub fn decode_header(bytes: &[u8], salt: u64) -> Result<Decoded, Error> {
     Ok(Decoded::Header(header))
 }
 
-/// A frame ready to be written: three runs of bytes, of which the long one is the caller's own.
+/// A frame ready to be written as three byte ranges. The long one is the caller's payload.
 #[derive(Clone, Debug)]
 pub struct EncodedFrame {
     header: FrameHeader,

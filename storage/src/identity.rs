@@ -94,7 +94,7 @@ impl Identity {
             }),
             None => Err(Error::Corrupt {
                 path: PATH.to_owned(),
-                reason: "it is not what was written".to_owned(),
+                reason: "its contents are corrupt".to_owned(),
             }),
         }
     }
@@ -102,7 +102,7 @@ impl Identity {
     /// Writes the identity, durably.
     ///
     /// # Errors
-    /// When that fails; the one before is then still there.
+    /// If the write fails. The previous identity then remains.
     pub(crate) fn write(&self, fs: &dyn Fs) -> fs::Result<()> {
         write_whole(fs, Path::new(PATH), &encode(self))?;
         fs.sync_dir(Path::new(""))

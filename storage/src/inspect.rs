@@ -25,8 +25,8 @@ pub enum Detail {
     Everything,
 }
 
-/// Writes what is in a stopped data directory: identity, checkpoints, journal and segments. What
-/// cannot be read is said where it would stand. Blocks for as long as reading takes.
+/// Writes what is in a stopped data directory: identity, checkpoints, journal and segments. Read
+/// errors are reported in place. Blocks for as long as reading takes.
 ///
 /// # Errors
 /// [`Error::Locked`] while a broker runs; [`Error::Io`] when a directory cannot be listed;
@@ -251,8 +251,8 @@ impl Report<'_> {
         Ok(())
     }
 
-    /// Walks over the frames of a segment as far as they go; what is durable is for the checkpoint
-    /// and the journal to say.
+    /// Walks over all frames of a segment. Only the checkpoint and the journal know which are
+    /// durable.
     fn segment(
         &mut self,
         path: &Path,

@@ -1,5 +1,5 @@
-//! The time of day as the data directory last knew it: what tells a clock that was set wrong while
-//! the broker was off.
+//! The last wall-clock time that the data directory recorded. It reveals a clock that was set wrong
+//! while the broker was down.
 //!
 //! ```text
 //!   0        4     8         12
@@ -20,8 +20,8 @@ const PATH: &str = "time";
 const MAGIC: [u8; 4] = *b"HWT1";
 const VERSION: u32 = 1;
 
-/// The time that was written last, in milliseconds since the Unix epoch. `None` where there is
-/// none, or it cannot be read: nothing is lost by that but a hint.
+/// The time that was written last, in milliseconds since the Unix epoch. `None` if it is missing or
+/// unreadable; it is only a hint.
 pub(crate) fn read(fs: &dyn Fs) -> Option<i64> {
     let bytes = read_whole(fs, Path::new(PATH)).ok()?;
     decode(bytes.into())
@@ -30,7 +30,7 @@ pub(crate) fn read(fs: &dyn Fs) -> Option<i64> {
 /// Writes the time in the place of the one before.
 ///
 /// # Errors
-/// When that fails; the one before is then still there.
+/// If the write fails. The previous time then remains.
 pub(crate) fn write(fs: &dyn Fs, time_ms: i64) -> fs::Result<()> {
     write_whole(fs, Path::new(PATH), &encode(time_ms))
 }

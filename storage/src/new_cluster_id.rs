@@ -53,7 +53,7 @@ impl NewClusterId {
         let decoded = decode(read_whole(fs, Path::new(PATH))?.into());
         decoded.map(Some).ok_or_else(|| Error::Corrupt {
             path: PATH.to_owned(),
-            reason: "it is not what was written".to_owned(),
+            reason: "its contents are corrupt".to_owned(),
         })
     }
 
@@ -69,7 +69,7 @@ impl NewClusterId {
     /// Removes the file once the change is complete.
     ///
     /// # Errors
-    /// When it cannot be removed: then it happens again, which changes nothing.
+    /// If the file cannot be removed. The change is then repeated, which is harmless.
     pub(crate) fn remove(fs: &dyn Fs) -> Result<()> {
         fs.remove_file(Path::new(PATH))?;
         Ok(fs.sync_dir(Path::new(""))?)

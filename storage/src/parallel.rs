@@ -1,5 +1,5 @@
-//! Many things that wait for the disk, at once: a disk syncs many files together in little more
-//! time than one.
+//! Runs disk operations concurrently: a disk syncs many files together in little more time than
+//! one.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -9,13 +9,13 @@ use crate::mutex::lock;
 
 /// Threads at work, the caller's included.
 const THREADS: usize = 32;
-/// What one thread does faster than others are started.
+/// One thread handles this many items faster than more threads can be started.
 const ONE_THREAD_ITEMS: usize = 32;
 
-/// Does `work` with every item, in any order, and says what failed first.
+/// Runs `work` on every item, in any order, and returns the first error.
 ///
 /// # Errors
-/// The first error of `work`; what comes after it is done all the same.
+/// The first error of `work`. The remaining items are still processed.
 pub(crate) fn try_for_each<T: Sync, E: Send>(
     items: &[T],
     work: impl Fn(&T) -> Result<(), E> + Sync,
@@ -32,7 +32,7 @@ pub(crate) fn try_for_each<T: Sync, E: Send>(
     let helpers = (items.len() / ONE_THREAD_ITEMS).min(THREADS - 1);
     thread::scope(|scope| {
         for _ in 0..helpers {
-            // Without threads to be had the caller does it alone.
+            // If no thread can be started, the caller does all the work.
             drop(thread::Builder::new().spawn_scoped(scope, take));
         }
         take();

@@ -1,19 +1,20 @@
 //! Errors that are final.
 //!
-//! After a failed write or sync the kernel may hold pages that it calls clean and that the disk
-//! does not have. Nothing that is done later can tell, so nothing later counts as success: the
-//! first error stays until the process ends.
+//! After a failed write or sync, the kernel may hold pages that it considers clean but that are not
+//! on disk. No later operation can detect that, so none counts as a success: the first error stays
+//! until the process ends.
 
 use std::sync::{Arc, OnceLock};
 
 use crate::error::{Error, Result, Scope};
 
-/// The first final error of a log or directory, if there was one.
+/// The first fatal error of a log or directory, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Poison(OnceLock<Arc<str>>);
 
 impl Poison {
-    /// Notes a final error; the first one stays. Returns what every later call will return.
+    /// Records a fatal error; the first one is kept. Returns the error that every later call
+    /// returns.
     pub(crate) fn set(&self, scope: Scope, error: &dyn std::fmt::Display) -> Error {
         let reason = self.0.get_or_init(|| {
             let reason = error.to_string();
@@ -27,7 +28,7 @@ impl Poison {
     }
 
     /// # Errors
-    /// [`Error::Poisoned`] when there was a final error.
+    /// [`Error::Poisoned`] after a fatal error.
     pub(crate) fn check(&self, scope: Scope) -> Result<()> {
         match self.reason() {
             Some(reason) => Err(Error::Poisoned { scope, reason }),

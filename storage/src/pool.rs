@@ -56,8 +56,8 @@ impl Pool {
         })
     }
 
-    /// A file of `len` bytes at `path`, recycled or new. Of a recycled one the contents are what
-    /// they were. The reserve is touched only when a new file cannot be had.
+    /// A file of `len` bytes at `path`, recycled or new. A recycled file keeps its old contents.
+    /// The reserve is used only if a new file cannot be created.
     ///
     /// # Errors
     /// As [`Fs::create`].
@@ -116,8 +116,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Removes the largest file, the reserve included, so that its space can be had; false when
-    /// there is none.
+    /// Removes the largest file, the reserve included, to free its space; false when there is none.
     pub(crate) fn shrink(&self) -> fs::Result<bool> {
         self.remove_largest(Reserve::Use)
     }

@@ -83,7 +83,7 @@ impl Repair {
     /// Accepts the loss of all findings, durably.
     ///
     /// # Errors
-    /// What is not repaired then stays as damaged as it was; try again.
+    /// Logs that were not repaired stay as damaged as before; try again.
     pub fn execute(self) -> Result<()> {
         let Self {
             mut opened,

@@ -94,7 +94,7 @@ impl RunMark {
         Ok(())
     }
 
-    /// Says, once, that there are cached bytes from now on.
+    /// Records, once, that this run has cached bytes.
     ///
     /// # Errors
     /// When the mark cannot be written: nothing may be cached then.

@@ -149,7 +149,7 @@ impl Gauge {
 
     fn free_bytes(&self) -> u64 {
         self.fs.free_bytes().unwrap_or_else(|error| {
-            tracing::warn!(%error, "the disk does not tell how much is free");
+            tracing::warn!(%error, "cannot read the free disk space");
             0
         })
     }

@@ -84,7 +84,7 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::Locked`], [`Error::UnsupportedFormat`]; [`Error::Corrupt`] when the identity or
-    /// every checkpoint is unreadable; [`Error::Invalid`] for a configuration that cannot be;
+    /// every checkpoint is unreadable; [`Error::Invalid`] for an invalid configuration;
     /// [`Error::Io`] or a retriable one: nothing is lost, try again.
     pub fn open(
         fs: Arc<dyn Fs>,
@@ -122,9 +122,9 @@ impl Store {
     /// removed.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an id or a directory that a log has, or a directory that is no plain
-    /// relative path; [`Error::Corrupt`] for a directory that belonged to no log at a start that
-    /// found the journal or a checkpoint damaged; [`Error::Io`]; [`Error::Poisoned`].
+    /// [`Error::Invalid`] for an id or a directory that is in use, or a directory that is not a
+    /// plain relative path; [`Error::Corrupt`] for a directory that belonged to no log at a start
+    /// that found the journal or a checkpoint damaged; [`Error::Io`]; [`Error::Poisoned`].
     pub fn create_log(
         &self,
         turn: &mut Turn,
@@ -146,7 +146,7 @@ impl Store {
                 || registry.directories.contains(&spec.directory);
             if is_taken {
                 return Err(Error::invalid(format!(
-                    "log {id} or directory {} exists",
+                    "log {id} or directory {} already exists",
                     spec.directory
                 )));
             }
@@ -379,7 +379,7 @@ impl Store {
         self.directory.space()
     }
 
-    /// The slow operations on this directory's files, and of those who use it.
+    /// The slow operations on this directory's files, and those that its users record.
     pub fn slow_log(&self) -> &crate::SlowLog {
         &self.directory.slow_log
     }
@@ -457,7 +457,7 @@ fn check_spec(spec: &LogSpec) -> Result<()> {
         |part: &&str| !part.is_empty() && *part != "." && *part != ".." && !part.contains('\\');
     if parts.len() < 2 || !parts.iter().all(is_plain) {
         return Err(Error::invalid(format!(
-            "{:?} is no plain path of at least two names",
+            "{:?} is not a plain path of at least two names",
             spec.directory
         )));
     }

@@ -1,4 +1,4 @@
-//! Whether a log and an applied state make a replica.
+//! Checks that a log and an applied state are consistent.
 
 use highwater_storage::{AppliedState, HardState, Log, RaftIndex};
 use raft::eraftpb::ConfState;
@@ -7,8 +7,8 @@ use crate::config::TERM_LIMIT;
 use crate::membership;
 use crate::{Error, ReplicaId};
 
-/// The hard state and the members that Raft starts with; an error where log and applied state do
-/// not fit together, which inside Raft would be a panic.
+/// The hard state and the members that Raft starts with. Fails if log and applied state are
+/// inconsistent, because Raft would panic on them.
 pub(super) fn check_log(
     replica: ReplicaId,
     log: &Log,
@@ -32,17 +32,17 @@ pub(super) fn check_log(
         )));
     }
     if conf_state.voters.is_empty() && last > RaftIndex(0) {
-        return Err(damaged("it holds entries, and knows no member".to_owned()));
+        return Err(damaged("it has entries but no voters".to_owned()));
     }
     if log.term_at(applied.index)? != Some(applied.term) {
         return Err(damaged(format!(
-            "entry {} is not of the term {} in which it was applied",
+            "entry {} does not have the term {} in which it was applied",
             applied.index, applied.term
         )));
     }
     if log.term_at(last)?.is_none_or(|term| term > hard_state.term) {
         return Err(damaged(format!(
-            "its last entry {last} is of a later term than the hard state's {}",
+            "its last entry {last} has a term above the hard state's term {}",
             hard_state.term
         )));
     }

@@ -22,7 +22,7 @@ pub(super) struct Followers {
     elapsed_ticks: u32,
     /// The commit index at the last sample.
     goal: u64,
-    /// The commit index at the sample before. In-sync followers have reached it.
+    /// The commit index at the previous sample. In-sync followers have reached it.
     reached: u64,
 }
 
@@ -79,8 +79,7 @@ impl Group {
             && progress.matched >= self.followers.reached
     }
 
-    /// The voters that keep up with this leader, itself among them, in order; empty where it does
-    /// not lead.
+    /// The in-sync voters in order, including this leader; empty on a non-leader.
     pub(crate) fn in_sync(&self) -> Vec<ReplicaId> {
         if self.node.raft.state != StateRole::Leader {
             return Vec::new();
@@ -92,7 +91,7 @@ impl Group {
         in_sync
     }
 
-    /// The other members, in order, as this leader sees them; empty where it does not lead.
+    /// The other members in order, as this leader sees them; empty on a non-leader.
     pub(crate) fn followers(&self) -> Vec<FollowerStatus> {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader {
@@ -116,8 +115,7 @@ impl Group {
         followers
     }
 
-    /// How many voters keep up with this leader; in a joint configuration, of the half that has
-    /// fewer.
+    /// The number of in-sync voters; in a joint configuration, that of the half with fewer.
     pub(crate) fn in_sync_count(&self) -> usize {
         self.least(|voters| voters.iter().filter(|id| self.is_in_sync(**id)).count())
     }
@@ -135,15 +133,16 @@ impl Group {
         self.least(|voters| voters.iter().filter(has_all).count()) >= self.quorum()
     }
 
-    /// Whether all other members that are not gone are known to hold the entry at `index` durably.
+    /// Whether all other members whose brokers are up are known to hold the entry at `index`
+    /// durably.
     pub(crate) fn has_everywhere(&self, index: RaftIndex) -> bool {
         let members = self.node.raft.prs().iter();
         let mut others = members.filter(|(id, _)| **id != self.replica.0);
         others.all(|(id, progress)| progress.matched >= index.0 || self.is_gone(ReplicaId(*id)))
     }
 
-    /// The first index that a follower which answers still needs as it is; 0 while one copies the
-    /// log. `None` if this replica has no such followers.
+    /// The first index that a responsive follower still needs unchanged; 0 while a follower copies
+    /// the log. `None` if this replica has no such followers.
     pub(crate) fn needed_by_followers(&self) -> Option<RaftIndex> {
         let answers = |follower: &FollowerStatus| {
             !self.is_gone(follower.replica)
@@ -170,7 +169,7 @@ impl Group {
         self.least(|voters| voters.iter().filter(has).count())
     }
 
-    /// How many voters hold what is committed, at least.
+    /// A lower bound on the number of voters that hold all committed entries.
     pub(crate) fn quorum(&self) -> usize {
         self.least(|voters| voters.len() / 2 + 1)
     }

@@ -93,7 +93,7 @@ impl Group {
         if !(is_stalled && leads) || self.is_quiescent() || self.successor().is_none() {
             return;
         }
-        // Stepping down holds back, until the next sync, what Raft itself would send.
+        // Stepping down delays Raft's own messages until the next sync.
         self.outbox.extend(self.step_down_notice());
         self.wake();
         self.node.raft.become_follower(term, raft::INVALID_ID);

@@ -17,7 +17,7 @@ use crate::log_copy::LogCopyProgress;
 pub(super) struct LogCopy {
     /// Followers that were sent a snapshot and have not answered.
     sent: BTreeMap<u64, Sent>,
-    /// Followers that cannot begin with the first entry: they are sent a snapshot in its place.
+    /// Followers that cannot start from the first entry and get a snapshot instead.
     newcomers: BTreeSet<u64>,
 }
 
@@ -51,7 +51,7 @@ impl Group {
         }
         self.node.mut_store().set_newcomer_copies(false);
         if is_answer && self.matched(from) > before && self.awaits_snapshot(from) {
-            // It has taken an earlier snapshot: the one that it was sent last is not needed.
+            // The follower installed an earlier snapshot, so it does not need the latest one.
             self.log_copy_failed(ReplicaId(from));
         }
     }
@@ -71,7 +71,7 @@ impl Group {
         self.outbox.push(answer);
     }
 
-    /// Whether a follower asks for a snapshot, or has taken one.
+    /// Whether a follower requests a snapshot or has installed one.
     fn note_newcomer(&mut self, message: &Message) {
         if message.get_msg_type() != MessageType::MsgAppendResponse {
             return;
@@ -83,8 +83,8 @@ impl Group {
         }
     }
 
-    /// Whether a message is a snapshot that this replica could take if it had the entries before
-    /// it.
+    /// Whether a message is a snapshot that this replica could install if it had the earlier
+    /// entries.
     pub(super) fn is_offer(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         if message.get_msg_type() != MessageType::MsgSnapshot || self.takes_snapshots {
@@ -120,12 +120,12 @@ impl Group {
         self.step_raft(offer);
     }
 
-    /// Whether Raft has taken a snapshot that it has not handed out yet.
+    /// Whether Raft has accepted a snapshot that it has not handed out yet.
     pub(crate) fn is_restoring(&self) -> bool {
         self.node.raft.snap().is_some()
     }
 
-    /// A snapshot as of `index` went to a follower, unless Raft had a reason not to send it.
+    /// Records that a snapshot at `index` went to a follower, unless Raft declined to send it.
     pub(super) fn snapshot_sent(&mut self, to: ReplicaId, index: RaftIndex) {
         if self.awaits_snapshot(to.0) {
             let sent = Sent {
@@ -145,14 +145,13 @@ impl Group {
         }
     }
 
-    /// A snapshot is of no use any more: Raft looks anew what the follower needs when it hears of
-    /// it.
+    /// Abandons a snapshot. At the follower's next message, Raft decides again what it needs.
     pub(super) fn log_copy_failed(&mut self, to: ReplicaId) {
         if self.awaits_snapshot(to.0) {
             tracing::debug!(
                 replica = self.replica.0,
                 to = to.0,
-                "a snapshot was not taken"
+                "a snapshot was not installed"
             );
             self.node.report_snapshot(to.0, SnapshotStatus::Failure);
         }
@@ -167,8 +166,7 @@ impl Group {
         }
     }
 
-    /// Counts the ticks since anything was heard of a snapshot; one that waits for too long is to
-    /// be sent again.
+    /// Counts the ticks without news of each snapshot. One that times out is sent again.
     pub(super) fn tick_log_copies(&mut self) {
         let tracker = self.node.raft.prs();
         let waiting = |id: &u64| {
@@ -193,7 +191,7 @@ impl Group {
         }
     }
 
-    /// How far a follower is with what it needs for a snapshot, if it was sent one.
+    /// The progress of a follower's log copy, if it was sent a snapshot.
     pub(super) fn log_copy_of(&self, id: u64) -> Option<LogCopyProgress> {
         let sent = self.log_copy.sent.get(&id);
         let sent = sent.filter(|_| self.awaits_snapshot(id) && !self.takes_snapshots);

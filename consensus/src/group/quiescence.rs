@@ -12,9 +12,9 @@
 //! others. A quiescent leader may not know that it was deposed, but neither may an active one: it
 //! acknowledges nothing without a majority.
 //!
-//! Voters on brokers that are gone need not agree, nor have everything: the group wakes when they
-//! come back, if not of the news then because they know of no leader and campaign. A learner never
-//! does, so the group waits until it has everything.
+//! Voters whose brokers are down need not agree or be up to date. The group wakes when they return:
+//! either it learns of their return, or they campaign because they know no leader. A learner never
+//! campaigns, so the group stays active until each learner is up to date.
 
 use std::collections::HashSet;
 
@@ -25,8 +25,8 @@ use raft::eraftpb::{Message, MessageType};
 use super::Group;
 use crate::ReplicaId;
 
-/// How a heartbeat's context begins that asks to quiesce; the number of the attempt follows. The
-/// contexts of reads are shorter.
+/// The context prefix of a heartbeat that asks to quiesce; the attempt number follows. The contexts
+/// of reads are shorter.
 const MARK: &[u8; 5] = b"sleep";
 
 /// Whether a replica is quiescent.
@@ -35,7 +35,7 @@ pub(super) struct Quiescence {
     state: State,
     /// Numbers the attempts of a leader.
     attempt: u64,
-    /// Members whose brokers are gone, as far as was heard.
+    /// Members whose brokers were reported down.
     gone: Vec<ReplicaId>,
 }
 
@@ -45,7 +45,7 @@ enum State {
         /// For how many ticks a leader has had nothing to do.
         idle_ticks: u32,
     },
-    /// A leader asks the others whether they quiesce.
+    /// The leader is asking the others to quiesce.
     Quiescing {
         /// Those who do.
         agreed: Vec<u64>,
@@ -64,16 +64,16 @@ impl Group {
         matches!(self.quiescence.state, State::Quiescent)
     }
 
-    /// There is something to do: it does not quiesce, nor soon.
+    /// Records activity, which postpones quiescence.
     pub(crate) fn wake(&mut self) {
         if self.is_quiescent() && self.node.raft.state == StateRole::Leader {
-            // The others have a whole election timeout to show that they are there.
+            // The others get a full election timeout to respond.
             self.node.raft.election_elapsed = 0;
         }
         self.quiescence.state = State::default();
     }
 
-    /// Whether the broker of a member is gone, as far as was heard.
+    /// Whether a member's broker was reported down.
     pub(super) fn is_gone(&self, id: ReplicaId) -> bool {
         self.quiescence.gone.contains(&id)
     }
@@ -84,7 +84,7 @@ impl Group {
         if let Some(successor) = raft.lead_transferee
             && lost.contains(&ReplicaId(successor))
         {
-            // Nothing is proposed while a successor is waited for.
+            // Nothing is proposed while the leader waits for a successor.
             raft.abort_leader_transfer();
         }
         for id in self.members.all() {
@@ -97,9 +97,9 @@ impl Group {
         }
     }
 
-    /// The brokers of these replicas are back: they may have missed something, and may not know the
-    /// leader, which tells them. Waking a follower here would make it time out on a leader that is
-    /// merely quiescent.
+    /// The brokers of these replicas are back. The replicas may lack entries or not know the
+    /// leader, so the leader contacts them. Waking a follower here would make it time out on a
+    /// leader that is merely quiescent.
     pub(super) fn members_back(&mut self, back: &HashSet<ReplicaId>) {
         let gone_before = self.quiescence.gone.len();
         self.quiescence.gone.retain(|id| !back.contains(id));
@@ -118,9 +118,8 @@ impl Group {
         }
     }
 
-    /// A message that is taken came in. A heartbeat that asks to quiesce is made an ordinary one
-    /// where this replica does not want to. Answers whether it is quiescent once the message is
-    /// stepped.
+    /// Handles an accepted message. Turns a heartbeat that asks to quiesce into an ordinary one if
+    /// this replica declines. Returns whether it is quiescent once the message is stepped.
     pub(super) fn hear(&mut self, message: &mut Message) -> bool {
         if self.is_gone(ReplicaId(message.from)) {
             // Its broker is back, or is still up and may restart unnoticed, so it must be asked
@@ -136,7 +135,7 @@ impl Group {
                 message.context = Bytes::new();
                 self.wake();
             }
-            // Answers to what was said before it was quiescent.
+            // Responses to messages sent before it quiesced.
             MessageType::MsgHeartbeatResponse
                 if self.node.raft.state == StateRole::Leader
                     && message.term == self.node.raft.term =>
@@ -237,8 +236,7 @@ impl Group {
             })
     }
 
-    /// Whether a follower has all that its leader has, and the leader says that this is all there
-    /// is.
+    /// Whether a follower has the leader's whole log, according to the leader.
     fn may_quiesce_as_follower(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();

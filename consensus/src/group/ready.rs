@@ -101,7 +101,7 @@ impl Group {
                 self.conf_state = state;
                 self.members_since = RaftIndex(entry.index);
             }
-            // Every replica refuses it alike: the members stay.
+            // Every replica refuses the change, so the members stay the same.
             Err(error) => {
                 tracing::error!(
                     replica = self.replica.0,

@@ -1,9 +1,9 @@
-//! How a leader sends a snapshot, and how a follower takes one.
+//! How a leader sends a snapshot, and how a follower installs one.
 //!
-//! Raft asks for a snapshot where a follower needs entries that are compacted away, or are too
-//! many. The caller makes one of the machine as of [`Group::applied`] and gives it with
-//! [`Event::Snapshot`](super::Event::Snapshot): only then does it leave. Nothing else is sent to
-//! that follower until it answers; a snapshot that is not answered for long counts as lost.
+//! Raft asks for a snapshot if a follower needs compacted entries, or too many entries. The caller
+//! makes a snapshot of the machine as of [`Group::applied`] and passes it in
+//! [`Event::Snapshot`](super::Event::Snapshot); only then is it sent. The follower gets nothing
+//! else until it responds. A snapshot that stays unanswered for too long counts as lost.
 //!
 //! On a follower, the caller replaces the log and the machine, and the response is sent once that
 //! is durable. Until then the follower does not campaign, because Raft could not inspect the
@@ -22,8 +22,8 @@ use crate::membership::Members;
 use crate::{Error, ReplicaId, snapshot};
 
 impl Group {
-    /// Sends `machine`, the machine as of [`Group::applied`], to a follower that lacks what is
-    /// compacted.
+    /// Sends `machine`, the machine as of [`Group::applied`], to a follower that lacks compacted
+    /// entries.
     pub(super) fn send_snapshot(&mut self, to: ReplicaId, machine: &Bytes, log_start: Offset) {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader || raft.prs().get(to.0).is_none() {
@@ -76,7 +76,7 @@ impl Group {
         Ok(())
     }
 
-    /// The write `number` is durable: the snapshot with it, if there was one.
+    /// The write `number` is durable, and so is its snapshot if it had one.
     pub(super) fn snapshot_synced(&mut self, number: WriteNumber) {
         if self
             .restoring
@@ -87,7 +87,7 @@ impl Group {
         }
     }
 
-    /// Whether the last snapshot that was taken is durable.
+    /// Whether the last installed snapshot is durable.
     pub(super) fn is_restored(&self) -> bool {
         self.restoring.is_none()
     }

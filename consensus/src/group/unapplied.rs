@@ -1,4 +1,4 @@
-//! What the entries hold that are in the log but not applied yet.
+//! The parsed contents of entries that are in the log but not applied yet.
 //!
 //! Raft carries an entry as bytes, and hands it out twice: to be written and to be applied. Its
 //! [`Content`] is kept here meanwhile, so that the header of a batch is not parsed each time.

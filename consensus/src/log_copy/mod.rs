@@ -38,7 +38,7 @@ use super::{GroupId, ReplicaId};
 pub use receive::{BadPiece, Pulled, ReceiveError, Receiving};
 pub use source::{Source, SourceRefusal};
 
-/// The frames that a replica needs to take an offer.
+/// The frames that a replica needs to accept an offer.
 #[derive(Debug)]
 pub struct Pull {
     pub(super) group: GroupId,
@@ -96,7 +96,7 @@ impl Pull {
         }
     }
 
-    /// Whether the replica does not need it any more.
+    /// Whether the replica no longer needs this pull.
     pub fn is_over(&self) -> bool {
         self.board.is_over.load(Ordering::Relaxed)
     }

@@ -38,13 +38,13 @@ pub enum BadPiece {
         upto: RaftIndex,
     },
     /// The entries arrived before the log's start, are out of order, or exceed the last index.
-    #[error("entries from index {first} on are not those that come next")]
+    #[error("entries from index {first} on are out of sequence")]
     Order {
         /// The first of them.
         first: RaftIndex,
     },
     /// The term of an entry is later than that of the last one.
-    #[error("entry {index} is of a term that is later than that of the last one")]
+    #[error("entry {index} has a higher term than the last entry")]
     Term {
         /// Which.
         index: RaftIndex,
@@ -78,7 +78,7 @@ impl Receiving {
         &self.pull
     }
 
-    /// The first index that is wanted next; `None`: from the beginning of the source's log.
+    /// The next index to pull; `None` means the start of the source's log.
     pub fn next_index(&self) -> Option<RaftIndex> {
         self.staging.as_ref().map(Staging::next_index)
     }
@@ -112,7 +112,7 @@ impl Receiving {
         Ok(true)
     }
 
-    /// The log of the replica is ready for frames from where the source's log begins.
+    /// The replica's log is ready to stage frames from the start of the source's log.
     pub fn staged(&mut self, staging: Staging) {
         self.staging = Some(staging);
         self.note_progress();
@@ -145,8 +145,8 @@ impl Receiving {
         self.next_index() == Some(self.pull.upto.next())
     }
 
-    /// Makes all of it durable: [`ShardOperation::LogCopied`] tells the replica's shard. To be
-    /// called when all frames are there. Blocks.
+    /// Syncs the copy once all frames have arrived. Report it to the replica's shard with
+    /// [`ShardOperation::LogCopied`]. Blocks.
     ///
     /// # Errors
     /// [`BadPiece::End`] or a storage error.
@@ -234,7 +234,7 @@ fn check_entries(
     let order = BadPiece::Order {
         first: RaftIndex(first.index),
     };
-    // A piece that was written in part comes again as it was.
+    // A partly written piece is passed again unchanged.
     let Some(mut next) = next.map(|next| next.min(RaftIndex(first.index))) else {
         return Err(order);
     };

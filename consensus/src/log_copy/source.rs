@@ -1,11 +1,11 @@
-//! What a replica gives to another that copies the log.
+//! The source side of a log copy.
 
 use highwater_storage::{Error as StorageError, Frame, LogReader, RaftIndex, StagedFrom};
 use raft::eraftpb::Entry;
 
 use crate::entry;
 
-/// The frames of a replica's log up to an applied index. Reads go past the replica's shard.
+/// The frames of a replica's log up to an applied index. Reads bypass the replica's shard.
 #[derive(Debug)]
 pub struct Source {
     pub(crate) reader: LogReader,
@@ -20,15 +20,15 @@ pub struct Source {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceRefusal {
     /// It is not on this broker, or failed.
-    #[error("that replica is not here, or does not run")]
+    #[error("that replica is not running on this broker")]
     NotHere,
     /// The requester is not a member of the group according to the state applied here.
-    #[error("the replica that asks is no member of the group")]
+    #[error("the requesting replica is not a member of the group")]
     NoMember,
-    /// Not everything that is wanted is applied here yet.
-    #[error("not everything up to that index is applied here yet")]
+    /// This replica has not applied all requested entries yet.
+    #[error("the source has not applied that index yet")]
     NotYet,
-    /// The log begins above what is wanted, or was compacted by a later state.
+    /// The log starts above the requested index, or was compacted by a later state.
     #[error("the log begins above that index")]
     Past,
 }
@@ -44,12 +44,12 @@ impl Source {
         self.total_bytes
     }
 
-    /// The entries from `from` on: as many as fit into `max_bytes` of payload, at least one where
-    /// there is one. None where the end is reached. Blocks.
+    /// The entries from `from` on that fit into `max_bytes` of payload, but at least one. Returns
+    /// none at the end. Blocks.
     ///
     /// # Errors
-    /// [`StorageError::Compacted`] where the log begins later by now, or was rewritten: ask for
-    /// another source. What cannot be read ends the replica that has it.
+    /// [`StorageError::Compacted`] if the log start has advanced or the log was rewritten: ask for
+    /// another source. Unreadable data stops the source replica.
     pub fn read(&self, from: RaftIndex, max_bytes: u64) -> Result<Vec<Entry>, StorageError> {
         if from > self.upto {
             return Ok(Vec::new());

@@ -6,8 +6,7 @@ use super::{Consensus, GroupReplica};
 use crate::machine::Machine;
 
 impl<M: Machine> GroupReplica<M> {
-    /// Answers who waits for the leader's own disk, or for the disks of more voters than a
-    /// majority.
+    /// Answers callers that wait for the leader's disk, or for more voters than a majority.
     pub(super) fn answer_acks(&mut self) {
         let Consensus::Running(group) = &self.consensus else {
             return;
@@ -21,7 +20,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Turns away who waits for more voters than keep up.
+    /// Refuses callers that wait for more voters than are in sync.
     pub(super) fn check_holders(&mut self) {
         if let Consensus::Running(group) = &self.consensus
             && self.waiters.await_holders()

@@ -7,12 +7,11 @@ use crate::Error;
 use crate::machine::Machine;
 
 impl<M: Machine> GroupReplica<M> {
-    /// Captures applied state, members and hard state as of one index. Of a failed replica that is
-    /// the last captured state: what a failed machine would say of itself counts for nothing.
-    /// `None` when its log is gone.
+    /// Captures applied state, members and hard state at one index. A failed replica returns its
+    /// last captured state, because its machine cannot be trusted. `None` if its log is gone.
     ///
     /// # Errors
-    /// When the members cannot be encoded, which ends the replica.
+    /// If the members cannot be encoded. The replica must stop.
     pub(crate) fn capture(&mut self, turn: &mut Turn) -> Result<Option<CapturedLog>, Error> {
         self.capture_state(turn)?;
         let group = match &mut self.consensus {
@@ -51,9 +50,9 @@ impl<M: Machine> GroupReplica<M> {
             return Ok(());
         };
         if self.blocked.is_some() {
-            // Raft has handed out entries that wait, with the write before them, for room on the
-            // disk: it is ahead of the machine, and what was captured before is the last that
-            // belongs to one index.
+            // Entries that Raft handed out wait behind a write that lacks disk space, so Raft is
+            // ahead of the machine. The previous capture is the last one that is consistent at one
+            // index.
             return Ok(());
         }
         let (index, term) = group.applied();

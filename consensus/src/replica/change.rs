@@ -23,8 +23,8 @@ impl PendingChange {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Proposes a change, in `term` where that is given. `answer` hears when it is in force, out of
-    /// any joint configuration.
+    /// Proposes a change, only in `term` if one is given. `answer` gets the result once the change
+    /// is in effect and any joint configuration has ended.
     pub(crate) fn change_members(
         &mut self,
         term: Option<Term>,
@@ -70,8 +70,8 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// The members changed at `index`: who asked for it hears when no joint configuration is in
-    /// force any more.
+    /// Handles the membership change at `index`. Answers the requester once any joint configuration
+    /// has ended.
     ///
     /// A leader that is not a voter any more steps down. Its followers need not wait for an
     /// election timeout.
@@ -97,7 +97,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// Raft may take a change and write an empty entry instead: nothing was changed.
+    /// Raft may accept a change but write an empty entry instead, which changes nothing.
     pub(super) fn change_ignored(&mut self, index: RaftIndex) {
         if let Some(change) = self.change.take_if(|change| change.index == index) {
             change.answer(Err(busy().into()));

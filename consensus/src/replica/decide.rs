@@ -1,4 +1,4 @@
-//! How a leader decides what waits for it: all of it at once, as one proposal.
+//! How a leader decides its queued commands and proposes them together.
 
 use highwater_storage::fs::Shortage;
 use highwater_storage::{Error as StorageError, RaftIndex};
@@ -45,7 +45,7 @@ impl<M: Machine> GroupReplica<M> {
         let Consensus::Running(group) = &self.consensus else {
             return Ok(false);
         };
-        // A leader that hands over waits for the end of it.
+        // Commands wait until a leadership transfer ends.
         if !group.takes_proposals() {
             return Ok(false);
         }
@@ -99,7 +99,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Answers when the entry at `index` is as far as the caller wants it.
+    /// Answers once the entry at `index` meets the caller's acknowledgement level.
     fn wait(&mut self, index: RaftIndex, acks: Acks, reply: Reply<M>, response: M::Response) {
         let until = match acks {
             Acks::None => return reply.answer(Ok(response)),
@@ -160,8 +160,8 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Proposes what was gathered. It goes into the log first: a disk without room then refuses it
-    /// before Raft, which takes nothing back, has heard of it.
+    /// Proposes the gathered entries. They go into the log first, so a full disk refuses them
+    /// before Raft sees them: Raft cannot retract a proposal.
     fn propose(
         &mut self,
         gathered: Gathered,
@@ -187,7 +187,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(!was_dropped)
     }
 
-    /// Refuses them where the log cannot take them for the moment.
+    /// Refuses the entries if the log temporarily cannot accept them.
     fn write_ahead(
         &mut self,
         first: RaftIndex,
@@ -214,7 +214,7 @@ impl<M: Machine> GroupReplica<M> {
             }
             Err(StorageError::NoSpace { .. }) => Ok(Err(Refusal::DiskFull)),
             Err(StorageError::Exhausted { shortage, reason }) => {
-                tracing::debug!(group = self.group_id.0, reason, "entries are refused");
+                tracing::debug!(group = self.group_id.0, reason, "refused new entries");
                 Ok(Err(Refusal::Busy {
                     limit: limit_of(shortage),
                 }))
@@ -244,7 +244,7 @@ impl<M: Machine> GroupReplica<M> {
             if ignored.is_none() {
                 return Ok(true);
             }
-            // What is unsynced ends some day, and then the election can begin.
+            // The election can begin once the pending writes are synced.
             let waits = !self.unsynced.is_empty() || self.unsubmitted.is_some();
             if ignored == Some(Ignored::NotNow) && waits {
                 return Ok(false);

@@ -23,7 +23,7 @@ impl<M: Machine> GroupReplica<M> {
                     tracing::warn!(
                         group = self.group_id.0,
                         %error,
-                        "a write waits until it can be done"
+                        "a write is blocked and will be retried"
                     );
                 }
                 self.blocked = Some(Box::new(effects));

@@ -12,12 +12,12 @@ use crate::event::Event;
 use crate::machine::Machine;
 use crate::storage::Fetch;
 
-/// Reads of one group that may be on their way at once.
+/// The most reads in flight for one group.
 const MAX_READS: usize = 4;
 /// Followers that may wait for one of them.
 const MAX_WAITERS: usize = 8;
 
-/// Reads that are on their way. What finds no room in it is dropped: Raft asks again.
+/// Reads in flight. Reads beyond the limit are dropped; Raft asks again.
 #[derive(Debug, Default)]
 pub(super) struct DiskReads(Vec<Waiting>);
 
@@ -31,8 +31,7 @@ struct Waiting {
 }
 
 impl DiskReads {
-    /// Notes what Raft wants from `from` on. The ticket of a read to be made for it, if one has to
-    /// be.
+    /// Records that Raft wants entries from `from` on. Returns a ticket if that needs a new read.
     fn wait(&mut self, from: RaftIndex, context: GetEntriesContext) -> Option<Arc<()>> {
         self.0.retain(|waiting| waiting.ticket.strong_count() > 0);
         if let Some(waiting) = self.0.iter_mut().find(|waiting| waiting.from == from) {
@@ -62,7 +61,7 @@ impl DiskReads {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Gets Raft what is at hand, and has the rest read elsewhere.
+    /// Gives Raft the entries that are in memory, and schedules disk reads for the rest.
     pub(super) fn fetch(
         &mut self,
         fetch: Fetch,
@@ -75,7 +74,7 @@ impl<M: Machine> GroupReplica<M> {
         let waits_for_nobody = group.moves_without_laggards();
         let ticket = self.disk_reads.wait(fetch.from, fetch.context);
         if !waits_for_nobody {
-            // It may have waited for its turn until the group came to need it.
+            // The group may now need a read that was still waiting for its turn.
             for read in context.catch_up_scheduler.withdraw(self.group_id) {
                 self.read(read, context)?;
             }
@@ -100,7 +99,7 @@ impl<M: Machine> GroupReplica<M> {
         self.read(read, context)
     }
 
-    /// Reads entries for followers: at once where they are in memory, else elsewhere.
+    /// Reads entries for followers: immediately if they are in memory, otherwise on a disk thread.
     pub(crate) fn read(
         &mut self,
         mut read: DiskRead,
@@ -133,11 +132,11 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// A read is done. Where the log begins later by now, Raft finds that out.
+    /// Handles a finished read. If the log start has advanced, Raft detects that itself.
     ///
     /// # Errors
-    /// What could not be read ends the replica, unless it may be read later: then Raft asks again
-    /// when it hears of the follower.
+    /// A read error stops the replica, unless it is transient. Raft then asks again at the
+    /// follower's next message.
     pub(crate) fn fetched(&mut self, finished: FinishedRead) -> Result<(), Error> {
         if finished.replica != self.id {
             return Ok(());
@@ -152,7 +151,7 @@ impl<M: Machine> GroupReplica<M> {
             tracing::debug!(
                 group = self.group_id.0,
                 %error,
-                "entries for a follower are read later"
+                "postponed a read for a follower"
             );
             return Ok(());
         }
@@ -167,7 +166,7 @@ impl<M: Machine> GroupReplica<M> {
     }
 }
 
-/// What was read; nothing, where the log begins later since Raft asked.
+/// The entries that were read; none if the log start has passed them since Raft asked.
 fn or_gone<T: From<Vec<Frame>>>(read: Result<T, StorageError>) -> Result<T, StorageError> {
     match read {
         Err(StorageError::Compacted { .. }) => Ok(T::from(vec![])),

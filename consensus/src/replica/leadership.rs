@@ -51,7 +51,7 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Has a leadership told to the peers that began to serve, or whose voters in sync changed.
+    /// Announces a leader that began to serve, or whose in-sync voters changed.
     pub(super) fn announce(&mut self, context: &mut TurnContext<'_>) {
         let Role::Leader {
             term,

@@ -1,4 +1,4 @@
-//! How a replica whose log is the data takes an offer, and how it serves another that does.
+//! How a replica whose log is the data accepts an offer, and how it serves as a source.
 
 use std::sync::{Arc, Weak};
 
@@ -93,10 +93,10 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// Begins to take over frames from where another log begins.
+    /// Starts staging frames from the start of another replica's log.
     ///
     /// # Errors
-    /// [`Error::NotCopyingLog`] when nothing is wanted; what storage says.
+    /// [`Error::NotCopyingLog`] if no copy is needed, or a storage error.
     pub(crate) fn stage(&mut self, replica: ReplicaId, from: StagedFrom) -> Result<Staging, Error> {
         let is_wanted = self.id == replica && self.log_copy.is_some();
         match &mut self.consensus {
@@ -105,18 +105,18 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    /// The frames that an offer needs are there, and durable.
+    /// The frames that an offer needs have arrived and are durable.
     pub(crate) fn pulled(&mut self, pulled: Pulled) -> Result<(), Error> {
         let Pulled { pull, staged } = pulled;
         let board = Arc::downgrade(&pull.board);
         match &mut self.log_copy {
             Some(log_copy) if log_copy.board.ptr_eq(&board) => log_copy.staged = Some(staged),
-            _ => tracing::debug!(group = self.group_id.0, "frames came that nobody waits for"),
+            _ => tracing::debug!(group = self.group_id.0, "ignored an unneeded log copy"),
         }
         self.take_copied()
     }
 
-    /// Gives Raft an offer whose frames are there, once it knows a leader who can say it.
+    /// Passes an offer with all its frames to Raft, once there is a leader to name as its sender.
     pub(super) fn take_copied(&mut self) -> Result<(), Error> {
         let has_leader = self.leader().is_some();
         let ready = self.log_copy.as_mut();
@@ -133,15 +133,15 @@ impl<M: Machine> GroupReplica<M> {
             tracing::info!(
                 group = self.group_id.0,
                 replica = self.id.0,
-                "needs no log copy any more"
+                "the log copy is no longer needed"
             );
             self.log_copy = None;
         }
         Ok(())
     }
 
-    /// Puts the frames in the place of the log, with the state after them. Both are durable with
-    /// the turn, or neither.
+    /// Replaces the log with the frames and the machine with the state after them. Both become
+    /// durable atomically with the turn.
     pub(super) fn install_copied(
         &mut self,
         installable: &Installable,
@@ -158,8 +158,8 @@ impl<M: Machine> GroupReplica<M> {
                 reason: "a snapshot came without the entries before it".to_owned(),
             });
         };
-        // Records may have been trimmed since the snapshot was made: the entry that says so comes
-        // after it. The same goes for an earlier copy.
+        // Records may have been trimmed since the snapshot was made; the trim entry then follows
+        // the snapshot. The same holds for an earlier copy.
         let log = group.log_mut();
         let trimmed_below = staged.begins().offset.max(log.log_start());
         let log_start = installable.log_start.max(trimmed_below);
@@ -168,7 +168,7 @@ impl<M: Machine> GroupReplica<M> {
         Ok(log_start)
     }
 
-    /// What it holds up to `upto`, for another replica of its group.
+    /// This replica's frames up to `upto`, as the source for another replica of its group.
     pub(crate) fn source(
         &self,
         replica: ReplicaId,
@@ -201,7 +201,7 @@ impl<M: Machine> GroupReplica<M> {
         })
     }
 
-    /// A follower gets what it needs for the snapshot that it was sent.
+    /// A follower is pulling the frames for the snapshot that it was sent.
     pub(crate) fn log_copy_progressed(
         &mut self,
         to: ReplicaId,

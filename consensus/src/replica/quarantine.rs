@@ -74,7 +74,7 @@ impl<M: Machine> GroupReplica<M> {
         Refusal::Failed { reason }
     }
 
-    /// Tells the machine, which may be what failed: then its readers see its last published state.
+    /// Notifies the machine. If the machine itself failed, readers see its last published state.
     pub(super) fn show_quarantine(&mut self) {
         self.role = Role::Quarantined;
         let machine = &mut self.machine;

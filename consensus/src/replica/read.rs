@@ -1,9 +1,9 @@
 //! Reads that must see everything acknowledged before they began.
 //!
-//! A leader may have been deposed without knowing. So it notes its commit index, hears from a
-//! majority that it still leads, and answers when it has applied up to there (Ongaro: "Consensus:
-//! Bridging Theory and Practice", 6.4). All reads that came in one turn share one such round. A
-//! lost round is repeated with the next heartbeat.
+//! A leader may have been deposed without knowing. So it records its commit index, confirms its
+//! leadership with a majority, and answers once it has applied that index (Ongaro: "Consensus:
+//! Bridging Theory and Practice", 6.4). All reads of one turn share one such round. A lost round is
+//! repeated with the next heartbeat.
 
 use std::collections::VecDeque;
 
@@ -32,7 +32,7 @@ pub(super) struct Reads {
     unasked: Vec<ReadAnswer>,
     /// For a majority, in order of number.
     asked: VecDeque<(ReadNumber, Vec<ReadAnswer>)>,
-    /// For their index to be applied, in order of index.
+    /// Reads that wait for their index to be applied, ordered by index.
     confirmed: VecDeque<(RaftIndex, Vec<ReadAnswer>)>,
     last_number: ReadNumber,
 }
@@ -97,8 +97,8 @@ impl<M: Machine> GroupReplica<M> {
         self.reads.last_number = number;
         let answers = std::mem::take(&mut self.reads.unasked);
         self.reads.asked.push_back((number, answers));
-        // Raft drops it silently before the first commit of the term: a leader that serves is
-        // beyond that.
+        // Raft silently drops a read before the term's first commit, but a serving leader is past
+        // that.
         self.handle(Event::ReadIndex(number), |_| {})?;
         Ok(true)
     }

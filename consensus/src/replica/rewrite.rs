@@ -1,7 +1,7 @@
 //! The steps of compaction that need the log's owner. The work between them is done elsewhere.
 //!
-//! Rewritten entries cannot be applied again, so only those are rewritten that the captured state
-//! includes: every later checkpoint has that state or a newer one.
+//! Rewritten entries cannot be applied again, so compaction rewrites only entries that the captured
+//! state includes. Every later checkpoint has that state or a newer one.
 
 use std::ops::Range;
 
@@ -36,7 +36,7 @@ pub struct Rewritable {
 
 impl<M: Machine> GroupReplica<M> {
     /// # Errors
-    /// Only those of a capture, which end the replica. All others go to the cleaner.
+    /// Only capture errors, which stop the replica. All other errors go to the cleaner.
     pub(crate) fn rewrite(&mut self, step: RewriteStep, turn: &mut Turn) -> Result<(), Error> {
         match step {
             RewriteStep::Prepare(answer) => {

@@ -1,4 +1,4 @@
-//! How a replica's state is sent to another, and how it takes another's.
+//! Sends a replica's state as a snapshot, and installs received snapshots.
 
 use highwater_storage::Offset;
 
@@ -28,8 +28,8 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// Begins anew after a snapshot, and takes it out of `write`. The machine goes first: one that
-    /// does not understand it leaves the log as it is.
+    /// Installs the snapshot and removes it from `write`. The machine is restored first, so the log
+    /// stays unchanged if the machine rejects the snapshot.
     pub(super) fn install_snapshot(
         &mut self,
         write: &mut Write,

@@ -119,7 +119,7 @@ fn quarantined(group: GroupId, (log, error): (Log, Error)) -> Consensus {
     }
 }
 
-/// Leaves the log of a replica that does not start where it was found.
+/// Puts the log back if the replica fails to start.
 fn give_back(
     (log, applied, damage): (Log, AppliedState, Option<Damage>),
     found: Option<FoundLog>,

@@ -8,20 +8,20 @@ use crate::request::Answer;
 
 /// Leaderships that one caller wants elsewhere.
 pub(super) struct Leaving {
-    /// The replicas that lead still, or led and know of no successor yet. The first few of them are
-    /// handing over.
+    /// The replicas that still lead, or that know no successor yet. The first few are transferring
+    /// their leadership.
     slots: Vec<Slot>,
     /// Of the requested leaderships, those that no other replica can take over.
     staying: usize,
-    /// Whether one has gone since the last was offered.
+    /// Whether a transfer has finished since the last offer.
     has_room: bool,
-    /// Until it is given up, unless another one goes before.
+    /// Ticks until the transfers are abandoned, unless another one finishes first.
     ticks_left: u32,
     answer: Answer<usize>,
 }
 
 impl<M: Machine> Shard<M> {
-    /// Has the leaders of `slots` hand over, a few at a time.
+    /// Starts transferring the leaderships of `slots`, a few at a time.
     pub(super) fn transfer_away(&mut self, mut slots: Vec<Slot>, answer: Answer<usize>) {
         slots.retain(|slot| self.leads(*slot));
         let mut leaving = Leaving {
@@ -35,7 +35,7 @@ impl<M: Machine> Shard<M> {
         self.leaving.push(leaving);
     }
 
-    /// A tick went by: what was not taken over is offered again.
+    /// Handles a tick: offers again each leadership that no replica took over.
     pub(super) fn tick_leaving(&mut self) {
         for mut leaving in std::mem::take(&mut self.leaving) {
             leaving.ticks_left = leaving.ticks_left.saturating_sub(1);
@@ -44,7 +44,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Offers the next ones in place of those that have gone.
+    /// Starts the next transfers in place of the finished ones.
     pub(super) fn go_on_leaving(&mut self) {
         for mut leaving in std::mem::take(&mut self.leaving) {
             if leaving.has_room {
@@ -71,7 +71,7 @@ impl<M: Machine> Shard<M> {
             let leading = leaving.slots.iter().filter(|slot| self.leads(**slot));
             let staying = leaving.staying + leading.count();
             if leaving.answer.send(staying).is_err() {
-                tracing::debug!("who wanted leaderships elsewhere has gone");
+                tracing::debug!("the requester of the leadership transfers is gone");
             }
         }
     }

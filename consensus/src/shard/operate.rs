@@ -56,7 +56,7 @@ impl<M: Machine> Shard<M> {
                     self.replicas.detach(slot);
                 }
                 if answer.send(()).is_err() {
-                    tracing::debug!(replica = replica.0, "who had a replica detached has gone");
+                    tracing::debug!(replica = replica.0, "the requester of the detach is gone");
                 }
             }
             ShardOperation::Reattach {
@@ -220,7 +220,7 @@ impl<M: Machine> Shard<M> {
         Ok(Started { reader })
     }
 
-    /// Gives an event to every replica in whose group one of `members` is.
+    /// Passes an event to every replica whose group includes one of `members`.
     fn with_members(
         &mut self,
         members: &HashSet<ReplicaId>,

@@ -18,8 +18,8 @@ pub(super) struct StallClock {
 }
 
 impl StallClock {
-    /// A tick went by, and `oldest` is what has waited for a sync for the longest. Answers for how
-    /// many ticks at least.
+    /// Handles a tick. `oldest` is the write that has waited longest for a sync. Returns a lower
+    /// bound on its wait, in ticks.
     fn tick(&mut self, oldest: Option<Ticket>) -> u32 {
         self.ticks = match (self.oldest, oldest) {
             (Some(before), Some(now)) if before == now => self.ticks + 1,

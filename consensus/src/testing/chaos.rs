@@ -1,6 +1,6 @@
-//! Chance plays on the stage of the scripts: turns, syncs, ticks, words, lost and reordered
-//! messages, crashes. Whatever happens, what must hold holds, and when the faults end the group
-//! agrees. The seed of a failure repeats it.
+//! Randomized runs of the script cluster: turns, syncs, ticks, words, lost and reordered messages,
+//! crashes. The invariants must always hold, and the group must converge once the faults end. The
+//! seed reproduces a failure.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -239,12 +239,12 @@ impl Run {
         self.play("settle");
     }
 
-    /// In half of the runs groups sleep when they are idle.
+    /// In half of the runs, idle groups quiesce.
     fn may_sleep(&self) -> bool {
         self.seed % 4 < 2
     }
 
-    /// Whoever was left alone for a while sleeps, where that is allowed.
+    /// A group that was idle for a while quiesces, if that is enabled.
     fn check_rest(&mut self) {
         for _ in 0..5 {
             for node in 1..=NODES {
@@ -259,7 +259,7 @@ impl Run {
         assert_eq!(sleeping.count(), expected, "seed {}", self.seed);
     }
 
-    /// Another replica joins, knowing nobody, and gets all there is.
+    /// Another replica joins without knowing the members, and gets the whole log.
     fn check_joiner(&mut self) {
         self.play("start 4");
         for node in 1..=NODES {
@@ -288,7 +288,7 @@ impl Run {
             .collect();
         let logs = lines[..3].iter().map(|line| line.split(", ").collect());
         let logs: Vec<Vec<&str>> = logs.collect();
-        // Where a log begins is each replica's own affair.
+        // Each replica has its own log start.
         let common = logs.iter().map(Vec::len).min().unwrap();
         let ends: Vec<_> = logs.iter().map(|log| &log[log.len() - common..]).collect();
         assert!(self.compacts || self.trims || logs.iter().all(|log| log.len() == common));

@@ -138,8 +138,8 @@ fn what_threads_acknowledge_is_there_after_a_clean_stop() {
     }
 }
 
-/// A write may be synced by whoever syncs next: its own shard, another one, the journal thread, or
-/// a heartbeat of it.
+/// Any thread may sync a write: its own shard, another shard, or the journal thread, also in a
+/// heartbeat.
 #[test]
 fn a_write_is_answered_whoever_syncs_it() {
     const WORDS: u32 = 300;
@@ -269,8 +269,7 @@ fn what_a_start_applied_is_in_the_next_checkpoint() {
     assert!(log.applied.index >= RaftIndex(2), "{:?}", log.applied);
 }
 
-/// What helps against damage is another replica; against rules that do not go on, nothing but a
-/// person.
+/// Another replica can repair damage. A failed machine needs an operator.
 #[test]
 fn damage_that_is_met_while_entries_are_applied_is_told_as_damage() {
     let fs = SimFs::new(1);

@@ -1,14 +1,13 @@
 //! Frames that only the journal has.
 //!
-//! When a segment cannot be synced, its log takes no more writes, and what was acknowledged of it
-//! is still durable: in the journal. So that the journal can be forgotten all the same, each
-//! checkpoint writes those frames again, after the position where the journal of the checkpoint
-//! begins. The next start finds them there, and writes and syncs them as it does with all frames
-//! beyond a durable end.
+//! If a segment cannot be synced, its log accepts no more writes, but its acknowledged frames are
+//! still durable in the journal. To let old journal files be deleted anyway, each checkpoint
+//! journals those frames again after its own start position. The next start finds them there, and
+//! writes and syncs them like all frames beyond a durable end.
 //!
-//! They are synced before the checkpoint is written. Until it has its name, a start replays from
-//! the older position and meets them twice; the second time changes nothing. Where they cannot be
-//! read or written the checkpoint is given up, and the journal stays.
+//! They are synced before the checkpoint is written. Until the checkpoint has its final name, a
+//! start replays from the older position and meets them twice, which is harmless. If they cannot be
+//! read or written, the checkpoint is aborted and the journal is kept.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -28,11 +27,11 @@ const TURN_BYTES: u64 = 4 << 20;
 pub(super) type Carried = HashSet<(LogId, Generation, u64)>;
 
 impl Begun {
-    /// Writes the frames of `unsynced` segments again that the journal from `older` to this
-    /// checkpoint has and no sync covers, and the hard states of their logs.
+    /// Journals again the frames of `unsynced` segments that lie between `older` and this
+    /// checkpoint and that no sync covers, with the hard states of their logs.
     ///
     /// # Errors
-    /// When the journal cannot be read or written: it has to stay as it is.
+    /// If the journal cannot be read or written. Its files must then be kept.
     pub(super) fn carry(
         &mut self,
         directory: &Directory,
@@ -84,10 +83,10 @@ impl Begun {
             }
             Ok(())
         });
-        // The checkpoint calls no more committed than segments have; these come after the frames
-        // that they speak of.
+        // The checkpoint's commit index covers only frames in segments, so the hard states follow
+        // their frames here.
         hard_states.values().for_each(|record| turn.add(record));
-        // What is noted as written again is submitted in any case.
+        // Records that are marked as written again must be submitted in any case.
         journal.submit(turn);
         scanned?;
         journal.sync()?;

@@ -44,7 +44,7 @@ pub(crate) struct LogEntry {
     pub(crate) hard_state: HardState,
     pub(crate) log_start: Offset,
     pub(crate) start: LogStart,
-    /// The generation of the next segment: above every one there is or was.
+    /// The generation of the next segment, above all earlier ones.
     pub(crate) next_generation: Generation,
     pub(crate) applied: Applied,
     pub(crate) damage: Option<Damage>,
@@ -54,7 +54,7 @@ pub(crate) struct LogEntry {
     pub(crate) cleaned: Cleaned,
 }
 
-/// What comes first in a log, whether there is a segment or not.
+/// The start of a log, whether or not it has a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogStart {
     /// The first index.
@@ -89,8 +89,8 @@ pub(crate) struct SegmentEntry {
     pub(crate) spec: SegmentSpec,
     /// How far it is durable.
     pub(crate) end: SegmentEnd,
-    /// The smallest first index of all later generations: what it holds from there on is no part of
-    /// the log.
+    /// The smallest first index of all later generations. The segment's frames from there on are
+    /// not part of the log.
     pub(crate) limit: RaftIndex,
     /// Of a head, its frames.
     pub(crate) head: Bytes,

@@ -15,12 +15,12 @@
 //!   section:  bytes u32, CRC u32, body
 //! ```
 //!
-//! The header's CRC is over the header but for itself. There is one section for each log
+//! The header's CRC covers the rest of the header. There is one section for each log
 //! ([`super::entry`]), then one for each deleted log whose directory may still be there (log id
 //! u64, directory). All CRCs are CRC-32 (IEEE). The file ends with the last section.
 //!
-//! A file has its name only when it is whole and durable. One that is not whole is damaged, and the
-//! one before it takes its place.
+//! A file gets its name only once it is complete and durable. An incomplete file is therefore
+//! damaged, and the previous checkpoint is used instead.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ const MAGIC: [u8; 8] = *b"HWCHKPNT";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 56;
 const SECTION_HEADER_BYTES: usize = 8;
-/// Checkpoints are read into memory; one beyond this is not one of ours.
+/// Checkpoints are read into memory. A larger file is rejected.
 const MAX_FILE_BYTES: u64 = 4 << 30;
 
 /// The contents of a checkpoint. Entries are encoded: most are carried forward as they are.
@@ -61,7 +61,7 @@ pub(crate) struct Contents {
     pub(crate) synced_group: u64,
     /// An encoded [`super::entry::LogEntry`] for each log.
     pub(crate) logs: Vec<Bytes>,
-    /// Deleted logs, and the directories that are to go.
+    /// Deleted logs, with the directories to remove.
     pub(crate) deleted: Vec<(LogId, String)>,
 }
 
@@ -106,9 +106,9 @@ impl Contents {
         let version = cursor.u32().ok_or("it has no header")?;
         let crc = cursor.u32().ok_or("it has no header")?;
         if magic != MAGIC[..] || version != VERSION || crc != header_crc(header) {
-            return Err("its header is not one of a checkpoint of this version");
+            return Err("its header is corrupt or of another version");
         }
-        let contents = Self::decode_rest(&mut cursor).ok_or("a section is not what was written")?;
+        let contents = Self::decode_rest(&mut cursor).ok_or("a section is corrupt")?;
         if cursor.remaining() == 0 {
             Ok(contents)
         } else {
@@ -165,7 +165,7 @@ fn take_section(cursor: &mut Cursor) -> Option<Bytes> {
 /// Reads a checkpoint.
 ///
 /// # Errors
-/// [`Error::Corrupt`] when it is not whole, or cannot be read.
+/// [`Error::Corrupt`] if it is damaged or unreadable.
 pub(crate) fn read(fs: &dyn Fs, number: u64) -> Result<Contents> {
     let path = FILES.path(number);
     let corrupt = |reason: String| Error::Corrupt {
@@ -184,7 +184,7 @@ pub(crate) fn read(fs: &dyn Fs, number: u64) -> Result<Contents> {
 /// put beside it.
 ///
 /// # Errors
-/// When that fails; what is on disk then is in doubt, unless there was no space.
+/// If a write fails. The state on disk is then unknown, unless the disk was full.
 pub(crate) fn write(fs: &dyn Fs, contents: &Contents) -> fs::Result<()> {
     write_whole(fs, &FILES.path(contents.number), &contents.encode())?;
     fs.sync_dir(Path::new(DIRECTORY))

@@ -117,13 +117,12 @@ impl Checkpoint {
     }
 
     /// Syncs every segment that was written before the checkpoint began. Blocks. A segment that
-    /// fails poisons its log and holds up no other: what the journal has of it stays in the
-    /// journal.
+    /// fails poisons only its own log, and its journaled frames stay in the journal.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] when the directory is; a retriable one or [`Error::Corrupt`] when what
-    /// only the journal has cannot be written to its new end, or a name cannot be synced for the
-    /// moment, so that the old one has to stay.
+    /// [`Error::Poisoned`] if the directory is poisoned. A retriable error or [`Error::Corrupt`] if
+    /// frames that only the journal has cannot be journaled again, or a name temporarily cannot be
+    /// synced. The old journal files must then be kept.
     pub fn sync_segments(&mut self) -> Result<()> {
         self.sync_segments_as_due(|_, all| all)
     }
@@ -339,7 +338,7 @@ impl Begun {
     }
 }
 
-/// Removes the snapshot files of which `is_named` does not hold.
+/// Removes the snapshot files for which `is_named` is false.
 pub(crate) fn remove_unnamed_snapshots(
     fs: &dyn fs::Fs,
     is_named: impl Fn(&PathBuf) -> bool,
@@ -353,8 +352,8 @@ pub(crate) fn remove_unnamed_snapshots(
     Ok(())
 }
 
-/// Removes the directory of a deleted log, and the one above when it was the last there. What is
-/// not ours stays.
+/// Removes the directory of a deleted log, and its parent if that becomes empty. Unknown files are
+/// kept.
 pub(crate) fn remove_log_directory(fs: &dyn fs::Fs, path: &Path) -> fs::Result<()> {
     for directory in path
         .ancestors()

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::journal::Start;
 use crate::mutex::lock;
 
-/// Which checkpoints there are, and whether one is on its way.
+/// The existing checkpoints, and whether one is running.
 #[derive(Debug)]
 pub(crate) struct Progress {
     state: Mutex<ProgressState>,
@@ -25,7 +25,7 @@ struct ProgressState {
     covered_bytes: u64,
     /// The snapshot files that the newest checkpoint names.
     snapshots: BTreeSet<PathBuf>,
-    /// What the last attempt had done, if it was given up.
+    /// The progress of the last attempt, if it was aborted.
     abandoned: Option<Begun>,
 }
 
@@ -53,7 +53,7 @@ impl Progress {
     pub(crate) fn begin(&self) -> Result<()> {
         let mut state = self.state();
         if state.is_running {
-            return Err(Error::invalid("a checkpoint is on its way"));
+            return Err(Error::invalid("a checkpoint is already running"));
         }
         state.is_running = true;
         Ok(())
@@ -71,7 +71,7 @@ impl Progress {
         state.abandoned = Some(begun);
     }
 
-    /// What the last attempt had done, if it was given up.
+    /// The progress of the last attempt, if it was aborted.
     pub(crate) fn take_abandoned(&self) -> Option<Begun> {
         self.state().abandoned.take()
     }
@@ -103,7 +103,7 @@ impl Progress {
     }
 
     fn state(&self) -> MutexGuard<'_, ProgressState> {
-        // It is changed by plain stores only, so it is whole even after a panic.
+        // Only plain stores change the state, so it is consistent even after a panic.
         lock(&self.state)
     }
 }

@@ -120,8 +120,8 @@ impl Error {
         )
     }
 
-    /// What there was none of, where that is all that went wrong: the same may succeed later. Never
-    /// for a sync, of which nothing is known after any error.
+    /// The resource that ran out, if that is the only problem, so a retry may succeed. Never set
+    /// for a sync, whose outcome is unknown after any error.
     pub fn shortage(&self) -> Option<Shortage> {
         if matches!(self.operation, FsOperation::SyncData | FsOperation::SyncDir) {
             return None;
@@ -136,11 +136,11 @@ impl Error {
         }
     }
 
-    /// Whether the disk cannot give back bytes of a file: trying again does not help, other bytes
-    /// may be fine. What comes from a lack of memory or handles is not that.
+    /// Whether the disk cannot read some bytes of a file. Retrying does not help, but other bytes
+    /// may be fine. A lack of memory or handles does not count.
     pub fn is_unreadable(&self) -> bool {
         let is_read = matches!(self.operation, FsOperation::Read | FsOperation::Populate);
-        // Without a number it is a simulated one, or a file that is shorter than it was.
+        // An error without an OS code is simulated, or means that the file has shrunk.
         let passes = matches!(
             self.kind(),
             io::ErrorKind::OutOfMemory | io::ErrorKind::Interrupted | io::ErrorKind::WouldBlock

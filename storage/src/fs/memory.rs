@@ -5,9 +5,8 @@
 //! and gives it back when the last name, handle, map and slice is gone. The memory itself is taken
 //! when bytes are first written.
 //!
-//! What it leaves out: there is no page cache, so a sync has nothing to do, and nothing fails but
-//! for want of space.
-//! [`SimFs`](super::SimFs) models failures. A slice of a map is a copy.
+//! What it leaves out: there is no page cache, so a sync has nothing to do, and only a lack of
+//! space causes errors. [`SimFs`](super::SimFs) models failures. A slice of a map is a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -224,7 +223,7 @@ impl Fs for MemoryFs {
         })
     }
 
-    /// The disk does not outlive the process, let alone the kernel: any name of it will do.
+    /// The disk does not outlive the process, so any boot id will do.
     fn boot_id(&self) -> Option<String> {
         Some("memory".to_owned())
     }

@@ -30,11 +30,11 @@ impl FileMap {
     /// Maps `file`, of which `path` is the name for errors.
     pub(super) fn new(file: Arc<fs::File>, path: &Path) -> Result<Self> {
         // SAFETY: The mapping is read only and shared. Its file never changes its size (`File` has
-        // no way to), so no access faults for lack of ground. Bytes change below a `&[u8]` only
-        // where somebody writes to a range while a slice of it lives; `Map::slice` forbids that,
-        // and storage keeps to it by writing each position of a segment once: slices are given out
-        // of written frames only, and a file is recycled when its last slice has dropped. Other
-        // processes are kept out by the directory lock.
+        // no way to), so no access faults beyond its end. Bytes change below a `&[u8]` only if a
+        // range is written while a slice of it lives; `Map::slice` forbids that, and storage keeps
+        // to it by writing each position of a segment once: slices are given out of written frames
+        // only, and a file is recycled when its last slice has dropped. Other processes are kept
+        // out by the directory lock.
         let map = unsafe { memmap2::Mmap::map(&*file) }
             .map_err(|source| Error::new(FsOperation::Map, path, source))?;
         Ok(Self {
@@ -57,7 +57,7 @@ impl FileMap {
             ..usize::try_from(range.end).expect("inside the map")
     }
 
-    /// Reads `range` through the file, which fails where a touch of the mapping would have been a
+    /// Reads `range` through the file, which returns an error where the mapping would raise a
     /// signal.
     fn populate_by_reading(&self, range: Range<u64>) -> io::Result<()> {
         let mut buffer = vec![0; FALLBACK_READ_BYTES];

@@ -103,11 +103,10 @@ pub trait Fs: Debug + Send + Sync {
     /// [`Error::is_locked`] when another process holds it.
     fn lock(&self, path: &Path) -> Result<LockGuard>;
 
-    /// What names this run of the kernel; `None` when that cannot be known. The page cache does not
-    /// outlive it.
+    /// The kernel's boot id; `None` if it is unknown. The page cache does not outlive it.
     fn boot_id(&self) -> Option<String>;
 
-    /// What names the file system below the root, as far as the system gives one.
+    /// The id of the file system below the root, if the system provides one.
     fn filesystem_id(&self) -> Result<u64>;
 
     /// Whether the file may be overwritten once no slice of it is left. False if a socket may still
@@ -159,8 +158,8 @@ pub trait File: Debug + Send + Sync {
     /// Makes all bytes written so far, and the size, durable; not the name.
     ///
     /// # Errors
-    /// After any error nothing may be said about the bytes written since the last good sync,
-    /// whatever a later sync answers.
+    /// After any error, the bytes written since the last successful sync may be lost, even if a
+    /// later sync succeeds.
     fn sync_data(&self) -> Result<()>;
 
     /// Gives the space of `range` back to the disk, where the system can. Reading it gives zeros
@@ -195,9 +194,8 @@ pub trait Map: Debug + Send + Sync {
 
     /// The bytes of `range`, without a copy where the system allows; they keep the map alive.
     ///
-    /// Nobody may write to `range` while the slice lives. Bytes that are not in memory are read
-    /// when they are touched, and a disk that cannot read them then ends the process:
-    /// [`Map::populate`] first.
+    /// `range` must not be written while the slice lives. Bytes that are not in memory are read on
+    /// access, and a read error then kills the process, so call [`Map::populate`] first.
     ///
     /// # Panics
     /// When `range` is not inside the file.
@@ -206,7 +204,7 @@ pub trait Map: Debug + Send + Sync {
     /// Reads `range` into memory.
     ///
     /// # Errors
-    /// Where touching the bytes would have met a disk that cannot read.
+    /// If the disk cannot read the bytes.
     fn populate(&self, range: Range<u64>) -> Result<()>;
 
     /// Whether all of `range` is known to be in memory now. Never waits for the disk.
@@ -218,8 +216,7 @@ pub trait Map: Debug + Send + Sync {
 /// One name in a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirEntry {
-    /// The name, without the directory. Names that are not UTF-8 are none of ours and are not
-    /// listed.
+    /// The name, without the directory. Names that are not UTF-8 are not listed.
     pub name: String,
     /// Whether it is a directory.
     pub is_dir: bool,

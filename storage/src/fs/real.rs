@@ -116,12 +116,12 @@ impl Fs for RealFs {
         })?;
         if let Err(refused) = self.run(FsOperation::Allocate, path, |_| allocate(&file, len)) {
             let path = self.full(path);
-            // The name is ours and holds nothing: that it goes away is all that is left to do.
+            // This call created the file and it holds no data, so remove it.
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!(
                     path = %path.display(),
                     %error,
-                    "cannot remove a file for which there is no space"
+                    "cannot remove a file after its allocation failed"
                 );
             }
             return Err(refused);
@@ -330,8 +330,8 @@ impl File for RealFile {
 
     fn sync_data(&self) -> Result<()> {
         self.dirty.clear();
-        // A failed sync is never tried again here: the second would answer well for pages that the
-        // first one lost.
+        // A failed sync is never retried: the retry would report success for pages that the first
+        // one lost.
         self.timed(SlowKind::Sync, || self.file.sync_data())
             .map_err(|source| self.error(FsOperation::SyncData, source))
     }

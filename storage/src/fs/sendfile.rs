@@ -87,7 +87,7 @@ impl<'a> FileRegion<'a> {
         self.mapping.is_marked.get().is_none()
     }
 
-    /// Excludes the file from recycling for good, which makes it sendable. Has no effect where the
+    /// Permanently excludes the file from recycling, which makes it sendable. Has no effect if the
     /// file system has no extended attributes. Blocks.
     pub fn mark(&self) {
         let set = || rustix::fs::fsetxattr(&self.mapping.file, MARK, b"1", XattrFlags::empty());

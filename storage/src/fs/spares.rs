@@ -1,8 +1,8 @@
-//! File handles that are kept back, so that whoever takes all others cannot stop the storage.
+//! Reserved file handles, so that storage keeps working when the process has used up all others.
 //!
-//! What a store needs now and then is a handle for a moment: to sync a directory, to begin the next
-//! file, to read an old segment. When the system has none left, one of the spares is closed to make
-//! room for it; they are opened again when others were closed.
+//! A store sometimes needs a handle briefly: to sync a directory, start the next file or read an
+//! old segment. If the system has none left, a spare is closed to make room. Spares are reopened
+//! once other files are closed.
 
 use std::fs::File;
 use std::io;
@@ -13,8 +13,8 @@ use rustix::io::Errno;
 
 use crate::mutex::lock;
 
-/// Handles kept back for each data directory. Each is used by one file that is opened while nobody
-/// closes any.
+/// Handles reserved for each data directory. Each lets one more file be opened while none is
+/// closed.
 const SPARE_HANDLES: usize = 16;
 
 /// The handles that are kept back.
@@ -35,11 +35,11 @@ impl Spares {
         Ok(spares)
     }
 
-    /// Runs `open`, and gives up spares for it where there is no other handle.
+    /// Runs `open`, closing spares if no other handle is available.
     pub(super) fn lend<T>(&self, mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match open() {
-                // Another thread may have taken the room that this made: then the next spare goes.
+                // Another thread may take the freed handle. The next spare is closed then.
                 Err(error) if is_out_of_handles(&error) && self.lock().pop().is_some() => {}
                 opened => {
                     if opened.is_ok() {

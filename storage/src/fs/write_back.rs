@@ -6,7 +6,7 @@
 //! so pieces are as small as the rate of writes allows.
 //!
 //! This promises no durability and hides no error: it does what the kernel may do at any time, and
-//! a failed write is still reported by the file's next sync. That is why it is no part of
+//! a failed write is still reported by the file's next sync. That is why it is not part of
 //! [`File`](super::File), and why the simulated disk, which keeps any part of the unsynced bytes in
 //! a crash, covers it.
 
@@ -56,7 +56,7 @@ impl WriteBack {
         })
     }
 
-    /// Notes a write, and has the piece that it completes sent to the disk soon. Never waits.
+    /// Records a write, and schedules write-back of the piece that it completes. Never waits.
     pub(super) fn written(&self, file: &Arc<fs::File>, dirty: &Dirty, range: Range<u64>) {
         let may_be_small = || lock(&self.last_piece).elapsed() >= SMALL_PIECE_INTERVAL;
         if let Some(piece) = dirty.add(range, may_be_small) {

@@ -31,7 +31,8 @@ impl Buffer {
     /// Takes back the records that were added after `copied` had this length.
     pub(super) fn truncate(&mut self, copied_len: usize) {
         self.copied.truncate(copied_len);
-        // A record begins with a copied header, so a part at this very place is an earlier one's.
+        // A record begins with a copied header, so a part at exactly this position belongs to an
+        // earlier record.
         self.shared.retain(|(at, _)| *at <= copied_len);
     }
 

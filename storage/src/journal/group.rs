@@ -10,8 +10,8 @@
 //!   +--------+-----+--------------+----------------+--------------+------+---------+------------+
 //! ```
 //!
-//! The first block of a **journal file** says which file it is, and the last block says it again,
-//! because no group of a file can be told without it:
+//! The first block of a **journal file** identifies the file. The last block repeats it, because no
+//! group of the file can be verified without it:
 //!
 //! ```text
 //!   0        4     8         12     16            24     32
@@ -22,9 +22,9 @@
 //! ```
 //!
 //! Both CRCs are CRC-32 (IEEE) over all that follows the CRC up to the zeros; a group's is seeded
-//! with the salt of its file, drawn when the file was opened, so that a group of the file's former
-//! life is no group. Group numbers go up by one from group to group, across files. *Synced through*
-//! is the last group that was known to be on disk when this one was written.
+//! with the salt of its file, drawn when the file was opened, so that groups from an earlier use of
+//! the file are invalid. Group numbers go up by one from group to group, across files. *Synced
+//! through* is the last group that was known to be on disk when this one was written.
 
 use crate::config::{BLOCK_BYTES, BLOCK_LEN};
 
@@ -62,7 +62,7 @@ impl FileHeader {
         block
     }
 
-    /// Reads the first bytes of a file; `None` when they are no header of this version.
+    /// Reads the first bytes of a file; `None` if they are not a header of this version.
     pub(crate) fn decode(block: &[u8]) -> Option<Self> {
         let header = block.first_chunk::<FILE_HEADER_BYTES>()?;
         let fits = header[0..4] == FILE_MAGIC
@@ -104,8 +104,7 @@ impl GroupHeader {
         header
     }
 
-    /// Reads what looks like a group header. Nothing in it is to be believed before
-    /// [`GroupHeader::verify`].
+    /// Parses a group header. Do not trust it before [`GroupHeader::verify`].
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let header = bytes.first_chunk::<GROUP_HEADER_BYTES>()?;
         (header[0..4] == GROUP_MAGIC).then(|| Self {
@@ -129,7 +128,7 @@ impl GroupHeader {
     }
 }
 
-/// Where the header of a journal file of `file_bytes` stands a second time. Groups end before it.
+/// The position of the header's copy in a journal file of `file_bytes`. Groups end before it.
 pub(crate) fn second_header_position(file_bytes: u64) -> u64 {
     file_bytes.saturating_sub(BLOCK_BYTES)
 }

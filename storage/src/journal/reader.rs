@@ -1,9 +1,9 @@
 //! Reading the journal back.
 //!
-//! The reader walks all files from a checkpoint's position on and finds every group that is whole.
-//! Where one is not, it looks for the next at each following block: what was lost is told by the
-//! group numbers, which have no gaps. What that means (a torn tail or damage) is said by
-//! [`Scan::damaged`] when all is read, because only later groups tell what had been synced.
+//! The reader walks all files from a checkpoint's position and finds every intact group. After an
+//! invalid group, it looks for the next one at each following block. Group numbers are consecutive,
+//! so they show what was lost. [`Scan::damaged`] distinguishes a torn tail from damage once
+//! everything is read, because only later groups show what had been synced.
 
 use std::ops::Range;
 use std::path::Path;
@@ -26,7 +26,7 @@ use crate::fs::{self, File, Fs};
 const READ_BYTES: usize = 1 << 20;
 const BLOCK: usize = BLOCK_LEN;
 
-/// What the journal holds, but for the records themselves.
+/// A summary of the journal, without the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Scan {
     /// Groups that are missing before a later one, by number.
@@ -42,8 +42,8 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    /// The last group that was synced once and is not there; `known_synced` is what else is known
-    /// to have been synced.
+    /// The last missing group that had been synced. `known_synced` is the last group that other
+    /// sources show as synced.
     pub(crate) fn damaged(&self, known_synced: u64) -> Option<u64> {
         let synced = self.synced_through.max(known_synced);
         if self.next_group <= synced {
@@ -84,7 +84,7 @@ impl Group {
     /// The records, and where the last bytes of each stand: of a frames record, the frames.
     ///
     /// # Errors
-    /// [`Error::Corrupt`]: the group is whole, and this version does not know what is in it.
+    /// [`Error::Corrupt`] if the group is intact but this version does not know its contents.
     pub(crate) fn next_record(&mut self) -> Result<Option<(Record, Location)>> {
         if self.records.remaining() == 0 {
             return Ok(None);
@@ -126,8 +126,8 @@ pub(crate) fn scan(
     scan_files(fs, start, u64::MAX, visit)
 }
 
-/// Reads the groups from `start` up to, not including, those in `end`: of a journal that is in use,
-/// only what is closed.
+/// Reads the groups from `start` up to, not including, those in `end`. This is the closed part of a
+/// journal that is in use.
 ///
 /// # Errors
 /// As [`scan`]; [`Error::Corrupt`] when a group is missing: all of them were synced.
@@ -173,8 +173,8 @@ fn scan_files(
         }
     }
     for (at, (file, header)) in files.iter().enumerate() {
-        // A later run began where it believed that this file ends: what was found invalid then
-        // stays so.
+        // A later run started at what it took as the end of this file, so groups that were invalid
+        // then stay invalid.
         let end = files[at + 1..]
             .iter()
             .map(|(_, later)| later.first_group)

@@ -27,7 +27,7 @@
 //!   each), segments (count u32; as 3 and 9 have them: opening, end).
 //!
 //! A record is never checked by itself: its group's CRC covers it. Decoding still bounds every
-//! length by what is there, because a journal may have been written by anybody.
+//! length by what is there, because a journal is untrusted input.
 
 use bytes::Bytes;
 
@@ -62,7 +62,7 @@ pub(crate) enum Record {
     LogDeleted { log: LogId },
     /// A segment takes the log's frames from here on; it ends all before it at its first index.
     SegmentOpened { log: LogId, segment: SegmentSpec },
-    /// The frames from `first_removed` on are no part of the log. `next` is the generation of the
+    /// The frames from `first_removed` on are not part of the log. `next` is the generation of the
     /// segment that will follow.
     Truncated {
         log: LogId,
@@ -223,7 +223,7 @@ impl Record {
         }
     }
 
-    /// Takes the next record off `group`; `None` when it is no record of ours.
+    /// Takes the next record off `group`; `None` if it is not a valid record.
     pub(crate) fn decode(group: &mut Cursor) -> Option<Self> {
         let kind = group.u8()?;
         let zero = group.bytes(3)?;

@@ -14,7 +14,7 @@ use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
 use crate::pool::Pool;
 
-/// What part of a journal file is enough when there is no space for a whole one.
+/// The fraction of a journal file that suffices if there is no space for a whole one.
 const SMALL_FILE_PART: u64 = 16;
 
 /// The files of a journal.
@@ -108,7 +108,7 @@ impl Supply {
         Ok(())
     }
 
-    /// Gives up the files below `number`. One caller at a time.
+    /// Releases the files below `number`. One caller at a time.
     pub(super) fn release_below(&self, number: u64) -> fs::Result<()> {
         let oldest = || lock(&self.begun).front().copied();
         while let Some((old, bytes)) = oldest().filter(|(old, _)| *old < number) {

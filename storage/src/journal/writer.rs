@@ -53,7 +53,7 @@ pub(crate) struct Journal {
     /// The number of the newest file that is half full.
     half_full_file: AtomicU64,
     synced: AtomicU64,
-    /// Whether the last group with records is not yet said to be synced by a later one.
+    /// Whether no later group has marked the last group with records as synced yet.
     unannounced: AtomicBool,
     /// Bytes journaled or cached since the directory was opened.
     written_bytes: AtomicU64,
@@ -97,8 +97,8 @@ impl std::fmt::Debug for Journal {
 }
 
 impl Journal {
-    /// A journal that goes on at `start`; `files` are those that are there already, by number, with
-    /// their bytes.
+    /// A journal that continues at `start`. `files` are the existing files by number, with their
+    /// sizes.
     pub(crate) fn new(
         fs: Arc<dyn Fs>,
         pool: Arc<Pool>,
@@ -159,8 +159,8 @@ impl Journal {
     /// Writes and syncs what has gathered.
     ///
     /// # Errors
-    /// [`Error::NoSpace`], [`Error::Exhausted`]: nothing could be written for the moment;
-    /// everything waits on. [`Error::Poisoned`] for ever after any other failure.
+    /// [`Error::NoSpace`], [`Error::Exhausted`]: nothing was written, and the turns stay queued.
+    /// [`Error::Poisoned`], permanently, after any other failure.
     pub(crate) fn sync(&self) -> Result<Ticket> {
         let mut writer = lock(&self.writer);
         self.poison.check(Scope::Directory)?;
@@ -170,8 +170,8 @@ impl Journal {
         self.write_gathered(&mut writer)
     }
 
-    /// Writes the group that says that the last one was synced, with what waits for no sync of its
-    /// own.
+    /// Writes a group that marks the previous one as synced, with the records that need no sync of
+    /// their own.
     ///
     /// # Errors
     /// As [`Journal::sync`].
@@ -249,7 +249,7 @@ impl Journal {
         lock(&self.writer).synced_group
     }
 
-    /// Gives up the files below `file`, which no kept checkpoint needs.
+    /// Releases the files below `file`, which no kept checkpoint needs.
     ///
     /// # Errors
     /// When one cannot be renamed or removed; nothing is in doubt then.
@@ -301,9 +301,9 @@ impl Journal {
 
 /// How writing failed.
 enum Failure {
-    /// There was none of something for the moment, and no sync was tried. The group does not count,
-    /// and is written again at the same place, with all that was in it before anything else: so
-    /// whatever of the first attempt reached the disk is no harm.
+    /// A transient shortage occurred before any sync. The group is written again at the same
+    /// position and starts with the same records, so any part of the first attempt that reached the
+    /// disk is harmless.
     Passes(fs::Error),
     /// What is on disk now is not known.
     Final(fs::Error),
@@ -327,7 +327,7 @@ impl Gathering {
         }
     }
 
-    /// A heartbeat without room leaves nobody waiting who did not wait before.
+    /// A heartbeat that fails for lack of space adds no waiters.
     fn put_back(&mut self, mut turns: Vec<Buffer>, needs_sync: bool) {
         turns.append(&mut self.turns);
         self.turns = turns;
@@ -343,8 +343,8 @@ impl Writer {
         let bytes = group_file_bytes(record_bytes as u64);
         self.make_room(bytes)?;
         let current = self.current.as_mut().expect("made room in it");
-        // Before there is a group in it: a directory that cannot be opened for the moment then
-        // holds up nothing that is written.
+        // Do this before the file holds a group, so that a directory that temporarily cannot be
+        // opened delays no written data.
         self.supply.sync_name(&mut current.open)?;
         current.zero_ahead(bytes)?;
         let header = GroupHeader {
@@ -391,7 +391,8 @@ impl Writer {
                 salt,
                 first_group: self.next_group,
             };
-            // Twice: without it no group of the file could be told from its former life.
+            // Written twice: without the header, groups cannot be told from those of the file's
+            // earlier use.
             let mut positions = [0, second_header_position(open.file.len())].into_iter();
             positions.try_for_each(|position| open.file.write_all_at(&header.encode(), position))
         })?;
@@ -406,9 +407,9 @@ impl Writer {
 }
 
 impl Current {
-    /// Writes zeros behind the next group, of `bytes`, if it reaches blocks that were never
-    /// written. The first sync of a block must write metadata too, which more than doubles its
-    /// time. This way one sync pays for the next thirty.
+    /// Writes zeros after the next group, of `bytes`, if it reaches blocks that were never written.
+    /// The first sync of a block must write metadata too, which more than doubles its time. This
+    /// way one sync pays for the next thirty.
     fn zero_ahead(&mut self, bytes: u64) -> fs::Result<()> {
         let (open, from) = (&mut self.open, self.position + bytes);
         if from <= open.initialized || bytes > SMALL_GROUP_BYTES {

@@ -132,9 +132,9 @@ impl Log {
         }
         self.append_to_files(turn, &all, &headers)?;
         self.heads.clear();
-        // A checkpoint that is on its way finds the frames of the heads in no segment that it
-        // synced, and calls none of them committed. The journal that goes with it has them from
-        // here on, and so it must have the commit index.
+        // A running checkpoint finds the heads' frames in no segment that it synced, so it counts
+        // none of them as committed. Its journal holds them from here on, and so must also hold the
+        // commit index.
         turn.add_lazily(&Record::HardStateSet {
             log: self.shared.id(),
             hard_state: self.durable_hard_state(),
@@ -177,7 +177,7 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts off what an append wrote that could not be written whole.
+    /// Truncates a partly written append.
     fn cut_off(&mut self, turn: &mut Turn, before: &Before) {
         self.seal_active();
         let opened = self.sealed.split_off(before.segments);
@@ -199,7 +199,7 @@ impl Log {
         let mut left = 0;
         if let Some(active) = &self.active {
             let spec = active.segment.spec();
-            // It may have been closed: without a handle for it nothing has changed yet.
+            // The file may have been closed. If no handle is available, nothing has changed yet.
             (active.segment.make_ready()).map_err(|error| self.shared.write_error(error))?;
             last_bytes = Some(spec.file_bytes);
             left = spec.file_bytes - active.segment.end().position;
@@ -293,7 +293,7 @@ impl Log {
         Ok(())
     }
 
-    /// Puts a new segment under the eyes of the checkpoint.
+    /// Registers a new segment for checkpoints to sync.
     fn track(&self, segment: ActiveSegment) -> Active {
         let frontier = Arc::new(Frontier::new(
             Arc::clone(segment.segment()),

@@ -10,7 +10,7 @@ use crate::segment::SegmentSpec;
 use crate::{Offset, RaftIndex};
 use bytes::Bytes;
 
-/// Lets go of the segments that may leave, and captures the rest.
+/// Releases the segments that may be deleted, and captures the rest.
 pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     debug_assert!(
         log.cleaned.rewritten_below <= applied.index.next(),
@@ -103,7 +103,7 @@ fn segments(log: &Log) -> Vec<SegmentEntry> {
         head: head.encode(),
     });
     let mut segments: Vec<SegmentEntry> = sealed.chain(active).chain(heads).collect();
-    // What a later generation, or a truncation that none has followed yet, leaves of each.
+    // Each segment is limited by later generations, or by a truncation that no segment follows yet.
     let mut limit = log.next_index;
     let mut is_last = true;
     for segment in segments.iter_mut().rev() {

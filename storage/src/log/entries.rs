@@ -12,7 +12,7 @@ use crate::{Frame, RaftIndex};
 
 impl Log {
     /// The frames of the indexes from `from` up to, not including, `to`: as many as fit into
-    /// `max_bytes` of payload, at least one. They end where damage took the next. Blocks.
+    /// `max_bytes` of payload, at least one. They end before a damaged frame. Blocks.
     ///
     /// # Errors
     /// [`Error::Compacted`]; [`Error::Damaged`] where the frame at `from` is gone or cannot be
@@ -110,7 +110,7 @@ impl Log {
 }
 
 impl Log {
-    /// Where a log begins that takes over all that this one holds.
+    /// The start of a full copy of this log.
     pub fn begins(&self) -> StagedFrom {
         StagedFrom {
             index: self.start.index,
@@ -131,8 +131,8 @@ impl Log {
 
 impl LogReader {
     /// Frames of the indexes from `from` up to, not including, `to`: as many as fit into
-    /// `max_bytes` of payload and stand in one segment file, at least one. Blocks. What has no file
-    /// is not there: the log itself has it in memory.
+    /// `max_bytes` of payload and stand in one segment file, at least one. Blocks. Frames without a
+    /// file are excluded: only the log itself has them, in memory.
     ///
     /// # Errors
     /// [`Error::Compacted`] for what is not in a file, [`Error::Damaged`], [`Error::Io`].

@@ -34,8 +34,8 @@ impl Frontiers {
     /// only its own log.
     ///
     /// # Errors
-    /// A retriable one, where names could not be synced for the moment: those segments are not
-    /// durable yet.
+    /// A retriable error if names temporarily could not be synced. Those segments are not durable
+    /// yet.
     pub(crate) fn sync_all(&self, mut due: impl FnMut(usize, usize) -> usize) -> Result<()> {
         let frontiers: Vec<_> = self
             .lock()
@@ -85,7 +85,7 @@ impl Frontiers {
     /// Makes some segments durable as far as they are written now.
     ///
     /// # Errors
-    /// The log of one of them is poisoned, or, where that passes by itself, is as it was.
+    /// The log of a failed segment is poisoned, unless the error is transient.
     pub(crate) fn sync(&self, frontiers: &[Arc<Frontier>]) -> Result<()> {
         let synced = sync_bytes(frontiers);
         let named = self.sync_names(frontiers);
@@ -136,7 +136,7 @@ impl Frontiers {
     }
 }
 
-/// Makes what was written of some segments durable, but for their names.
+/// Syncs the data of some segments, but not their names.
 fn sync_bytes(frontiers: &[Arc<Frontier>]) -> Result<()> {
     parallel::try_for_each(frontiers, |frontier| {
         if frontier.is_done() {

@@ -61,7 +61,7 @@ impl Log {
             return refuse("it must be above the commit index");
         }
         if log_start < self.log_start || log_start > next_offset {
-            return refuse("its log start goes back, or is above its next offset");
+            return refuse("its log start decreases, or is above its next offset");
         }
         let bytes = applied.conf_state.len() as u64 + applied.snapshot.len() as u64;
         if bytes > self.directory.config.max_payload_bytes {

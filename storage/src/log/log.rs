@@ -289,8 +289,7 @@ impl Log {
     }
 
     /// # Errors
-    /// [`Error::Poisoned`], or [`Error::Damaged`] for a log that recovery could not give back
-    /// whole.
+    /// [`Error::Poisoned`], or [`Error::Damaged`] for a log that recovery could not fully restore.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.directory.check()?;
         self.shared.check()?;
@@ -423,7 +422,7 @@ impl Log {
             tracing::warn!(
                 log = %self.id(),
                 %error,
-                "the space after the last segment could not be given back"
+                "the space after the last segment could not be freed"
             );
         }
     }
@@ -458,7 +457,7 @@ impl Log {
     pub(super) fn last_file_bytes(&self) -> Option<u64> {
         let last = self.sealed.last()?;
         let (spec, end) = (last.segment.spec(), last.segment.end());
-        // One that was closed early says nothing about how much the next one will get.
+        // A segment that was closed early does not predict the size of the next one.
         let was_filled = end.position >= spec.file_bytes / 2;
         Some(if was_filled {
             spec.file_bytes

@@ -16,7 +16,7 @@ use crate::{RaftIndex, Term};
 const TERMS_LOST_AT_MOST: u64 = 1024;
 
 impl Log {
-    /// Reads all of the log, and says which frames are missing or not what was written.
+    /// Reads the whole log and returns the missing or corrupt frames.
     ///
     /// # Errors
     /// [`Error::Io`] when the disk cannot read.

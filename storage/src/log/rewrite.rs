@@ -5,9 +5,9 @@
 //! they are synced, the log's owner swaps them in, in memory only.
 //!
 //! The next checkpoint makes the swap durable, together with an applied state that no longer needs
-//! the removed entries. The originals leave as all segments do, when no kept checkpoint names them
-//! and no reader holds them. So a crash leaves either the originals or the copies, and the start
-//! removes the others.
+//! the removed entries. Like all segments, the originals are deleted when no kept checkpoint names
+//! them and no reader holds them. So a crash leaves either the originals or the copies, and the
+//! start removes the others.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -30,7 +30,8 @@ use crate::{Format, Frame, FrameKind, NewFrame, Offset, RaftIndex};
 
 /// Files of one rewrite at most. Their sizes double, so four hold as much as the originals.
 const MAX_FILES: u32 = 16;
-/// The first file has this part of the originals' size, since it is unknown how much will stay.
+/// The first file has this fraction of the originals' size, since it is unknown how much will
+/// remain.
 const FIRST_FILE_PART: u64 = 8;
 /// Bytes between two syncs. Larger bursts would delay the journal's syncs on the same disk.
 const SYNC_BYTES: u64 = 4 << 20;

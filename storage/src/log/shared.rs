@@ -112,9 +112,9 @@ impl LogShared {
         self.damage.get()
     }
 
-    /// What a failed read of one of the log's segments means to the caller. Damage is remembered,
-    /// so that the owner hears of it: the log takes no more frames. A log that failed has bytes
-    /// that no sync covers, of which nothing can be said.
+    /// Converts a failed segment read into the caller's error. Damage is recorded for the owner,
+    /// and the log accepts no more frames. A failed log is an exception: its unsynced bytes are in
+    /// an unknown state.
     pub(crate) fn read_error(&self, error: segment::Error) -> Error {
         match error {
             segment::Error::Io(error) => error.into(),
@@ -132,8 +132,8 @@ impl LogShared {
         }
     }
 
-    /// What it means to the writer of the log that a segment cannot be opened: final, unless it
-    /// passes by itself.
+    /// Converts a failure to open a segment into the writer's error. It is fatal unless it is
+    /// transient.
     pub(crate) fn write_error(&self, error: segment::Error) -> Error {
         let error = self.read_error(error);
         if error.is_retriable() {
@@ -208,7 +208,8 @@ impl Frontier {
         }
     }
 
-    /// How far the segment is durable: never further than it goes, and not at all without its name.
+    /// How far the segment is durable: at most to its end, and not at all until its name is
+    /// durable.
     pub(crate) fn durable(&self) -> SegmentEnd {
         if !self.has_name.load(Ordering::Acquire) {
             return self.segment.spec().start();
@@ -233,7 +234,7 @@ impl Frontier {
         (next > self.segment.spec().first_index).then_some(next)
     }
 
-    /// Makes durable what is written by now, but for the file's name.
+    /// Syncs the data written so far, but not the file's name.
     ///
     /// # Errors
     /// The log is poisoned.

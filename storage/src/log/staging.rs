@@ -30,7 +30,7 @@ use crate::{Format, Offset, RaftIndex, Term};
 const MAX_SEGMENTS: u32 = 1 << 14;
 /// Bytes after which what was written is due to be synced.
 const SYNC_BYTES: u64 = 32 << 20;
-/// Where a batch has its own checksum, and from where on that covers it.
+/// The position of a batch's own checksum, and of the first byte that it covers.
 const BATCH_CHECKSUM: std::ops::Range<usize> = 17..21;
 
 /// The start of the staged frames.
@@ -80,7 +80,8 @@ impl Log {
     /// new segments.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when that was begun too often, [`Error::Damaged`], [`Error::Poisoned`].
+    /// [`Error::Invalid`] if staging was started too often, [`Error::Damaged`],
+    /// [`Error::Poisoned`].
     pub fn stage(&mut self, from: StagedFrom) -> Result<Staging> {
         self.check_writable()?;
         let generations = self.reserve_generations(MAX_SEGMENTS)?;
@@ -247,7 +248,7 @@ impl Staging {
     /// Makes all of it durable. Blocks.
     ///
     /// # Errors
-    /// [`Error::Io`]: what is staged is of no use.
+    /// [`Error::Io`]: the staged data is unusable.
     pub fn finish(mut self) -> Result<Staged> {
         self.seal_active();
         for sealed in &self.sealed {
@@ -273,7 +274,7 @@ impl Staging {
                 return invalid("it is a filler beyond the compacted part");
             }
             if !frame.kind.continues_at(frame.index, index) || frame.term < term {
-                return invalid("another one comes next");
+                return invalid("it is out of sequence");
             }
             if frame.payload.len() as u64 > self.directory.config.max_payload_bytes {
                 return invalid("its payload is too long");
@@ -357,7 +358,7 @@ impl Unsynced {
     /// Makes durable what was written to them by now. Blocks.
     ///
     /// # Errors
-    /// [`Error::Io`]: what is staged is of no use.
+    /// [`Error::Io`]: the staged data is unusable.
     pub fn sync(self) -> Result<()> {
         let mut segments = self.segments.iter();
         segments.try_for_each(|segment| sync(segment, &self.shared))
@@ -390,8 +391,7 @@ impl Staged {
         self.0.next_offset
     }
 
-    /// Whether the frames lead to `applied`, and are all that a log needs which starts at
-    /// `log_start`.
+    /// Whether the frames lead to `applied` and make a complete log that starts at `log_start`.
     fn check(&self, log: &Log, applied: &AppliedState, log_start: Offset) -> Result<()> {
         let Self(staging) = self;
         let last_term = staging.last_term();

@@ -13,7 +13,8 @@ pub struct LogSpec {
     pub directory: String,
     /// The largest segment in bytes, a multiple of 4096.
     pub max_segment_bytes: u64,
-    /// Whether frames skip the journal: an append then is in memory only when its ticket is done.
+    /// Whether frames skip the journal. An append may then be only in memory when its ticket is
+    /// done.
     pub write_caching: bool,
 }
 

@@ -36,7 +36,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes down that the log ends before `first_removed`, whatever its files hold.
+    /// Records that the log ends before `first_removed`, whatever its files hold.
     pub(super) fn note_truncated(&mut self, turn: &mut Turn, first_removed: RaftIndex) {
         // A generation of its own, so that nothing goes where the removed frames were.
         let next = self.next_generation;
@@ -52,7 +52,7 @@ impl Log {
         self.show();
     }
 
-    /// Ends the file that the log is to end in: the only part of a truncation that can fail.
+    /// Seals the log's new last file. This is the only part of a truncation that can fail.
     fn shorten_file(&mut self, first_removed: RaftIndex) -> Result<()> {
         let ends_in_head = self
             .heads
@@ -70,8 +70,7 @@ impl Log {
         Ok(())
     }
 
-    /// Takes the frames from `first_removed` on out of all segments, and says which offset comes
-    /// next then.
+    /// Removes the frames from `first_removed` on from all segments, and returns the next offset.
     fn cut(&mut self, first_removed: RaftIndex) -> Offset {
         let mut next_offset = self.next_offset;
         while let Some(head) = self.heads.last_mut() {

@@ -96,8 +96,8 @@ impl Build {
         self.heads.push(head);
     }
 
-    /// A file begins where the heads before it did. Where it does not, its opening is lost, and
-    /// with it what it held of theirs.
+    /// A file begins where the heads before it began. Otherwise the record that opened it is lost,
+    /// and so are the heads' frames that it held.
     pub(super) fn give_up_heads(&mut self) {
         if let Some(first) = self.heads.first() {
             let (index, offset) = (first.spec().first_index, first.spec().base_offset);

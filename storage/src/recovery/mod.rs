@@ -98,7 +98,7 @@ pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
         let has_logs =
             checkpoint::read(fs, number).map_or(true, |contents| !contents.logs.is_empty());
         if has_logs {
-            let reason = "it is missing, and there are logs".to_owned();
+            let reason = "it is missing although the directory has logs".to_owned();
             return Err(Error::Corrupt {
                 path: "identity".to_owned(),
                 reason,
@@ -191,12 +191,12 @@ impl Loaded {
         let mut snapshots = BTreeSet::new();
         for bytes in &contents.logs {
             let mut entry =
-                LogEntry::decode(bytes.clone()).ok_or_else(|| corrupt("an entry is not one"))?;
+                LogEntry::decode(bytes.clone()).ok_or_else(|| corrupt("a log entry is invalid"))?;
             snapshots.extend(entry.snapshot_file());
             entry.applied.snapshot =
                 Snapshot::Inline(load_snapshot(fs, entry.log, &entry.applied)?);
             let replay =
-                LogReplay::from_entry(entry).ok_or_else(|| corrupt("a head is not one"))?;
+                LogReplay::from_entry(entry).ok_or_else(|| corrupt("a log head is invalid"))?;
             logs.insert(replay.log, replay);
         }
         Ok(Self {
@@ -242,7 +242,7 @@ impl Loaded {
         if let Some(group) = damaged_group {
             tracing::error!(
                 group,
-                "the journal is damaged: groups are missing that had been synced"
+                "the journal is damaged: synced write groups are missing"
             );
         }
         let evidence = Evidence {
@@ -274,7 +274,7 @@ fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<Bytes> {
                 if is_whole {
                     Ok(read)
                 } else {
-                    Err("it is not what was written".to_owned())
+                    Err("its contents are corrupt".to_owned())
                 }
             });
             checked.map_err(|reason| Error::Corrupt {

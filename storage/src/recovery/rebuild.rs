@@ -34,7 +34,7 @@ pub(crate) struct Evidence {
     pub(crate) damaged_group: Option<u64>,
     /// Whether groups are gone that had not been synced.
     pub(crate) is_torn: bool,
-    /// What is left of frames that are in no journal.
+    /// What remains of frames that bypassed the journal.
     pub(crate) last_run: LastRun,
 }
 
@@ -78,15 +78,14 @@ impl Rebuilder<'_> {
     /// Puts a log together.
     ///
     /// # Errors
-    /// When the disk fails in a way that says nothing about what it holds: the start must be tried
-    /// again.
+    /// If a disk error leaves the contents unknown. The start must be retried.
     pub(crate) fn rebuild(&mut self, mut replay: LogReplay) -> Result<Rebuilt> {
         let mut build = Build::new(&replay);
         let mut segments: Vec<SegmentReplay> = std::mem::take(&mut replay.segments)
             .into_values()
             .filter(|segment| !segment.is_dead())
             .collect();
-        // Not by generation: a segment that was moved from behind a hole, or put into one, is
+        // Not by generation: a segment that was moved from after a hole, or put into one, is
         // younger than the segments that follow it.
         segments.sort_by_key(|segment| segment.spec.first_index);
         for segment in segments {
@@ -363,7 +362,7 @@ impl Rebuilder<'_> {
         Ok(Reach::Joined)
     }
 
-    /// Whether frames that begin at `index` belong to the log, when it has come to where it is now.
+    /// Whether frames that begin at `index` belong to the log as rebuilt so far.
     fn reach(&self, build: &mut Build, index: RaftIndex, offset: Offset) -> Reach {
         if index <= build.next_index {
             return Reach::Joined;
@@ -410,7 +409,7 @@ impl Rebuilder<'_> {
         }
         if build.was_cached && self.evidence.last_run == LastRun::CacheLost {
             damage.unknown_tail = true;
-            reasons.push("frames were only in the page cache of a kernel that is gone".to_owned());
+            reasons.push("frames were only in the page cache, which was lost".to_owned());
         }
         let last = build.next_index.previous();
         if replay.hard_state.commit > last {

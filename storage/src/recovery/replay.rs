@@ -35,7 +35,7 @@ pub(crate) struct LogReplay {
     pub(crate) segments: BTreeMap<Generation, SegmentReplay>,
     /// Whether frames may stand in segments that the journal does not have.
     pub(crate) was_cached: bool,
-    /// Whether frames came for a segment that nothing opened: the record that did is lost.
+    /// Whether frames were found for a segment whose opening record is lost.
     pub(crate) has_strays: bool,
     /// What a record said that contradicts those before it.
     pub(crate) misfit: Option<String>,
@@ -77,7 +77,7 @@ pub(crate) struct Chain {
 struct Misfit(&'static str);
 
 impl LogReplay {
-    /// A log as a checkpoint has it; `None` when a head in it is not what a head holds.
+    /// Builds a log from its checkpoint entry; `None` if one of its heads is invalid.
     pub(crate) fn from_entry(entry: LogEntry) -> Option<Self> {
         let mut segments = BTreeMap::new();
         for segment in entry.segments {
@@ -254,7 +254,7 @@ impl LogReplay {
         location: Location,
     ) -> Result<(), Misfit> {
         let Some(segment) = self.segments.get_mut(&generation) else {
-            // Of a segment that has left the log, or of one whose opening was lost.
+            // The segment has left the log, or its opening record was lost.
             self.has_strays |= generation >= self.next_generation;
             return Ok(());
         };
@@ -332,7 +332,7 @@ impl SegmentReplay {
         let mut cursor = Cursor::new(frames);
         while cursor.remaining() > 0 {
             let header = take_header(&mut cursor, self.spec.salt)
-                .ok_or(Misfit("frames that are none of the segment"))?;
+                .ok_or(Misfit("frames that do not belong to the segment"))?;
             let bytes = header.frame_bytes();
             let piece = Location {
                 position: location.position + (at - position),
@@ -391,7 +391,7 @@ impl SegmentReplay {
         self.join_chains(at + 1)
     }
 
-    /// Makes one of chain `at` and the one before it, if they meet.
+    /// Merges chain `at` with the previous one if they are adjacent.
     fn join_chains(&mut self, at: usize) -> Result<(), Misfit> {
         let (Some(last), Some(chain)) = (
             at.checked_sub(1).and_then(|last| self.chains.get(last)),

@@ -100,9 +100,8 @@ impl ActiveSegment {
         Ok(Some(headers))
     }
 
-    /// Finds the frames that stand beyond the end, and writes them again, so that a sync covers
-    /// them. Only for frames that no journal holds; the first bytes that are no frame of this
-    /// segment end it.
+    /// Finds the frames beyond the end and writes them again, so that a sync covers them. Only for
+    /// frames that bypassed the journal. It stops at the first invalid frame.
     ///
     /// # Errors
     /// When the disk cannot be read or written.

@@ -9,8 +9,7 @@ pub(crate) enum Error {
     /// The file system failed.
     #[error(transparent)]
     Io(#[from] fs::Error),
-    /// Frames that were written are not there, or not as they were written. Others of the segment
-    /// may be.
+    /// Written frames are missing or corrupt. The segment's other frames may be intact.
     #[error(
         "indexes {} to {} (offsets {} to {}) are damaged: {reason}",
         hole.from,

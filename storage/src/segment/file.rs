@@ -24,12 +24,12 @@ pub(crate) struct Segment {
     spec: SegmentSpec,
     place: Mutex<Place>,
     frames: Mutex<Frames>,
-    /// Whether bytes were written that no sync covers. Such a file stays open, so that an error of
-    /// the disk finds somebody to tell.
+    /// Whether bytes were written that no sync covers. Such a file stays open, so that the kernel
+    /// can report a write-back error.
     is_dirty: AtomicBool,
     /// One sync at a time: the second must not answer before the first has ended.
     syncing: Mutex<()>,
-    /// Whether a write or sync failed: what is durable is then unknown for good.
+    /// Whether a write or sync failed. What is durable is then permanently unknown.
     has_failed: AtomicBool,
     last_used: AtomicU64,
     is_sealed: AtomicBool,
@@ -126,11 +126,11 @@ impl Segment {
         self.is_dirty.load(Ordering::Acquire)
     }
 
-    /// Makes the frames durable that are written by now, and says where they end. The name needs
-    /// its directory synced besides.
+    /// Syncs the frames written so far and returns their end. The name needs a separate directory
+    /// sync.
     ///
     /// # Errors
-    /// After any failed write or sync, for good.
+    /// Permanently, after any failed write or sync.
     pub(crate) fn sync(self: &Arc<Self>) -> Result<SegmentEnd> {
         let _syncing = lock(&self.syncing);
         self.check_failed()?;
@@ -179,9 +179,9 @@ impl Segment {
         Ok(())
     }
 
-    /// Runs a write of the bytes that take the segment from its end to `end`, and shows them to
-    /// readers. After an error nothing may be written to the segment any more: where there was no
-    /// room for the bytes, what is before them can still be synced.
+    /// Runs a write that extends the segment to `end`, and publishes the bytes to readers. After an
+    /// error the segment must not be written again. If the disk was full, the earlier bytes can
+    /// still be synced.
     pub(super) fn write(
         self: &Arc<Self>,
         ends: &[SegmentEnd],
@@ -222,7 +222,7 @@ impl Segment {
         frames.end = end;
     }
 
-    /// The last known place of which `is_before` holds, and where the frames end.
+    /// The last known position for which `is_before` is true, and the end of the frames.
     pub(super) fn place_before(
         &self,
         is_before: impl Fn(&SegmentEnd) -> bool,
@@ -277,7 +277,7 @@ impl Segment {
         let mut fields = [0; header::FIELD_BYTES];
         file.read_exact_at(&mut fields, 0)?;
         if header::decode(&fields) != Some((self.log, self.spec)) {
-            // Each frame proves itself with the salt, so the rest can still be read.
+            // Each frame is verified with the salt, so the rest can still be read.
             tracing::warn!(
                 path = %path.display(),
                 log = %self.log,
@@ -312,7 +312,7 @@ impl Segment {
         Ok(Mapped { opened, map })
     }
 
-    /// The same without waiting. `None` if the file is closed or its place is locked: whoever
+    /// The same without waiting. `None` if the file is closed or its place is locked: a thread that
     /// opens or moves the file holds that lock while the disk works.
     pub(super) fn try_mapped(&self) -> Result<Option<Mapped>> {
         let Some(mut place) = try_lock(&self.place) else {
@@ -345,7 +345,7 @@ impl Segment {
         self.last_used.load(Ordering::Relaxed)
     }
 
-    /// Moves the file, for those too who still read it.
+    /// Moves the file. Current readers follow the move.
     pub(super) fn move_to(&self, path: PathBuf) -> fs::Result<()> {
         let mut place = lock(&self.place);
         self.files.fs().rename(&place.path, &path)?;

@@ -1,9 +1,9 @@
 //! The segment files of a data directory: which are open, and which wait for another use.
 //!
-//! Files of dropped segments go to one directory, the pool, and from there into new segments of the
-//! same size: their blocks are allocated and were written, so a write into them costs the disk no
-//! change of metadata. A file moves there at once, and is given out when the last slice of it is
-//! gone. What is in the pool belongs to nobody: at start all of it is free.
+//! Files of dropped segments move to the pool directory and are reused for new segments of the same
+//! size. Their blocks are allocated and written, so overwriting them changes no metadata. A file
+//! moves there immediately and is reused once its last slice is dropped. At startup, every file in
+//! the pool is free.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -128,8 +128,8 @@ impl SegmentFiles {
         Ok(ActiveSegment::new(segment))
     }
 
-    /// Opens a segment again to write on from `durable`. A file that holds nothing durable yet is
-    /// created where it is missing.
+    /// Reopens a segment to continue writing at `durable`. Creates a missing file if it held
+    /// nothing durable yet.
     ///
     /// # Errors
     /// [`super::Error::Damaged`] when frames below `durable` cannot be there.
@@ -190,11 +190,10 @@ impl SegmentFiles {
             .try_for_each(|ancestor| self.fs.sync_dir(ancestor))
     }
 
-    /// Takes the file of a segment that left its log. It is used again when nobody reads it any
-    /// more.
+    /// Retires the file of a segment that left its log. It is reused once it has no readers.
     ///
     /// # Errors
-    /// When it cannot be moved; it then stays where it is, and belongs to nobody.
+    /// If the file cannot be moved. It then stays in place, unreferenced.
     pub(crate) fn retire(&self, segment: SealedSegment) -> fs::Result<()> {
         let segment = segment.into_segment();
         let mut path = self.pool_path();
@@ -209,7 +208,7 @@ impl SegmentFiles {
         self.collect()
     }
 
-    /// Frees the files of retired segments that nobody reads any more.
+    /// Frees the files of retired segments that have no readers left.
     ///
     /// # Errors
     /// When a file that does not fit into the pool cannot be removed.
@@ -345,7 +344,7 @@ impl SegmentFiles {
     fn allocate(&self, path: &Path, file_bytes: u64) -> fs::Result<Arc<dyn File>> {
         let created = self.fs.create(path, file_bytes);
         match created {
-            // A name that nothing durable speaks of is left from before a crash.
+            // A file that no durable metadata references is left over from a crash.
             Err(error) if error.is_already_exists() => self.fs.remove_file(path)?,
             Err(error) if error.is_no_space() && self.empty_pool()? > 0 => {}
             created => return created,

@@ -46,8 +46,8 @@ pub(crate) fn encode(log: LogId, spec: &SegmentSpec) -> Vec<u8> {
     block
 }
 
-/// The log and the segment that a block was written for; `None` when it is no block of a version we
-/// know.
+/// The log and the segment that a block was written for; `None` if it is not a header of a known
+/// version.
 pub(crate) fn decode(block: &[u8]) -> Option<(LogId, SegmentSpec)> {
     let fields = block.first_chunk::<FIELD_BYTES>()?;
     if fields[0..8] != MAGIC

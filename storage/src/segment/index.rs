@@ -54,7 +54,8 @@ impl SparseIndex {
         self.places.retain(|place| place.position <= end.position);
     }
 
-    /// The last place of which `is_before` holds; it holds of a first part of all places.
+    /// The last position for which `is_before` is true. It must be true for a prefix of the
+    /// positions.
     pub(super) fn last_before(&self, is_before: impl Fn(&SegmentEnd) -> bool) -> SegmentEnd {
         let count = self.places.partition_point(is_before);
         self.places[count.saturating_sub(1)]

@@ -1,4 +1,4 @@
-//! Giving up on frames that cannot be read. Only while nobody reads or writes the segment.
+//! Replaces unreadable frames with placeholders. The segment must have no readers or writers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) struct Lost {
 }
 
 impl Segment {
-    /// Reads all frames and finds those that are not what was written.
+    /// Reads all frames and finds the corrupt ones.
     ///
     /// # Errors
     /// When the disk cannot read: what it holds is then not known.

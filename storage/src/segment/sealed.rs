@@ -8,7 +8,7 @@ use super::walk::Walk;
 use super::{SegmentEnd, SegmentSpec};
 use crate::RaftIndex;
 
-/// A segment that takes no more frames. It can lose some at its end, and leave.
+/// A segment that accepts no more frames. It can still be truncated or deleted.
 #[derive(Debug)]
 pub(crate) struct SealedSegment {
     segment: Arc<Segment>,

@@ -47,7 +47,7 @@ pub(super) struct Walk<'a> {
     resident_end: Option<u64>,
     last_place: u64,
     found: Vec<SegmentEnd>,
-    /// Where to go on after the hole that the last step met.
+    /// Where to resume after the hole that the last step found.
     after_hole: Option<SegmentEnd>,
 }
 
@@ -62,7 +62,7 @@ pub(super) enum Step {
 }
 
 impl<'a> Walk<'a> {
-    /// Starts at the last place of which `is_before` holds.
+    /// Starts at the last position for which `is_before` is true.
     pub(super) fn new(
         segment: &'a Arc<Segment>,
         Mapped { opened, map }: Mapped,
@@ -171,7 +171,7 @@ impl<'a> Walk<'a> {
         self.at.position
     }
 
-    /// Goes on after the hole that the last step met.
+    /// Resumes after the hole that the last step found.
     pub(super) fn skip_hole(&mut self) {
         if let Some(after) = self.after_hole.take() {
             self.at = after;
@@ -209,8 +209,8 @@ impl<'a> Walk<'a> {
         )
     }
 
-    /// The error for a place without the frame that was written there: all up to the next frame
-    /// that can be found is missing.
+    /// The error for a position that lacks its frame. Everything up to the next valid frame is
+    /// missing.
     fn lost_header(&mut self) -> Result<Error> {
         let start = self.at;
         let mut after = SegmentEnd {
@@ -270,7 +270,7 @@ impl<'a> Walk<'a> {
             if self.touch == Touch::Any
                 && let Err(error) = self.map.populate(range.start..end)
             {
-                // What is wanted may be readable where what follows it is not.
+                // The requested bytes may be readable even if the following ones are not.
                 if !error.is_unreadable() {
                     return Err(error);
                 }
