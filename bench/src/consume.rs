@@ -84,7 +84,7 @@ pub(crate) async fn run(
 
 fn title(options: &Options, topic: &Topic) -> String {
     format!(
-        "Consume: partitions: {}, consumers: {}, read again and again from the start",
+        "Consume: partitions: {}, consumers: {}, read repeatedly from the start",
         topic.partitions, options.consumers,
     )
 }
@@ -166,7 +166,7 @@ async fn shares(
     for partition in 0..topic.partitions {
         let find = async |start| {
             let found = admin.find_offset(&topic.name, partition, start).await;
-            found.map_err(|error| Error::broker("cannot see how many records there are", error))
+            found.map_err(|error| Error::broker("cannot count the records", error))
         };
         let (first, end) = (
             find(StartOffset::Earliest).await?,

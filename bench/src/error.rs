@@ -12,7 +12,7 @@ pub enum Error {
     Broker {
         /// What could not be done.
         what: String,
-        /// What the client says of it.
+        /// The client's error.
         source: Box<highwater_client::Error>,
     },
     /// This machine refused, or there is nothing to measure.

@@ -36,7 +36,7 @@ impl Latencies {
             .expect("it grows with what is recorded");
     }
 
-    /// The percentiles; `None` where there are no latencies.
+    /// The percentiles; `None` if there are no latencies.
     pub(crate) fn percentiles(&self) -> Option<Percentiles> {
         if self.histogram.is_empty() {
             return None;

@@ -72,7 +72,7 @@ pub(crate) async fn observe(
     let (all, observed) = tokio::join!(all, watched);
     drop(line);
     let observed =
-        observed.map_err(|error| Error::new("cannot tell what the broker takes", error))?;
+        observed.map_err(|error| Error::new("cannot measure the broker's resource use", error))?;
     Ok((all, observed))
 }
 

@@ -93,8 +93,7 @@ pub struct Options {
     #[serde(rename = "linger_seconds")]
     linger: Time,
 
-    /// Send batches that were made before, without the client's producer: what the broker can do at
-    /// most
+    /// Send prebuilt batches without the client's producer, to measure the broker's limit
     #[arg(long, conflicts_with = "rate", help_heading = "Load")]
     raw: bool,
 
@@ -255,7 +254,7 @@ pub(crate) struct BatchShape {
 }
 
 impl BatchShape {
-    /// The fullest batch of no more than `batch_bytes`, or one record where that is more.
+    /// The fullest batch of no more than `batch_bytes`, or one record if that is larger.
     pub(crate) fn new(record_bytes: usize, batch_bytes: usize) -> Self {
         let value = vec![0; record_bytes];
         let record = NewRecord {

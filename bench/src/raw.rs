@@ -262,7 +262,7 @@ impl Stream {
             Some(v1::produce_outcome::Outcome::Error(error)) => {
                 tally.failed(records, ApiError::from(error));
             }
-            None => tally.failed(records, "the broker sent an outcome that says nothing"),
+            None => tally.failed(records, "the broker sent an empty outcome"),
         }
     }
 }

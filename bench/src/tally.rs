@@ -18,7 +18,7 @@ pub(crate) struct Tally {
     pub(crate) latencies: Latencies,
     /// The slowest of them.
     pub(crate) spikes: Spikes,
-    /// Records that failed, at any time, or operations where there is no record to name.
+    /// Records that failed, at any time, or operations if there is no record to name.
     pub(crate) errors: u64,
     /// The message of the first error.
     pub(crate) first_error: Option<String>,

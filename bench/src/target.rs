@@ -66,7 +66,7 @@ pub struct Target {
     pub(crate) client: Client,
     /// Where its processor time and memory are read.
     pub(crate) meter: Meter,
-    /// What the machine can do, where it was measured.
+    /// The machine's limits, if they were measured.
     pub(crate) limits: Option<Limits>,
     embedded: Option<Embedded>,
 }

@@ -73,8 +73,7 @@ mod precise {
     }
 }
 
-/// A timer of Tokio, where the kernel has none to wait for beside sockets: up to a millisecond
-/// late.
+/// Tokio's timer, for kernels without a pollable timer. It is up to a millisecond late.
 #[cfg(not(target_os = "linux"))]
 #[derive(Debug)]
 pub(crate) struct Timer;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::error::Error;
 use crate::target::Target;
 
-/// Which topic, and what it is like where it is made.
+/// The topic to use, and its settings if it has to be created.
 #[derive(Debug, Clone, Args, Serialize)]
 #[group(id = "topic_options")]
 #[command(next_help_heading = "Topic")]

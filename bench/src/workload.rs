@@ -46,7 +46,7 @@ impl Workload {
     /// Measures. May be dropped at any time; the topic and the broker are still there then.
     ///
     /// # Errors
-    /// Nothing could be measured. Where single records failed, [`Answer::check`] says so.
+    /// Nothing could be measured. If single records failed, [`Answer::check`] says so.
     pub fn measure<'a>(
         &'a self,
         target: &'a Target,

@@ -21,7 +21,7 @@ use crate::tls_options::TlsOptions;
 #[command(name = "highwater", version, max_term_width = 110)]
 #[command(disable_help_flag = true, infer_subcommands = false)]
 pub(crate) struct Arguments {
-    /// What holds for every command.
+    /// The options of every command.
     #[command(flatten)]
     pub(crate) global: Global,
     /// The command.
@@ -36,7 +36,7 @@ pub(crate) const DEFAULT_BROKERS: &str = "127.0.0.1:7410";
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Brokers to ask first, any of the cluster; several with commas between them [default: those
+    /// Bootstrap brokers, separated by commas [default: those
     /// of the profile, or 127.0.0.1:7410]
     #[arg(
         short,
@@ -48,7 +48,7 @@ pub(crate) struct Global {
     )]
     pub(crate) brokers: Vec<Addresses>,
 
-    /// Profile that says how brokers are reached, where nothing else does; '' for none [default:
+    /// Profile with the default connection settings; '' for none [default:
     /// the one in use]
     #[arg(
         long,
@@ -59,12 +59,12 @@ pub(crate) struct Global {
     )]
     pub(crate) profile: Option<String>,
 
-    /// Form of the output: tables and text for people, JSON for programs; records also as CSV or
+    /// Output format: tables and text for people, JSON for programs; records also as CSV or
     /// TSV
     #[arg(long, global = true, value_name = "FORM", default_value = "text")]
     pub(crate) format: Format,
 
-    /// What is logged to stderr: error, warn, info, debug, trace, or a filter such as
+    /// Log level on stderr: error, warn, info, debug, trace, or a filter such as
     /// highwater_client=debug
     #[arg(
         long,
@@ -88,7 +88,7 @@ pub(crate) struct Global {
     pub(crate) local: Option<PathBuf>,
 
     /// Print help
-    // One form of it, the compact one, for `-h` and `--help` alike.
+    // Both `-h` and `--help` print the compact form.
     #[arg(short, long, global = true, action = ArgAction::HelpShort)]
     help: Option<bool>,
 }
@@ -154,9 +154,9 @@ pub(crate) enum Command {
     /// Create, list, describe, alter, delete, extend and trim topics
     #[command(subcommand)]
     Topic(topic::Command),
-    /// Show what topics differ from what files say
+    /// Show how topics differ from their declarations in files
     Diff(diff::Options),
-    /// Make topics what files say
+    /// Create and alter topics to match their declarations in files
     Apply(apply::Options),
     /// Send records: the lines of stdin or of a file
     Produce(produce::Options),
@@ -183,9 +183,9 @@ pub(crate) enum Command {
     Access(access::Command),
     /// Watch throughput, lag and leaders
     Top(top::Options),
-    /// Show who the brokers take you for
+    /// Show the user that you are authenticated as
     Whoami,
-    /// Keep how clusters are reached under names
+    /// Manage named connection settings for clusters
     #[command(subcommand)]
     Profile(profiles::Command),
     /// Make certificates for development
@@ -195,7 +195,7 @@ pub(crate) enum Command {
     Completion(completion::Options),
     /// Print the manual page, or write those of all commands
     Man(man::Options),
-    /// Measure this machine, and what a broker makes of it
+    /// Benchmark this machine, and a broker on it
     #[command(subcommand)]
     Bench(bench::Command),
 }
@@ -206,7 +206,7 @@ impl Command {
         if format.delimiter().is_none() || matches!(self, Self::Produce(_) | Self::Consume(_)) {
             return Ok(());
         }
-        let why = "only produce and consume know CSV and TSV";
+        let why = "only produce and consume support CSV and TSV";
         Err(Failure::misuse("cannot use this form", why).remedy("for programs: --format json"))
     }
 

@@ -43,16 +43,14 @@ pub(crate) fn parse(text: &str) -> Result<String, String> {
         });
     };
     if host.contains(':') && !(host.starts_with('[') && host.ends_with(']')) {
-        return Err(format!(
-            "an IPv6 address stands in brackets: [{host}]:{port}"
-        ));
+        return Err(format!("put an IPv6 address in brackets: [{host}]:{port}"));
     }
     let is_host = !host.is_empty() && !host.contains(['/', ' ', '@', '?', '#']);
     match port.parse::<u16>() {
         Ok(1..) if is_host => Ok(text.into()),
         Ok(0) => Err("no broker can be reached at port 0".into()),
         Err(_) if is_host => Err(format!(
-            "`{port}` is no port: it is a number from 1 to 65535"
+            "`{port}` is not a port: use a number from 1 to 65535"
         )),
         _ => Err(FORM.into()),
     }
@@ -104,18 +102,18 @@ mod tests {
                 "http://localhost:7410/",
                 "leave out `http://`: localhost:7410",
             ),
-            ("::1:7410", "an IPv6 address stands in brackets: [::1]:7410"),
+            ("::1:7410", "put an IPv6 address in brackets: [::1]:7410"),
             (
                 "fe80::x:7410",
-                "an IPv6 address stands in brackets: [fe80::x]:7410",
+                "put an IPv6 address in brackets: [fe80::x]:7410",
             ),
             (
                 "localhost:",
-                "`` is no port: it is a number from 1 to 65535",
+                "`` is not a port: use a number from 1 to 65535",
             ),
             (
                 "localhost:99999",
-                "`99999` is no port: it is a number from 1 to 65535",
+                "`99999` is not a port: use a number from 1 to 65535",
             ),
             ("localhost:0", "no broker can be reached at port 0"),
         ] {

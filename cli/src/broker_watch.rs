@@ -88,7 +88,7 @@ pub(crate) async fn relay_problems(context: &CommandContext, client: &Client) ->
         match event {
             Event::Problem(problem) if is_news(problem.kind) => context.note(&problem.to_string()),
             Event::Resolved(problem) if is_news(problem.kind) => {
-                context.note(&format!("{}: going on", problem.subject));
+                context.note(&format!("{}: continuing", problem.subject));
             }
             _ => {}
         }
@@ -227,7 +227,7 @@ impl Judge {
         self.knows_refusal = false;
         let since = self.told_since.take()?;
         let seconds = now.saturating_duration_since(since).as_secs_f64();
-        Some(format!("going on after {seconds:.1} s"))
+        Some(format!("continuing after {seconds:.1} s"))
     }
 }
 
@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(judge.hear(&owed, Ok(None), "h:1", after(start, 6)), None);
         assert_eq!(
             judge.observe(&activity(6, Some("2 records")), after(start, 7)),
-            Some("going on after 7.0 s".into())
+            Some("continuing after 7.0 s".into())
         );
         assert_eq!(judge.observe(&activity(8, None), after(start, 8)), None);
     }
@@ -288,7 +288,7 @@ mod tests {
         );
         assert_eq!(
             judge.hear(&quiet, Ok(None), "h:1", after(start, 6)),
-            Some("going on after 4.0 s".into())
+            Some("continuing after 4.0 s".into())
         );
     }
 

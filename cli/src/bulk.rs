@@ -55,7 +55,7 @@ pub(crate) async fn change<T, A, E, F: Future<Output = Result<A, E>>>(
     let second_interrupt = async {
         context.end_with(interrupts.next().await);
         is_interrupted.set(true);
-        context.note("interrupted: waiting for what is under way; Ctrl-C again does not wait");
+        context.note("interrupted: waiting for requests in flight; Ctrl-C again does not wait");
         interrupts.next().await;
     };
     tokio::select! {

@@ -27,8 +27,7 @@ pub(crate) const PUBLIC: u32 = 0o644;
 /// Which brokers get certificates, and for how long.
 #[derive(Debug, Args)]
 pub(crate) struct Subjects {
-    /// Brokers by their numbers, with a host that clients are told; a number may come again with
-    /// another host
+    /// Broker ids, each with the host that clients connect to; repeat an id to add a host
     #[arg(
         long,
         value_name = "N@HOST,..",
@@ -75,13 +74,13 @@ pub(crate) fn parse(text: &str) -> Result<(u32, String), String> {
     const FORM: &str = "use N@HOST, such as 1@broker-1.example.com";
     let (broker, host) = text.split_once('@').ok_or(FORM)?;
     let broker = broker.parse().ok().filter(|broker| *broker != 0);
-    let broker = broker.ok_or("brokers have numbers from 1")?;
+    let broker = broker.ok_or("broker ids start at 1")?;
     if host.is_empty() || host.contains(['/', '@', ' ']) {
         return Err(FORM.into());
     }
     if host.contains(':') && host.parse::<std::net::Ipv6Addr>().is_err() {
         return Err(format!(
-            "leave out the port of {host}: certificates hold for hosts"
+            "leave out the port of {host}: certificates name only hosts"
         ));
     }
     Ok((broker, host.to_owned()))

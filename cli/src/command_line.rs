@@ -1,4 +1,4 @@
-//! Parses the command line and the environment, and helps where that fails.
+//! Parses the command line and the environment, and gives hints if that fails.
 //!
 //! A word that the parser refuses is looked up among the [`foreign_words`]. So these never change
 //! the meaning of a valid command line, and do not fill the help.

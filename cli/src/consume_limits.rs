@@ -10,7 +10,7 @@ pub(crate) struct ConsumeLimits {
     /// By the number of the partition, since this is looked at for each record; none: not asked
     /// for.
     partitions: Vec<Option<Range>>,
-    /// Partitions whose end is not reached; only counted down where there is an end (`-e`).
+    /// Partitions whose end is not reached; only counted down if there is an end (`-e`).
     open_partitions: usize,
     /// Whether partitions that were not named are wanted, too: they were made later.
     wants_new: bool,

@@ -40,7 +40,7 @@ pub(crate) struct CommandContext {
     pub(crate) format: Format,
     /// How to talk to them.
     client: ClientBuilder,
-    /// The profile that says so, where nothing else does.
+    /// The profile that supplied these settings, if any.
     profile: Option<String>,
     /// Whether the brokers are those of the profile.
     is_profile_asked: bool,
@@ -78,7 +78,7 @@ impl CommandContext {
     /// Lets one broker be reached through the socket in its data directory.
     pub(crate) fn reach_locally(&mut self, data_dir: &Path, typed: &Said) -> Result<(), Failure> {
         if !typed.brokers.is_empty() || !typed.login.is_empty() {
-            let why = "--local takes the place of --brokers and of a login";
+            let why = "--local replaces --brokers and a login";
             return Err(Failure::misuse("cannot connect", why).remedy("leave out one or the other"));
         }
         let socket = data_dir.join(highwater_auth::LOCAL_SOCKET);
@@ -173,10 +173,10 @@ impl CommandContext {
             Err(_) => {
                 let addresses = self.brokers.join(",");
                 let seconds = CONNECTION_PATIENCE.as_secs();
-                let problem = format!("nothing came within {seconds} s");
+                let problem = format!("no answer within {seconds} s");
                 let why = format!("no broker answers at {addresses} ({problem})");
                 Err(Failure::new(what, why)
-                    .remedy("name others of the cluster, too: --brokers HOST:PORT,.."))
+                    .remedy("name more brokers of the cluster: --brokers HOST:PORT,.."))
             }
         }
     }
@@ -199,11 +199,11 @@ impl CommandContext {
                 return Err(error);
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "no controller confirmed in time what the brokers know".to_owned(),
+            Err(_) => "no controller confirmed the brokers' metadata in time".to_owned(),
         };
         if !self.is_stale.replace(true) {
             self.note(&format!(
-                "this may be out of date: {why}; shown is what brokers know by themselves"
+                "this may be out of date: {why}; showing the brokers' own metadata"
             ));
         }
         Ok(None)
@@ -320,8 +320,8 @@ pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: 
     unknown_topic(what, name, known.iter().map(String::as_str))
 }
 
-/// The names of all topics; none where they cannot be had, since the failure at hand is worth
-/// telling without them.
+/// The names of all topics; empty if they cannot be listed, so that the original failure is still
+/// reported.
 pub(crate) async fn known_topics(admin: &Admin) -> Vec<String> {
     let known = admin.raw().metadata(&[]).await.unwrap_or_default().topics;
     known.into_iter().map(|topic| topic.name).collect()

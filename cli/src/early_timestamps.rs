@@ -37,7 +37,7 @@ impl EarlyTimestamps {
         };
         Some(format!(
             "{records} with a timestamp before 1980, first in line {line}: {timestamp}{looks}; \
-             milliseconds are wanted"
+             expected milliseconds"
         ))
     }
 }
@@ -60,7 +60,7 @@ mod tests {
         assert_eq!(
             early.note().unwrap(),
             "2 records with a timestamp before 1980, first in line 3: 1797552000, which looks like \
-             seconds; milliseconds are wanted"
+             seconds; expected milliseconds"
         );
         let early = EarlyTimestamps::default();
         early.look_at(1, Some(0));

@@ -17,7 +17,7 @@ impl std::fmt::Display for Error {
         match self {
             Self::Unknown(character) => write!(f, "`\\{character}` is no escape")?,
             Self::BadHex => write!(f, "`\\x` needs two hexadecimal digits")?,
-            Self::Unfinished => write!(f, "a single `\\` stands at the end")?,
+            Self::Unfinished => write!(f, "it ends with a single `\\`")?,
         }
         write!(f, "; use \\t, \\n, \\r, \\0, \\\\ or \\xHH")
     }

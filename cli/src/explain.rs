@@ -25,7 +25,7 @@ pub(crate) fn explain(what: impl Into<String>, error: &Error) -> Failure {
 /// The failure to do `what` because no broker could be talked to at `addresses`.
 pub(crate) fn explain_connect(what: impl Into<String>, addresses: &str, error: &Error) -> Failure {
     const NAME_ONE: &str =
-        "name one that runs: --brokers HOST:PORT, or HIGHWATER_BROKERS in the environment";
+        "name a running one: --brokers HOST:PORT, or HIGHWATER_BROKERS in the environment";
     let problem = match error {
         Error::Connect { problem, .. } => without_error_number(problem),
         Error::Api(api) => &api.message,
@@ -54,26 +54,24 @@ pub(crate) fn explain_connect(what: impl Into<String>, addresses: &str, error: &
 fn explain_tls(what: impl Into<String>, addresses: &str, problem: &TlsProblem) -> Failure {
     let failure = Failure::new(
         what,
-        format!("the broker at {addresses} cannot be talked to: {problem}"),
+        format!("cannot talk to the broker at {addresses}: {problem}"),
     );
     match problem {
         TlsProblem::Needed => failure
             .remedy(
-                "name the file of its authority: --tls-ca FILE, or HIGHWATER_TLS_CA in the \
-                environment",
+                "name its CA certificate: --tls-ca FILE, or HIGHWATER_TLS_CA in the environment",
             )
-            .remedy("or, where this machine trusts that anyway: --tls"),
+            .remedy("or, if this machine already trusts that CA: --tls"),
         TlsProblem::NotSpoken => failure.remedy(
             "leave out --tls and --tls-ca, and HIGHWATER_TLS and HIGHWATER_TLS_CA in the \
              environment",
         ),
-        TlsProblem::Untrusted => failure.remedy("name the file of its authority: --tls-ca FILE"),
+        TlsProblem::Untrusted => failure.remedy("name its CA certificate: --tls-ca FILE"),
         TlsProblem::OtherHost(_) => {
-            failure.remedy("name the broker by a host of its certificate: --brokers HOST:PORT")
+            failure.remedy("use a host name from the broker's certificate: --brokers HOST:PORT")
         }
-        TlsProblem::CertificateWanted | TlsProblem::CertificateRefused => {
-            failure.remedy("show one that it takes: --tls-certificate FILE --tls-key FILE")
-        }
+        TlsProblem::CertificateWanted | TlsProblem::CertificateRefused => failure
+            .remedy("present a certificate that it accepts: --tls-certificate FILE --tls-key FILE"),
         _ => failure,
     }
 }
@@ -129,7 +127,7 @@ fn remedy(reason: Reason, topic: &str) -> Option<String> {
             "see what is wrong: highwater cluster health".into()
         }
         Reason::OffsetOutOfRange => {
-            format!("see which offsets there are: highwater topic describe {topic}")
+            format!("to see the valid offsets: highwater topic describe {topic}")
         }
         _ => return None,
     })
@@ -192,7 +190,7 @@ mod tests {
             "error: cannot list topics: no broker answers at 127.0.0.1:7410 (connection \
              refused)\n  \
              start one: highwater dev\n  \
-             or name one that runs: --brokers HOST:PORT, or HIGHWATER_BROKERS in the environment"
+             or name a running one: --brokers HOST:PORT, or HIGHWATER_BROKERS in the environment"
         );
     }
 

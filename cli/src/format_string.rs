@@ -67,7 +67,7 @@ impl std::fmt::Display for Error {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::UnknownField(character) => write!(f, "`%{character}` is no field")?,
-            Self::Unfinished => write!(f, "a single `%` stands at the end")?,
+            Self::Unfinished => write!(f, "it ends with a single `%`")?,
             Self::Escape(error) => return error.fmt(f),
         }
         write!(

@@ -1,5 +1,5 @@
-//! Structs that are read from JSON objects only. What serde derives would take an array as well,
-//! for the fields in their order.
+//! Structs that are read from JSON objects only. Serde's derived code would also accept an array of
+//! the fields in order.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -82,7 +82,7 @@ struct HeaderOutput<'a> {
     value: Option<BytesOutput<'a>>,
 }
 
-/// Bytes: a string where they are UTF-8, otherwise base64 in an object.
+/// Bytes: a string if they are UTF-8, otherwise base64 in an object.
 struct BytesOutput<'a>(&'a [u8]);
 
 impl Serialize for BytesOutput<'_> {
@@ -122,7 +122,7 @@ pub(crate) fn read(fields: &[Field<'_>]) -> Result<InputRecord, String> {
             name => name,
         };
         match name {
-            _ if seen.contains(&name) => return Err(format!("the record has two of {name:?}")),
+            _ if seen.contains(&name) => return Err(format!("the record has {name:?} twice")),
             "key" => record.key = read_bytes(*value)?,
             "value" => record.value = read_bytes(*value)?,
             "headers" => record.headers = read_headers(*value)?,

@@ -89,7 +89,7 @@ pub fn main() -> ExitCode {
         }
         let runtime = tokio::runtime::Runtime::new()
             .map_err(|error| Failure::new("cannot start threads", error))?;
-        // The command itself runs on this thread, which is none of the runtime's: it may wait for
+        // The command itself runs on this thread, which is not a runtime thread: it may wait for
         // stdin and stdout without holding up the client's connections.
         let result = runtime.block_on(async {
             let is_brief = command.is_brief();

@@ -24,7 +24,7 @@ pub(crate) enum OffsetSpec {
     Time(i64),
 }
 
-/// A text that is no offset.
+/// A text that is not an offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Error {
     text: String,
@@ -39,13 +39,13 @@ impl std::fmt::Display for Error {
             "json" => f.write_str("this option takes an offset; for JSON: --format json"),
             text if text.starts_with('@') => write!(
                 f,
-                "`{text}` is no time; use @2026-01-01T10:00 (local), @2026-01-01T10:00+01:00, \
+                "`{text}` is not a time; use @2026-01-01T10:00 (local), @2026-01-01T10:00+01:00, \
                  @2026-01-01 (UTC), @-1h, @today or @SECONDS since 1970"
             ),
             text => write!(
                 f,
-                "`{text}` is no offset; use start, end, N, +N (after the start), -N (before the \
-                 end) or @TIME"
+                "`{text}` is not an offset; use start, end, N, +N (after the start), -N (before \
+                 the end) or @TIME"
             ),
         }
     }
@@ -111,7 +111,7 @@ impl OffsetSpec {
                 ", before there were records: a number of seconds has 10 digits, one of \
                  milliseconds 13"
             }
-            Some(Doubt::Future) => ", which is still to come: at the end",
+            Some(Doubt::Future) => ", which is in the future, so at the end",
         };
         Some(format!("from {time} on{doubt}"))
     }
@@ -225,7 +225,7 @@ mod tests {
         let remark = |text| parse(text).unwrap().remark(now).unwrap();
         assert_eq!(remark("@-1h"), "from 2025-12-31T23:00:00Z on");
         assert!(remark("@2026").contains("10 digits"));
-        assert!(remark("@2027-01-01").contains("still to come"));
+        assert!(remark("@2027-01-01").contains("in the future"));
     }
 
     #[test]
@@ -263,14 +263,14 @@ mod tests {
     fn the_error_says_what_can_be_written() {
         assert_eq!(
             parse("first").unwrap_err().to_string(),
-            "`first` is no offset; use start, end, N, +N (after the start), -N (before the end) or \
-             @TIME"
+            "`first` is not an offset; use start, end, N, +N (after the start), -N (before the \
+             end) or @TIME"
         );
         assert!(
             parse("@noon")
                 .unwrap_err()
                 .to_string()
-                .contains("is no time")
+                .contains("is not a time")
         );
     }
 

@@ -69,7 +69,7 @@ async fn records_lost_of(
     Ok(lost.sum())
 }
 
-/// The new value of a limit where it is lower than the present one; a negative one is no limit.
+/// The new value of a limit, if it is lower than the current one. Negative means unlimited.
 fn lowered(
     topic: &DescribeTopicResponse,
     changes: &[Change<'_>],

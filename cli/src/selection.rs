@@ -52,7 +52,7 @@ impl Selection {
         let selected = self.select(known.iter().map(String::as_str))?;
         if selected.is_empty() {
             return Err(Failure::new(what, format!("no {noun} matches"))
-                .remedy(format!("see the {noun}s there are: highwater {noun} list")));
+                .remedy(format!("to list the {noun}s: highwater {noun} list")));
         }
         Ok(selected.into_iter().map(str::to_owned).collect())
     }

@@ -19,7 +19,7 @@ pub(crate) struct TextFile {
     pub(crate) text: String,
 }
 
-/// Reads the file, or stdin where it is called `-`; one of more than `bytes_max` bytes is refused.
+/// Reads the file, or stdin for `-`. Refuses more than `bytes_max` bytes.
 pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<TextFile, Failure> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin {
@@ -51,7 +51,7 @@ pub(crate) fn read_bounded(input: impl Read, bytes_max: u64) -> io::Result<Strin
     let mut text = Vec::new();
     let bytes = to_utf8(input).take(bytes_max + 1).read_to_end(&mut text)?;
     if bytes as u64 > bytes_max {
-        let why = format!("it is longer than {bytes_max} bytes: is this the file that was meant?");
+        let why = format!("it is longer than {bytes_max} bytes: is this the right file?");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
     let text = std::str::from_utf8(&text).map_err(|error| {

@@ -20,7 +20,7 @@ pub(crate) struct TlsOptions {
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_TLS_CA")]
     pub(crate) tls_ca: Option<PathBuf>,
 
-    /// PEM file with a certificate to show, where brokers ask for one
+    /// PEM file with a client certificate, if brokers ask for one
     #[arg(
         long,
         global = true,
@@ -64,7 +64,7 @@ impl TlsOptions {
             }
             (None, None) => {}
             _ => {
-                let why = "a certificate goes with its key";
+                let why = "a certificate needs its key";
                 return Err(Failure::misuse(CANNOT_USE, why)
                     .remedy("give both --tls-certificate and --tls-key, or neither"));
             }

@@ -42,7 +42,7 @@ impl<'a> View<'a> {
         let answers =
             self.ask_all(async |broker| admin.raw().describe_topic_on(broker, name).await);
         combined(answers.await?).ok_or_else(|| {
-            let why = "no broker that answers knows such a topic";
+            let why = "no reachable broker knows such a topic";
             ApiError::new(Reason::UnknownTopicOrPartition, why).into()
         })
     }

@@ -233,8 +233,8 @@ impl Cluster {
         })
     }
 
-    /// Whether the brokers of this cluster are gone, where others answer at their addresses: then
-    /// it is forgotten, and this client belongs to the one that answers next.
+    /// Whether this cluster's brokers are gone while others answer at their addresses. If so, the
+    /// client forgets the cluster and adopts the next one that answers.
     fn is_replaced(&self) -> bool {
         let mut replaced_since = self
             .replaced_since

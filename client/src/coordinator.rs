@@ -44,9 +44,9 @@ impl Coordinators {
 }
 
 impl Cluster {
-    /// Makes a request to the broker that coordinates `group`, following hints and trying again
-    /// where that is safe, until `time` has passed. A broker that says nothing leaves time to ask
-    /// another one.
+    /// Makes a request to the broker that coordinates `group`, following hints and trying again if
+    /// that is safe, until `time` has passed. An unresponsive broker leaves time to ask another
+    /// one.
     pub(crate) async fn ask_coordinator<T, F>(
         &self,
         group: &str,

@@ -157,8 +157,8 @@ impl Metadata {
             return Ok(());
         }
         let problem = format!(
-            "the broker at {address} belongs to cluster {}, and this client to cluster {}: it is \
-             not asked as long as a broker of that one answers, nor for some seconds after",
+            "the broker at {address} belongs to cluster {}, and this client to cluster {}: the \
+             client ignores it until its own cluster has not answered for some seconds",
             name_of(theirs),
             name_of(ours)
         );

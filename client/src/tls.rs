@@ -105,21 +105,17 @@ impl Tls {
         use rustls::pki_types::{CertificateDer, PrivateKeyDer};
         let is_certificate = |pem: &Vec<u8>| CertificateDer::from_pem_slice(pem).is_ok();
         if !self.authorities.iter().all(is_certificate) {
-            return Err(wrong(
-                "the file of authorities holds no certificate in PEM form",
-            ));
+            return Err(wrong("the CA file contains no PEM certificate"));
         }
         let Some((certificate, key)) = &self.identity else {
             return Ok(());
         };
         if !is_certificate(certificate) {
-            return Err(wrong("the file of the certificate holds none in PEM form"));
+            return Err(wrong("the certificate file contains no PEM certificate"));
         }
         match PrivateKeyDer::from_pem_slice(key) {
             Ok(_) => Ok(()),
-            Err(_) => Err(wrong(
-                "the file of the key holds no private key in PEM form",
-            )),
+            Err(_) => Err(wrong("the key file contains no PEM private key")),
         }
     }
 }
@@ -143,18 +139,18 @@ const OF_CERTIFICATES: &[AlertDescription] = &[
     AlertDescription::CertificateRevoked,
 ];
 
-/// Why there is no connection, where that has to do with TLS.
+/// The TLS problem that prevented a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsProblem {
     /// The client began without TLS.
-    #[error("connections are taken with TLS only, and this one is without")]
+    #[error("the broker requires TLS, and the client connected without it")]
     Needed,
     /// The broker does not speak TLS.
-    #[error("the answer is without TLS")]
+    #[error("the broker answered without TLS")]
     NotSpoken,
-    /// The broker's certificate is not of an authority that the client trusts.
-    #[error("the broker's certificate is not of an authority that is trusted here")]
+    /// The broker's certificate is not signed by an authority that the client trusts.
+    #[error("the broker's certificate is not signed by a trusted authority")]
     Untrusted,
     /// The broker's certificate has expired.
     #[error("the broker's certificate has expired")]
@@ -162,14 +158,14 @@ pub enum TlsProblem {
     /// The broker's certificate is not valid yet.
     #[error("the broker's certificate is not valid yet: are the clocks right?")]
     NotYetValid,
-    /// The broker's certificate does not hold for the host it was reached by.
+    /// The broker's certificate is not valid for the host that the client connected to.
     #[error("the broker's certificate is for another host: {0}")]
     OtherHost(String),
-    /// The broker wants a certificate of the client.
+    /// The broker requires a client certificate.
     #[error("the broker requires a client certificate, and none is configured")]
     CertificateWanted,
     /// The broker refuses the client's certificate.
-    #[error("the broker does not take the certificate of the client")]
+    #[error("the broker refused the client's certificate")]
     CertificateRefused,
     /// Something else.
     #[error("TLS failed: {0}")]

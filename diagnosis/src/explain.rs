@@ -130,8 +130,8 @@ fn no_coordinator(why: &str) -> Verdict {
     Verdict {
         cause: Cause::CoordinatorUnavailable,
         explanation: format!(
-            "members can neither join nor commit, and what they have committed cannot be seen: \
-             {why}; bring the brokers back that are down, see: highwater cluster health"
+            "members can neither join nor commit, and their committed offsets cannot be read: \
+             {why}; restart the brokers that are down, see: highwater cluster health"
         ),
     }
 }

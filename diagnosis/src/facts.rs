@@ -137,7 +137,7 @@ pub(crate) struct FencedFacts {
 pub(crate) struct CommittedFacts {
     pub(crate) offset: u64,
     pub(crate) at_ms: i64,
-    /// Timestamp of the record there, where there is one and it is known.
+    /// Timestamp of the record there, if it exists and is known.
     pub(crate) next_record_ms: Option<i64>,
 }
 

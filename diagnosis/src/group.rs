@@ -61,9 +61,8 @@ pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict 
 /// The verdict for offsets whose topic is gone.
 pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
     let why = format!(
-        "offsets are committed of {partitions} {} of topics that were deleted since: nothing of \
-         them can be read any more, and a new topic of the same name begins without them; nothing \
-         is to be done",
+        "the group has offsets for {partitions} {} of deleted topics: their records are gone, and \
+         a new topic of the same name starts without these offsets; no action is needed",
         if partitions == 1 {
             "partition"
         } else {
@@ -99,7 +98,7 @@ pub(crate) fn explain_member(
         let count = group.members.len();
         let why = format!(
             "{name} has nothing to read, because the group has {count} members and fewer \
-             partitions to share out; give the topics more partitions, or run fewer members"
+             partitions; give the topics more partitions, or run fewer members"
         );
         return Some(Verdict::new(Cause::SpareMember, why));
     }
@@ -134,7 +133,7 @@ impl FencedFacts {
         let name = named(&self.id, self.instance.as_deref(), &self.client);
         let ago = span(since(self.at_ms, now_ms));
         let why = if self.was_slow {
-            "did not let partitions go within its rebalance timeout"
+            "did not give up its revoked partitions within its rebalance timeout"
         } else {
             "sent no heartbeat within its session timeout"
         };
@@ -208,8 +207,8 @@ impl<'a> Case<'a> {
         match last.clone().find(had).or(last.next()) {
             Some(fenced) => {
                 let why = format!(
-                    "the group has no members{since_when}: {}; {lag}; look why that process \
-                     stopped or stood still, and start it again",
+                    "the group has no members{since_when}: {}; {lag}; find out why that process \
+                     stopped or stalled, and start it again",
                     fenced.told(group.now_ms)
                 );
                 Verdict::new(Cause::MemberFenced, why)
@@ -229,15 +228,15 @@ impl<'a> Case<'a> {
         let timeout = holder.rebalance_timeout_ms;
         let times = match holder.revoke_ends_in_ms {
             Some(left) => format!(
-                "has been asked to for {} and is removed in {} unless it does",
+                "was asked to {} ago and is removed in {} unless it does",
                 span(timeout.saturating_sub(left)),
                 span(left)
             ),
-            None => "is asked to with its next heartbeat".to_owned(),
+            None => "will be asked to with its next heartbeat".to_owned(),
         };
         let why = format!(
-            "{} is to read it and waits until {} has let it go, which {times}; if it takes long, \
-             look at what keeps that process from receiving",
+            "{} will read it once {} gives it up; that member {times}; if it takes long, find out \
+             what keeps that process from receiving",
             target.name(),
             holder.name(),
         );
@@ -249,7 +248,7 @@ impl<'a> Case<'a> {
             return self.explain_away(target);
         }
         let heard = target.heard_ms_ago.map_or(String::new(), |ago| {
-            format!(", the last of which came {} ago", span(ago))
+            format!("; the last one came {} ago", span(ago))
         });
         let fenced = self.group.fenced.iter();
         let before = fenced
@@ -257,7 +256,7 @@ impl<'a> Case<'a> {
             .map(|fenced| format!("; before, {}", fenced.told(self.group.now_ms)))
             .next();
         let why = format!(
-            "{} is given it with its next heartbeat{heard}{}; nothing is to be done",
+            "{} gets it with its next heartbeat{heard}{}; no action is needed",
             target.name(),
             before.unwrap_or_default(),
         );
@@ -270,7 +269,7 @@ impl<'a> Case<'a> {
             |left| format!("for another {}", span(left)),
         );
         let why = format!(
-            "{} left for a while: the partition is kept for that instance {left}, then others get \
+            "{} left temporarily: the partition is kept for that instance {left}, then others get \
              it; {}; start it again with the same instance id",
             owner.name(),
             self.lag_text()
@@ -332,9 +331,9 @@ impl<'a> Case<'a> {
             return self.explain_end(owner, of_partition);
         }
         let why = format!(
-            "{} owns it and nothing was ever committed: it reads from where the program says to \
-             begin the first time (`offset_reset`), and {} records are there from offset {start} \
-             on; if this stays so, it does not receive or does not commit",
+            "{} owns it and nothing was ever committed: it starts where `offset_reset` says, and \
+             the partition has {} records from offset {start}; if this persists, the program does \
+             not receive or does not commit",
             owner.name(),
             end - start,
         );
@@ -349,10 +348,10 @@ impl<'a> Case<'a> {
         if offset < start {
             let why = format!(
                 "retention or a trim deleted {} records that the group had not read: it committed \
-                 {offset} and the first record left is {start}, so its member goes on where the \
-                 program says (`offset_reset`: there, at the end, or not at all); to set it \
-                 yourself stop the members and run: highwater group seek {group} --to start \
-                 --topics {topic}",
+                 {offset} and the first record left is {start}, so its member follows \
+                 `offset_reset` (resume there, at the end, or fail); to set the offset yourself, \
+                 stop the members and run: highwater group seek {group} --to start --topics \
+                 {topic}",
                 start - offset
             );
             return Some(Verdict::new(Cause::RecordsLost, why));
@@ -360,9 +359,9 @@ impl<'a> Case<'a> {
         (offset > end).then(|| {
             let why = format!(
                 "the group committed {offset} and the partition ends at {end}: records that it had \
-                 read were lost, in a recovery or with the power where `write.caching` is on; stop \
-                 the members and say where to go on: highwater group seek {group} --to end \
-                 --topics {topic}"
+                 read were lost, in a recovery or in a power failure with `write.caching` on; stop \
+                 the members and set the offset: highwater group seek {group} --to end --topics \
+                 {topic}"
             );
             Verdict::new(Cause::CommittedBeyondEnd, why)
         })
@@ -385,9 +384,8 @@ impl<'a> Case<'a> {
         let (name, lag) = (owner.name(), self.lag_text());
         if waits.min(committed_ago) > self.group.commits_within_ms {
             let why = format!(
-                "{name} owns it and has committed nothing for {}; {lag}; its heartbeats come, so \
-                 look at what the program does with the records it received, and whether it \
-                 commits",
+                "{name} owns it and has committed nothing for {}; {lag}; its heartbeats arrive, so \
+                 check what the program does with the records it received, and whether it commits",
                 span(committed_ago)
             );
             return Verdict::new(Cause::NotCommitting, why);
@@ -418,7 +416,7 @@ impl<'a> Case<'a> {
         let (start, end) = (self.partition.start, self.partition.end);
         let Some(committed) = self.committed else {
             return format!(
-                "nothing is committed, and {} records are there",
+                "nothing is committed, and the partition has {} records",
                 end - start.min(end)
             );
         };

@@ -7,11 +7,11 @@ use crate::cause::{Progress, Verdict};
 /// One verdict, as JSON.
 #[derive(Debug, Serialize)]
 pub struct Line {
-    /// Absent where it is about the group as a whole, or about a member.
+    /// Absent if the line is about the group as a whole, or about a member.
     pub topic: Option<String>,
-    /// Absent where it is about the whole topic, too.
+    /// Also absent if the line is about the whole topic.
     pub partition: Option<u32>,
-    /// Present where it is about a member to which no partition belongs.
+    /// Present if the line is about a member without partitions.
     pub member: Option<String>,
     /// Whether it moves.
     pub progress: Progress,

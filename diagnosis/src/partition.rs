@@ -47,7 +47,7 @@ impl PartitionFacts {
         let starting = self.brokers_where(|health| matches!(health, ReplicaHealth::Starting));
         let what = if voting.len() < self.majority() {
             format!(
-                "it has no leader before the replicas on {} have started, which takes a second or \
+                "it has no leader until the replicas on {} have started, which takes a second or \
                  two",
                 brokers_text(&starting)
             )
@@ -59,7 +59,7 @@ impl PartitionFacts {
             )
         };
         let since = self.since_when();
-        format!("{what}; {since}if it stays so, see: highwater cluster health")
+        format!("{what}; {since}if this persists, see: highwater cluster health")
     }
 
     /// Whether its leader refused the request for lack of memory, so that nothing else is known.
@@ -107,7 +107,7 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
                 Cause::Throttled,
                 format!(
                     "broker {leader}, which leads it, has no memory left for requests and refused \
-                     to be asked, too ({problem}); send less at once, or raise \
+                     this request too ({problem}); send less at once, or raise \
                      requests.memory_bytes"
                 ),
             ));
@@ -236,7 +236,7 @@ fn moving(facts: &PartitionFacts) -> Option<Verdict> {
     Some(Verdict::new(
         Cause::MovingReplicas,
         format!(
-            "broker {leader} leads it and takes records while {what}{copied}; nothing is to be done"
+            "broker {leader} leads it and takes records while {what}{copied}; no action is needed"
         ),
     ))
 }
@@ -272,7 +272,7 @@ impl PartitionFacts {
         self.leader_findings.iter().find(|one| one.reason == reason)
     }
 
-    /// Which replicas do not keep up and, where that is known, why; followed by "do" or "does".
+    /// Which replicas do not keep up and, if known, why; followed by "do" or "does".
     fn lagging(&self) -> String {
         let is_lagging = |replica: &&ReplicaFacts| !self.in_sync.contains(&replica.broker);
         let lagging: Vec<_> = self.replicas.iter().filter(is_lagging).collect();
@@ -284,7 +284,7 @@ impl PartitionFacts {
 }
 
 impl Finding {
-    /// What follows from it now, or has followed for some time where that is known.
+    /// The consequence, and how long it has lasted if that is known.
     fn since(&self, now: &str, for_some_time: &str, now_ms: i64) -> String {
         match self.since_ms {
             None => now.to_owned(),

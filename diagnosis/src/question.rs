@@ -145,7 +145,7 @@ pub fn as_others_see_it<'a>(
         return match is_heard {
             true => format!("; the others count it as down: {}", missing.cause),
             false => format!(
-                "; the others have not heard it for {}",
+                "; the others have not heard from it for {}",
                 span(missing.unheard_ms)
             ),
         };
@@ -160,7 +160,7 @@ pub fn as_others_see_it<'a>(
         Some(true) => "; the others hear it: look at the network between here and it, and whether \
             it is out of file handles"
             .to_owned(),
-        Some(false) => "; the others do not hear it".to_owned(),
+        Some(false) => "; the others do not hear from it".to_owned(),
     }
 }
 
@@ -213,14 +213,17 @@ mod tests {
             (vec![], ""),
             (
                 vec![other(1, false, silent), other(3, false, Some((2_500, "")))],
-                "; the others have not heard it for 31 s",
+                "; the others have not heard from it for 31 s",
             ),
             (
                 vec![other(1, false, stalled)],
                 "; the others count it as down: its disk finishes no sync",
             ),
             // What a broker of an older version says.
-            (vec![other(1, false, None)], "; the others do not hear it"),
+            (
+                vec![other(1, false, None)],
+                "; the others do not hear from it",
+            ),
             (
                 vec![other(1, true, None)],
                 "; the others hear it: look at the network between here and it, and whether it is \

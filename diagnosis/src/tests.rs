@@ -173,11 +173,11 @@ fn replicas_that_are_there_elect_a_leader() {
         broker: 3,
         for_ms: 700,
     });
-    let since = "; broker 3 has known no leader for 700 ms; if it stays so";
+    let since = "; broker 3 has known no leader for 700 ms; if this persists";
     let words = ["brokers 2, 3 elect one", since];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
     facts.replicas[1].health = ReplicaHealth::Starting;
-    let words = ["before the replicas on broker 2 have started", since];
+    let words = ["until the replicas on broker 2 have started", since];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
     // The listed leader denies that it leads.
     let mut facts = replicated();
@@ -200,7 +200,7 @@ fn a_leader_that_refuses_to_be_asked_has_no_memory() {
     let mut facts = replicated();
     facts.replicas[0].health = ReplicaHealth::Refusing("THROTTLED".to_owned());
     let words = [
-        "broker 1, which leads it, has no memory left for requests and refused to be asked, too \
+        "broker 1, which leads it, has no memory left for requests and refused this request too \
          (THROTTLED)",
         "requests.memory_bytes",
     ];
@@ -386,8 +386,8 @@ fn who_must_let_go_is_named_with_the_time_it_has() {
         ..member("new")
     });
     let words = [
-        "member new (program) is to read it and waits until member old (program)",
-        "for 40 s and is removed in 20 s",
+        "member new (program) will read it once member old (program)",
+        "40 s ago and is removed in 20 s",
     ];
     let verdict = explain_partition(&facts, &replicated());
     assert_said(&verdict, Cause::WaitingForRevocation, &words);
@@ -463,7 +463,7 @@ fn members_that_are_not_there_are_told() {
         had: BTreeSet::from([place()]),
         ..FencedFacts::default()
     }];
-    let words = ["was removed 7 s ago because it did not let partitions go"];
+    let words = ["was removed 7 s ago because it did not give up its revoked"];
     assert_said(
         &explain_partition(&facts, &replicated()),
         Cause::MemberFenced,

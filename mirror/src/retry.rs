@@ -82,7 +82,8 @@ impl<'a> Retry<'a> {
             };
             tracing::debug!(%error, "an attempt failed");
             if limit.is_some_and(|limit| started.elapsed() >= limit) {
-                let remedy = "this may pass: the same command continues where this one stopped";
+                let remedy =
+                    "this may be temporary: the same command continues where this one stopped";
                 error.remedy.get_or_insert_with(|| remedy.into());
                 return Err(error);
             }

@@ -1,4 +1,4 @@
-//! Progress bars for long work: on stderr, and only where that is a terminal.
+//! Progress bars for long work: on stderr, and only if that is a terminal.
 
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};

@@ -54,7 +54,7 @@ pub(super) fn measure<const SIZES: usize>(
     time: Duration,
 ) -> io::Result<[SyncRate; SIZES]> {
     let largest = sizes.into_iter().max().unwrap_or_default();
-    // Another window of it is written each time, so no block is overwritten with what it holds.
+    // Each write uses a different window, so no block is overwritten with the same bytes.
     let content = random_bytes(2 * largest);
     for position in (0..FILE_BYTES).step_by(largest) {
         file.write_all_at(&content[..largest], position as u64)?;

@@ -14,11 +14,11 @@ const VARIABLE: &str = "HIGHWATER_COMPLETE";
 /// Options of `highwater completion`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-To have it in each new shell:
+To load it in each new shell:
   echo 'source <(highwater completion bash)' >> ~/.bashrc
   echo 'source <(highwater completion zsh)' >> ~/.zshrc
   echo 'highwater completion fish | source' >> ~/.config/fish/config.fish
-Names of topics and groups are asked for at the broker while you type.")]
+Names of topics and groups are fetched from the broker while you type.")]
 pub(crate) struct Options {
     /// The shell
     #[arg(value_name = "SHELL")]

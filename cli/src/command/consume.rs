@@ -30,27 +30,26 @@ use crate::printer::{Form, Printer, Reader};
 use crate::record::Record;
 use crate::topic_names;
 
-/// As many records are printed at a time, where they are at hand, before signals and progress get
-/// their turn.
+/// At most this many buffered records are printed between two checks of signals and progress.
 const RECORDS_PER_TURN: u64 = 1024;
 
 /// Options of `highwater consume`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater consume flights -e                           all records there are, then exit
-  highwater consume flights -o end                       what comes from now on, until Ctrl-C
+  highwater consume flights -e                           all existing records, then exit
+  highwater consume flights -o end                       only new records, until Ctrl-C
   highwater consume flights -o -10 -n 10 -p 3            the last 10 records of partition 3
   highwater consume flights -o @-1h -f '%T %k %v\\n'      the last hour, with time and key
-  highwater consume flights -e --format json             an object on a line for each record
+  highwater consume flights -e --format json             one JSON object per record
   highwater consume flights -g billing                   \
-        this process's share, as one of the group billing")]
+        as a member of the group billing")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     topic: String,
 
-    /// Where to begin: start, end, N, +N (after the start), -N (before the end) or @TIME
+    /// Where to start: start, end, N, +N (after the start), -N (before the end) or @TIME
     #[arg(
         short,
         long,
@@ -84,11 +83,11 @@ pub(crate) struct Options {
     )]
     count: Option<u64>,
 
-    /// Only these partitions, with commas between them [default: all]
+    /// Only these partitions, separated by commas [default: all]
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
-    /// Exit at the end of what is there now
+    /// Exit at the current end of the topic
     #[arg(short, long)]
     exit: bool,
 
@@ -96,7 +95,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "group")]
     table: bool,
 
-    /// Step over batches of records that cannot be read, and say so, instead of ending there
+    /// Skip unreadable batches with a note, instead of stopping
     #[arg(long)]
     skip_unreadable: bool,
 
@@ -104,7 +103,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "LEVEL", default_value = "committed", value_parser = isolation())]
     isolation: Isolation,
 
-    /// Read from replicas in this rack where there are some, instead of from leaders
+    /// Read from replicas in this rack, if there are any, instead of from leaders
     #[arg(long, value_name = "RACK")]
     rack: Option<String>,
 
@@ -221,7 +220,7 @@ impl Options {
             (None, format) => format.into(),
             (Some(template), Format::Text) => self.form_of_template(template, context),
             (Some(_), _) => {
-                let why = "-f and --format are two forms of output";
+                let why = "-f and --format both set the output format";
                 return Err(
                     Failure::misuse("cannot print records", why).remedy("leave out one of them")
                 );
@@ -326,7 +325,7 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
         ));
     } else if *offset > held.end {
         context.note(&format!(
-            "{topic}/{partition}: offset {offset} is not there yet, the next one is {}",
+            "{topic}/{partition}: offset {offset} does not exist yet; the next offset is {}",
             held.end
         ));
     }
@@ -336,9 +335,9 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
 pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> Failure {
     let failure = explain(what, error);
     match error.unreadable() {
-        Some(_) => failure.remedy(
-            "what is behind it can be read: add --skip-unreadable to step over such batches",
-        ),
+        Some(_) => {
+            failure.remedy("later records can be read: add --skip-unreadable to skip such batches")
+        }
         None => failure,
     }
 }

@@ -113,8 +113,8 @@ pub(super) async fn run(
     let owed = output.reader.owes();
     if matches!(ended, Ok(End::ReaderGone)) && owed > 0 {
         context.note(&format!(
-            "the reader went, and may not have used the last {owed} records: they are not \
-             committed, and come again; to take so many and no more: -n COUNT"
+            "the reader closed the pipe and may not have used the last {owed} records: they are \
+             not committed and will be delivered again; to read an exact number: -n COUNT"
         ));
     }
     // Do not report the revocations caused by the command's own exit.
@@ -277,7 +277,7 @@ impl Output {
     }
 
     fn activity(&mut self, has_taken_all: bool) {
-        // In this order: what is written between the two counts as not read.
+        // The order matters: bytes written between the two calls count as unread.
         let written_bytes = self.writer.written_bytes();
         match self.writer.unread_bytes() {
             Some(unread_bytes) if !has_taken_all => {

@@ -17,8 +17,8 @@ Examples:
   highwater man ~/.local/share/man/man1                   install a page for each command
   man highwater-topic-trim                                and read one of them")]
 pub(crate) struct Options {
-    /// Write a page for each command into this directory, which is made; without it the main page
-    /// is printed
+    /// Write a page for each command into this directory, created if missing [default: print the
+    /// main page]
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: Option<PathBuf>,
 }

@@ -71,7 +71,7 @@ pub(crate) struct Options {
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Codec,
 
-    /// When a record is done; with less than quorum it can be lost, and be stored twice
+    /// When a record is acknowledged; with less than quorum it can be lost or stored twice
     #[arg(
         long,
         value_name = "WHEN",
@@ -148,7 +148,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         .build()
         .map_err(|error| explain(&what, &error))?;
     if input.is_typed() {
-        context.note("reading records from the terminal, one on a line; Ctrl-D ends them");
+        context.note("reading records from the terminal, one per line; Ctrl-D ends them");
     }
     let progress = input.progress();
     let input_name = input.name().to_owned();

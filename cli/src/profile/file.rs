@@ -16,7 +16,7 @@ use crate::text_file;
 /// The maximum size of the profiles file, in bytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Reads the profiles; none where there is no file.
+/// Reads the profiles; none if there is no file.
 pub(crate) fn read() -> Result<Profiles, Failure> {
     match path() {
         Some(path) => read_from(&path),
@@ -27,8 +27,11 @@ pub(crate) fn read() -> Result<Profiles, Failure> {
 /// Atomically replaces the file with these profiles. Only the user may read it.
 pub(crate) fn write(profiles: &Profiles) -> Result<(), Failure> {
     let path = path().ok_or_else(|| {
-        Failure::new("cannot keep profiles", "there is no place for them")
-            .remedy("name one: XDG_CONFIG_HOME or HOME in the environment")
+        Failure::new(
+            "cannot save profiles",
+            "the configuration directory is unknown",
+        )
+        .remedy("set XDG_CONFIG_HOME or HOME in the environment")
     })?;
     let failed = |error: io::Error| Failure::new(format!("cannot write {}", path.display()), error);
     let text = profiles.to_text().map_err(io::Error::other);

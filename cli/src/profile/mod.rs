@@ -107,7 +107,7 @@ impl Connection {
 impl Given {
     /// Asks, in this order: flags, the profile that is named on the command line, the environment,
     /// the profile that is named there or in use; for brokers at last the default. The profiles are
-    /// read only where they are needed.
+    /// read only if they are needed.
     pub(crate) fn complete(
         &self,
         profiles: impl FnOnce() -> Result<Profiles, Failure>,
@@ -248,7 +248,7 @@ impl Profiles {
             let failure = Failure::new(what, format!("there is no profile \"{name}\""));
             let near = near_names(name, self.by_name.keys().map(String::as_str));
             if near.is_empty() {
-                failure.remedy("see the profiles there are: highwater profile list")
+                failure.remedy("to list the profiles: highwater profile list")
             } else {
                 failure.remedy(format!("did you mean {}?", near.join(" or ")))
             }

@@ -112,7 +112,7 @@ fn what_a_reader_did_not_use_before_it_went_comes_again() {
         let output = consumer.wait_with_output().unwrap();
         let told = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.success(), "{told}");
-        assert!(told.contains("are not committed, and come again"), "{told}");
+        assert!(told.contains("will be delivered again"), "{told}");
     }
     assert_eq!(next(&broker), 1);
 }

@@ -245,7 +245,7 @@ fn an_absent_broker_is_told_of_and_so_is_its_return() {
     for told in [&mut produced, &mut consumed] {
         // A broker that starts slowly refuses for a while.
         let line = told.find(|line| !line.ends_with("(Ctrl-C stops)")).unwrap();
-        assert!(line.starts_with("going on after "), "{line}");
+        assert!(line.starts_with("continuing after "), "{line}");
     }
     drop(input);
     assert_eq!(produced.next().unwrap(), "2 records produced");
@@ -318,7 +318,9 @@ fn one_interrupt_behind_the_end_of_the_input_gives_up_nothing() {
     );
     signal(broker.id(), rustix::process::Signal::CONT);
     assert_eq!(producer.wait().unwrap().code(), Some(130));
-    let told: Vec<String> = told.filter(|line| !line.starts_with("going on")).collect();
+    let told: Vec<String> = told
+        .filter(|line| !line.starts_with("continuing"))
+        .collect();
     assert_eq!(
         told,
         [

@@ -43,7 +43,7 @@ async fn a_broker_with_certificates_for_development_is_talked_to_with_those_of_t
     let told = String::from_utf8_lossy(&plain.stderr);
     assert_eq!(plain.status.code(), Some(1), "{told}");
     assert!(
-        told.contains("with TLS only") && told.contains("--tls-ca FILE"),
+        told.contains("requires TLS") && told.contains("--tls-ca FILE"),
         "{told}"
     );
 

@@ -148,7 +148,7 @@ impl Admin {
         self.alter_rules(&RulesChange { remove, add }).await
     }
 
-    /// Removes exactly these rules, where they exist.
+    /// Removes exactly these rules, if they exist.
     pub async fn revoke(&self, rules: impl IntoIterator<Item = Rule>) -> Result<Outcome, Error> {
         let (remove, add) = (rules.into_iter().map(Into::into).collect(), Vec::new());
         self.alter_rules(&RulesChange { remove, add }).await

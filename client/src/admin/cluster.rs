@@ -18,7 +18,8 @@ pub struct ClusterDescription {
     pub version: String,
     /// Feature level of the cluster, which decides what brokers of different versions use.
     pub feature_level: u32,
-    /// What needs attention, as far as the broker that answered knows. Empty if all is well.
+    /// What needs attention, as far as the broker that answered knows. Empty if the cluster is
+    /// healthy.
     pub findings: Vec<Finding>,
 }
 

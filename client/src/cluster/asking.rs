@@ -60,8 +60,8 @@ pub(super) fn is_stranger(error: &ApiError) -> bool {
 }
 
 impl Cluster {
-    /// Makes a request that any broker can answer: tries one after the other, again and again where
-    /// that is safe, until the request timeout has passed.
+    /// Makes a request that any broker can answer: tries them in turn, repeatedly if that is safe,
+    /// until the request timeout has passed.
     pub(crate) async fn ask<T, F>(
         &self,
         repeat: Repeat,
@@ -132,7 +132,7 @@ impl Cluster {
         addresses
     }
 
-    /// The same, at least one. Where other clusters answer everywhere, this asks once more, and
+    /// The same, at least one. If other clusters answer everywhere, this asks once more, and
     /// says so if that is still the case.
     pub(crate) async fn own_addresses(&self) -> Result<Vec<String>, Error> {
         let addresses = self.addresses_to_ask();

@@ -37,7 +37,7 @@ impl Cluster {
         if !matches!(answer, Ok(Ok(_))) {
             tracing::debug!(
                 topic = name,
-                "nothing was heard of a topic that was just made"
+                "no metadata arrived for a newly created topic"
             );
         }
     }

@@ -136,7 +136,7 @@ impl Core {
         }
     }
 
-    /// Reads from followers in this rack, where there are some.
+    /// Reads from followers in this rack, if there are any.
     pub(crate) fn stand_in(&mut self, rack: Arc<str>) {
         self.rack = Some(rack);
     }
@@ -293,7 +293,7 @@ impl Core {
             let error = match metadata.topic(name) {
                 Some(topic) if topic.id != partition.topic_id => ApiError::new(
                     Reason::UnknownTopicId,
-                    format!("topic {name} was deleted and made again"),
+                    format!("topic {name} was deleted and recreated"),
                 ),
                 Some(topic) if partition.partition < topic.partitions() => continue,
                 _ => ApiError::new(

@@ -186,7 +186,7 @@ impl Consumer {
                 *t == topic && *p == assignment.partition
             };
             if resolved.iter().any(twice) {
-                let problem = format!("{topic} {} stands there twice", assignment.partition);
+                let problem = format!("{topic} {} is listed twice", assignment.partition);
                 return Err(Error::config("assignments", problem));
             }
             resolved.push((topic, id, assignment.partition, assignment.start));

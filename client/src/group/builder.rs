@@ -200,7 +200,7 @@ impl GroupConsumerBuilder {
     ///     .topics(["orders"])
     ///     .no_auto_commit()
     ///     .on_rebalance(move |rebalance, commits| {
-    ///         let mut processed = processed.lock().expect("nobody panicked with it");
+    ///         let mut processed = processed.lock().expect("not poisoned");
     ///         match rebalance {
     ///             Rebalance::Assigned(_) => {}
     ///             Rebalance::Revoked(partitions) => {

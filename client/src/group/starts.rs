@@ -70,8 +70,8 @@ impl Starts {
             let patience = self.patience();
             match timeout(patience, self.learn_beginnings(&taken)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "which partitions are new is not known"),
-                Err(_) => tracing::debug!("which partitions are new is not known in time"),
+                Ok(Err(error)) => tracing::debug!(%error, "cannot tell which partitions are new"),
+                Err(_) => tracing::debug!("timed out looking up which partitions are new"),
             }
         }
         let (mut starts, mut begun) = (Vec::new(), Vec::new());
@@ -98,7 +98,8 @@ impl Starts {
         match beginning::start(self.reset, owned.partition, at_first, now_ms()) {
             Some(start) => Ok((owned, start)),
             None => {
-                let problem = "nothing is committed there and offset_reset says to fail";
+                let problem =
+                    "the partition has no committed offset, and offset_reset says to fail";
                 Err(Error::Partition {
                     topic: owned.topic,
                     partition: owned.partition,
@@ -108,8 +109,8 @@ impl Starts {
         }
     }
 
-    /// Finds out how many partitions each topic had when the group began with it, where this member
-    /// does not know yet.
+    /// Finds out how many partitions each topic had when the group began with it, unless this
+    /// member knows already.
     async fn learn_beginnings(&mut self, taken: &[Owned]) -> Result<(), Error> {
         let mut unknown: BTreeSet<TopicId> = taken.iter().map(|owned| owned.topic_id).collect();
         unknown.retain(|topic_id| !self.shared.at_first().contains_key(topic_id));
@@ -155,7 +156,7 @@ impl Starts {
         let found = match timeout(self.patience(), settling).await {
             Ok(Ok(found)) => found,
             Ok(Err(error)) => {
-                tracing::debug!(%error, "where the group begins is committed later");
+                tracing::debug!(%error, "the group's start offsets will be committed later");
                 return begun;
             }
             Err(_) => return begun,

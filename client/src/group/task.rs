@@ -309,7 +309,7 @@ impl Task {
         Ok(())
     }
 
-    /// Waits until the next heartbeat is due, where the coordinator did not wait for it.
+    /// Waits until the next heartbeat is due, if the coordinator did not wait for it.
     async fn pause(&self, asked_at: Instant) {
         let (interval, is_leaving_some) = {
             let membership = self.shared.membership();
@@ -337,7 +337,7 @@ fn not_outdated(
     if asked_at.elapsed() < session {
         return Ok(answer);
     }
-    let problem = "the answer to a heartbeat was taken up after the member's session";
+    let problem = "the heartbeat response was handled after the session timeout";
     Err(ApiError::new(Reason::RequestTimedOut, problem))
 }
 

@@ -272,8 +272,7 @@ struct Shift<H> {
 }
 
 impl<H> Shift<H> {
-    /// Handles a record, as often as it takes and is allowed, and puts it aside where that does not
-    /// help.
+    /// Handles a record, retrying up to the limit, and sets it aside if every attempt fails.
     async fn process<F, E>(&self, record: ConsumedRecord) -> Result<(), Left>
     where
         H: Fn(ConsumedRecord) -> F + Send + Sync,

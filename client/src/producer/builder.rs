@@ -267,8 +267,8 @@ impl ProducerBuilder {
     fn check_promise(&self) -> Result<(), Error> {
         let (most, problem) = match self.rules.numbering {
             Numbering::On if self.acks != Acks::Quorum => {
-                let problem = "idempotence requires acks=quorum: what a leader alone has can be \
-                    lost, and then sent again it would not be recognised. Call \
+                let problem = "idempotence requires acks=quorum: a batch that only the leader has \
+                    can be lost, and its retry would not be recognised. Call \
                     enable_idempotence(false) for records stored at least once";
                 return Err(Error::config("acks", problem));
             }

@@ -27,9 +27,6 @@ pub(crate) fn murmur2(bytes: &[u8]) -> u32 {
 /// The partition of a key: where Kafka's default partitioner puts it.
 ///
 /// # Panics
-/// When `partitions` is 0.
-///
-/// # Panics
 /// If `partitions` is 0.
 #[must_use]
 pub fn partition_of_key(key: &[u8], partitions: u32) -> u32 {
@@ -56,8 +53,7 @@ impl Sticky {
         }
     }
 
-    /// The batch of `partition` is complete: the next record goes to another one, where there is
-    /// another.
+    /// The batch of `partition` is complete: the next record goes to another one, if there is one.
     pub(crate) fn batch_completed(&mut self, partition: u32, partitions: u32, random: u64) {
         if self.current != Some(partition) {
             return;

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 /// Options of both commands.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// A user's name, Group:NAME for a group that tokens name, or '*' for everybody
+    /// A user's name, Group:NAME for a group that tokens name, or '*' for all users
     principal: String,
     /// read, write, manage, all, or a single operation such as describe; several with commas
     operation: String,
@@ -29,7 +29,7 @@ pub(crate) struct Options {
     /// Only for clients at this IP address or in this network, such as 10.0.0.0/8
     #[arg(long, value_name = "ADDRESS")]
     host: Option<String>,
-    /// A star at the end of the name is part of it
+    /// Treat a star at the end of the name literally, not as a wildcard
     #[arg(long)]
     literal: bool,
     /// Show what would change

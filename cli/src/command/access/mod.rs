@@ -15,7 +15,7 @@ use highwater_client::{Admin, Error};
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
-/// The commands about who may do what.
+/// The commands for access control.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create, list, block and delete users, and change their passwords

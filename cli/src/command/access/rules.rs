@@ -59,7 +59,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         None => list(options.selection, context).await,
         Some(_) if options.selection != Selection::default() => Err(Failure::misuse(
             "cannot select rules",
-            "a selection cannot stand before a subcommand",
+            "a filter cannot come before a subcommand",
         )),
         Some(Command::List(selection)) => list(selection, context).await,
         Some(Command::Apply { file, dry_run }) => {

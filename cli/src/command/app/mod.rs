@@ -21,7 +21,7 @@ pub(crate) enum Command {
     List,
     /// Show an app's stages and tasks, and what holds its time back
     Describe(describe::Options),
-    /// Discard the state of a stopped app, and set where it reads on
+    /// Discard the state of a stopped app, and set where it resumes reading
     Reset(reset::Options),
     /// Show the events that came too late
     Late(set_aside::Options),

@@ -26,7 +26,7 @@ pub(crate) struct Options {
     /// Name of the app
     app: String,
 
-    /// Where to read on in each input: earliest, latest or @TIME
+    /// Where to resume in each input: earliest, latest or @TIME
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
     #[arg(add = offset_spec::completer())]

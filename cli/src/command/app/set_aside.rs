@@ -22,7 +22,7 @@ pub(crate) struct Options {
     /// Name of the app
     pub(super) app: String,
 
-    /// Show the last so many
+    /// Show only this many, the most recent
     #[arg(short = 'n', long, value_name = "N", default_value_t = 100)]
     count: usize,
 }

@@ -1,6 +1,6 @@
-//! `highwater bench`: what this machine can do, and what a broker makes of it.
+//! `highwater bench`: measures the limits of this machine, and a broker on it.
 //!
-//! The crate `highwater-bench` measures. What is here connects to the broker, listens for Ctrl-C,
+//! The crate `highwater-bench` measures. This module connects to the broker, listens for Ctrl-C,
 //! prints, and cleans up.
 
 mod serve;
@@ -39,10 +39,10 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     }
 }
 
-/// Measures a broker with a topic; afterwards the topic is deleted and the broker stopped, where
-/// they were made for it.
+/// Measures a broker with a topic; then deletes the topic and stops the broker, if this run created
+/// them.
 async fn measure(workload: &Workload, context: &CommandContext) -> Result<(), Failure> {
-    // One listener for all of it, so that no signal comes between two.
+    // One listener serves the whole run, so that no signal is missed between two steps.
     let mut interrupts = Interrupts::listen()?;
     let target = unless_interrupted(&mut interrupts, context, target(workload, context)).await?;
     let measured = match workload.topic(&target).await {

@@ -17,7 +17,7 @@ Examples:
   highwater cluster cancel flights        every partition of the topic does
   highwater cluster cancel --all          every partition does
   highwater cluster cancel --broker 2     broker 2 is not decommissioned
-A move that is as good as made is finished.")]
+A move that is almost complete is finished instead.")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -32,7 +32,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "broker")]
     all: bool,
 
-    /// Let a broker stay that is being decommissioned
+    /// Cancel the decommissioning of this broker
     #[arg(long, value_name = "BROKER")]
     broker: Option<u32>,
 

@@ -18,7 +18,7 @@ struct Health {
 
 #[derive(Debug, Serialize)]
 struct Finding {
-    /// The broker that it is about; none where it is about the cluster.
+    /// The broker concerned; `None` for a finding about the whole cluster.
     broker: Option<u32>,
     #[serde(serialize_with = "serialize_state")]
     state: HealthState,

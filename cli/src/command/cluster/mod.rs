@@ -27,7 +27,7 @@ use survey::Cluster;
 pub(crate) enum Command {
     /// Write certificates, passwords and configuration for a new cluster with TLS and logins
     Init(init::Options),
-    /// Show what the cluster is and holds
+    /// Show a summary of the cluster
     Info,
     /// Show what needs attention; the exit status is 1 when something does not work
     Health,
@@ -37,13 +37,13 @@ pub(crate) enum Command {
     Clients,
     /// List the slowest recent syncs, writes and waits of the brokers
     Slowlog(slowlog::Options),
-    /// Give a partition its replicas on other brokers
+    /// Move a partition's replicas to other brokers
     Move(moves::Options),
     /// Show the changes of replicas that are under way
     Moves,
     /// Undo changes of replicas that are under way, or the decommissioning of a broker
     Cancel(cancel::Options),
-    /// Have another broker lead a partition
+    /// Transfer a partition's leadership to another broker
     TransferLeader(transfer_leader::Options),
     /// Move everything off a broker and remove it
     Decommission(decommission::Options),
@@ -51,8 +51,7 @@ pub(crate) enum Command {
     Replace(replace::Options),
     /// Recover partitions that permanently lost most replicas; records only those held are lost
     Recover(recover::Options),
-    /// Say that a broker's clock is right though it is in doubt, so that what is too old goes at
-    /// once
+    /// Confirm that a broker's suspect clock is right, so that expired data is deleted at once
     TrustClock(trust_clock::Options),
 }
 

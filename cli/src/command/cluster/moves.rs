@@ -24,7 +24,7 @@ Examples:
   highwater cluster move flights 3 --to 1,2,4          \
         partition 3 on brokers 1, 2 and 4; 1 is its preferred leader
   highwater cluster move flights 3 --to 4,1,2 --wait   and wait until it is there
-How far it is: highwater cluster moves. To undo it: highwater cluster cancel flights 3")]
+To see the progress: highwater cluster moves. To undo it: highwater cluster cancel flights 3")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -34,12 +34,12 @@ pub(crate) struct Options {
     #[arg(value_name = "PARTITION", value_parser = parse_partition)]
     partition: u32,
 
-    /// The brokers that hold it afterwards, as many as now, with commas between them; the first is
-    /// its preferred leader
+    /// The new brokers, one for each replica, separated by commas; the first is the preferred
+    /// leader
     #[arg(long, value_name = "BROKERS", value_delimiter = ',', required = true)]
     to: Vec<u32>,
 
-    /// Check whether it could be moved so, and move nothing
+    /// Check whether the move is possible, and move nothing
     #[arg(long)]
     dry_run: bool,
 
@@ -91,7 +91,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if dry_run {
         context.note("dry run: nothing was changed");
     } else if planned.is_empty() {
-        context.note("nothing is to be changed: the partition is there already");
+        context.note("nothing to change: the partition is already on these brokers");
     } else if waits {
         wait(&admin, &what, &planned, Planned::is).await?;
     }

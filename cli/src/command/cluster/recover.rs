@@ -46,7 +46,7 @@ struct Row {
     partition: u32,
     replicas: Vec<u32>,
     lost: Vec<u32>,
-    /// The broker whose replica it begins again with; null where nothing is left.
+    /// The broker whose replica it is recovered from; null if no replica is left.
     survivor: Option<u32>,
     /// What the survivor holds; records acknowledged from `log_end_offset` on are lost.
     log_start_offset: Option<u64>,
@@ -54,7 +54,7 @@ struct Row {
     high_watermark: Option<u64>,
     /// Those of the lost brokers that count as lost only later, and in how many milliseconds.
     may_be_back: Vec<MayBeBack>,
-    /// Consumer groups whose committed offsets may be older, where it holds them.
+    /// Consumer groups whose latest commits may be lost, if the partition stores offsets.
     groups: Vec<String>,
 }
 
@@ -158,7 +158,7 @@ async fn await_loss(
                 WHAT,
                 format!("brokers that hold replicas come and go: {brokers}"),
             )
-            .remedy("stop them if they are not to come back, or see to it that they stay"));
+            .remedy("stop them permanently, or make sure that they stay up"));
         }
         if told != brokers {
             tell(waits(&lost), context);
@@ -202,8 +202,7 @@ fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     };
     (count > 0).then(|| {
         format!(
-            "what these consumer groups committed last may be lost, so that they read records \
-             again: {}{more}",
+            "these consumer groups may lose their latest commits and read records again: {}{more}",
             shown.join(", ")
         )
     })
@@ -245,9 +244,9 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
     );
     if is_coordinator(lost) {
         return failure.remedy(
-            "start one of these brokers with its data directory; or, where their disks are lost, \
-             say so (highwater cluster replace), start one with an empty data directory and try \
-             again: it begins without groups",
+            "start one of these brokers with its data directory; or, if their disks are lost, run \
+             highwater cluster replace, start one with an empty data directory and try again: the \
+             partition then starts without groups",
         );
     }
     failure.remedy("start one of these brokers with its data directory; or delete the topic")

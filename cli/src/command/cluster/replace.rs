@@ -38,7 +38,7 @@ struct Replaceable {
 /// Lets a broker be replaced.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let broker = options.broker;
-    let what = format!("cannot let broker {broker} be replaced");
+    let what = format!("cannot replace broker {broker}");
     let admin = context.connect(&what).await?.admin();
     let checked = admin.replace_broker(broker, true).await;
     checked.map_err(|error| explain(&what, &error))?;
@@ -52,7 +52,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         let replaced = admin.replace_broker(broker, false).await;
         replaced.map_err(|error| explain(&what, &error))?;
         context.note(&format!(
-            "start broker {broker} with an empty data directory: it gets new replicas then"
+            "start broker {broker} with an empty data directory: it then gets new replicas"
         ));
     }
     context.answer(String::new, || Replaceable { broker })

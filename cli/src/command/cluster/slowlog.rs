@@ -23,11 +23,11 @@ const STALL_MS: u128 = 100;
 /// Options of `highwater cluster slowlog`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Look back so far
+    /// How far to look back
     #[arg(long, value_name = "TIME", default_value = "1h")]
     last: Time,
 
-    /// Show the slowest so many
+    /// Show only this many, the slowest
     #[arg(short = 'n', long, value_name = "N", default_value_t = 30)]
     count: usize,
 }

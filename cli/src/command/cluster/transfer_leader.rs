@@ -23,7 +23,7 @@ pub(crate) struct Options {
     #[arg(value_name = "PARTITION", value_parser = parse_partition)]
     partition: u32,
 
-    /// The broker to lead it, whose replica keeps up [default: the one that keeps up best]
+    /// The new leader, whose replica must be in sync [default: the most up-to-date one]
     #[arg(long, value_name = "BROKER")]
     to: Option<u32>,
 }

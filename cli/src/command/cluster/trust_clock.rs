@@ -32,7 +32,7 @@ struct Trusted {
 /// Has a broker trust its clock.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let broker = options.broker;
-    let what = format!("cannot have broker {broker} trust its clock");
+    let what = format!("cannot make broker {broker} trust its clock");
     let admin = context.connect(&what).await?.admin();
     let time = admin.trust_clock(broker).await;
     let time = time.map_err(|error| explain(&what, &error))?;

@@ -24,7 +24,7 @@ pub(super) struct Writer {
     /// The result of the current write.
     under_way: Option<oneshot::Receiver<io::Result<()>>>,
     written_bytes: Arc<AtomicU64>,
-    /// Stdout, where it is a pipe.
+    /// Stdout, if it is a pipe.
     pipe: Option<File>,
 }
 

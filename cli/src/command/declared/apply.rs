@@ -26,12 +26,12 @@ Examples:
   highwater apply -f cluster.yaml --dry-run
   highwater apply -f topics/orders.yaml -f topics/flights.yaml
   generate-topics | highwater apply -f - --yes
-What stands in the files: highwater diff --help")]
+For the file format: highwater diff --help")]
 pub(crate) struct Options {
     #[command(flatten)]
     sources: Sources,
 
-    /// Check whether the topics could be changed so, and change nothing
+    /// Check whether the topics could be changed, and change nothing
     #[arg(long)]
     dry_run: bool,
 
@@ -59,7 +59,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let lost = match lost {
         0 => String::new(),
         lost => format!(
-            "; less is kept, which deletes up to {}",
+            "; retention is lowered, which deletes up to {}",
             counted(lost, "record")
         ),
     };
@@ -71,7 +71,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         return context.answer(|| text(&topics), || &topics);
     }
     let question = format!(
-        "{}At {cluster}: {}{lost}: go on?",
+        "{}At {cluster}: {}{lost}: continue?",
         text(&topics),
         summary(&topics)
     );
@@ -128,6 +128,6 @@ fn tell_what_follows(done: &[Step], context: &CommandContext) {
         );
     }
     if is_any(|action| matches!(action, Action::SetReplicas { .. })) {
-        context.note("replicas are on their way: highwater cluster moves");
+        context.note("replicas are being moved: highwater cluster moves");
     }
 }

@@ -15,15 +15,15 @@ const WHAT: &str = "cannot compare topics";
 /// Options of `highwater diff`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A file says what topics there should be:
+A file declares the topics that should exist:
   topics:
     - name: orders
       partitions: 12
       replicas: 3
       configs:
         retention.ms: 86400000
-What it does not say of a topic is left alone; `configs` is all that a topic sets.
-The exit status is 0 where nothing differs, and 3 where something does.")]
+Fields that are left out stay unchanged; `configs` lists all configs that a topic sets.
+The exit status is 0 if nothing differs, and 3 if something does.")]
 pub(crate) struct Options {
     #[command(flatten)]
     sources: Sources,

@@ -24,7 +24,7 @@ use crate::near_names::near_names;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Declared {
     pub(super) name: String,
-    /// Where it is written.
+    /// The position of the declaration.
     pub(super) place: SourcePosition,
     /// `None` if unspecified.
     pub(super) partitions: Option<u32>,
@@ -92,7 +92,7 @@ pub(super) fn merge(files: Vec<Vec<Declared>>) -> Result<Vec<Declared>, Failure>
     let merged: Vec<Declared> = files.into_iter().flatten().collect();
     for topic in &merged {
         if let Some(first) = places.insert(topic.name.clone(), topic.place.clone()) {
-            let why = format!("topic \"{}\" is there already: {first}", topic.name);
+            let why = format!("topic \"{}\" is already declared: {first}", topic.name);
             return Err(cannot_read(&topic.place, why));
         }
     }
@@ -111,7 +111,7 @@ fn declared(file: &Arc<str>, topic: Topic) -> Result<Declared, Failure> {
         let place = place(written.referenced.line());
         let count = parse_at_least_one(&written.value);
         count.map(Some).map_err(|why| {
-            let why = format!("`{}` is no number of {key}: {why}", written.value);
+            let why = format!("`{}` is not a valid number of {key}: {why}", written.value);
             cannot_read(&place, why)
         })
     };
@@ -163,13 +163,13 @@ fn not_understood(file: &Arc<str>, error: &YamlError) -> Failure {
         }
         YamlError::DuplicateMappingKey { key, .. } => {
             let key = key.as_deref().unwrap_or_default();
-            cannot_read(&place, format!("`{key}` is there twice"))
+            cannot_read(&place, format!("`{key}` appears twice"))
         }
         YamlError::MultipleDocuments { .. } => cannot_read(&place, "a second document begins here")
             .remedy(
                 "put each document into a file of its own; several may be given: -f FILE -f FILE",
             ),
-        YamlError::Budget { .. } => cannot_read(&place, "up to here it is too long")
+        YamlError::Budget { .. } => cannot_read(&place, "the file exceeds the size limit here")
             .remedy("each use of an alias counts; several files may be given: -f FILE -f FILE"),
         // The parser's message ends with the position, which is already shown.
         error => {
@@ -271,25 +271,21 @@ topics:
             ("", 1, ""),
             ("- a\n", 1, ""),
             ("topics:\n- partitions: 1\n", 2, "`name` is missing"),
-            (
-                "topics:\n- name: a\n  name: b\n",
-                3,
-                "`name` is there twice",
-            ),
+            ("topics:\n- name: a\n  name: b\n", 3, "`name` appears twice"),
             (
                 "topics:\n- name: a\n  partitions: 3x\n",
                 3,
-                "`3x` is no number of partitions",
+                "`3x` is not a valid number of partitions",
             ),
             (
                 "topics:\n- name: a\n  replicas: 0\n",
                 3,
-                "`0` is no number of replicas",
+                "`0` is not a valid number of replicas",
             ),
             (
                 "topics:\n- name: a\n  replicas: -1\n",
                 3,
-                "`-1` is no number of replicas",
+                "`-1` is not a valid number of replicas",
             ),
             ("topics:\n- name: a\n  replicas: [1]\n", 3, ""),
             (
@@ -300,7 +296,7 @@ topics:
             (
                 "topics:\n- name: a\n  configs: {b: 1, b: 2}\n",
                 3,
-                "`b` is there twice",
+                "`b` appears twice",
             ),
             (
                 "topics: []\n---\ntopics: []\n",
@@ -328,7 +324,7 @@ topics:
             text.push_str(&format!("- {{name: a{number}, configs: *c}}\n"));
         }
         let refused = refused(&text);
-        assert!(refused.contains("too long"), "{refused}");
+        assert!(refused.contains("size limit"), "{refused}");
     }
 
     #[test]
@@ -338,7 +334,7 @@ topics:
             merge(vec![file("b.yaml"), file("c.yaml")])
                 .unwrap_err()
                 .to_string(),
-            "error: cannot read c.yaml, line 2: topic \"a\" is there already: b.yaml, line 2"
+            "error: cannot read c.yaml, line 2: topic \"a\" is already declared: b.yaml, line 2"
         );
         assert_eq!(merge(vec![file("b.yaml")]).unwrap().len(), 1);
     }

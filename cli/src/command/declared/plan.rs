@@ -47,7 +47,7 @@ pub(super) struct Plan {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) topic: String,
-    /// Where it is declared; none where it is deleted because it is not.
+    /// The position of the declaration; `None` for an undeclared topic that is deleted.
     pub(super) place: Option<SourcePosition>,
     pub(super) action: Action,
 }
@@ -163,7 +163,7 @@ impl Plan {
                 topic: topic.name.clone(),
                 place: topic.place.clone(),
                 why: format!(
-                    "it has {from} partitions and cannot have {to}: partitions cannot be taken away"
+                    "it has {from} partitions and cannot have {to}: partitions cannot be removed"
                 ),
             });
         }

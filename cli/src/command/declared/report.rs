@@ -90,7 +90,7 @@ fn changes(action: &Action) -> (Kind, Vec<Change>, Option<u64>) {
     }
 }
 
-/// Lines for people; none where there is nothing to change.
+/// Lines for people; none if there is nothing to change.
 pub(super) fn text(topics: &[Changed]) -> String {
     let mut text = String::new();
     for topic in topics {

@@ -15,7 +15,7 @@ const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// The files, and whether they say everything.
 #[derive(Debug, Args)]
 pub(super) struct Sources {
-    /// File in YAML that says what topics there should be, - for stdin; may be repeated
+    /// YAML file that declares the topics, - for stdin; may be repeated
     #[arg(short, long = "file", value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
 
@@ -33,7 +33,7 @@ impl Sources {
         });
         let declared = merge(files.collect::<Result<_, _>>()?)?;
         if self.prune && declared.is_empty() {
-            let why = "no topic is declared, so that --prune would delete all there are";
+            let why = "no topic is declared, so --prune would delete all topics";
             return Err(Failure::new(what, why)
                 .remedy("to delete them: highwater topic delete '.*' --regex"));
         }

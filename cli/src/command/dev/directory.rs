@@ -1,5 +1,5 @@
-//! The directory of a cluster of several brokers: one in it for each of them, and where they find
-//! each other.
+//! The directory of a cluster of several brokers: a subdirectory for each, and their peer
+//! addresses.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use super::CANNOT_START;
 use crate::failure::Failure;
 
-/// Holds the addresses by which the brokers found each other last. Where another program listens at
-/// one of them now, it is replaced.
+/// Holds the addresses by which the brokers found each other last. If another program listens at
+/// one of them, it is replaced.
 const SEEDS: &str = "seeds";
 /// Any free port of this machine.
 const ANY: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
@@ -132,7 +132,7 @@ fn other_count(directory: &Path, known: u32, wanted: u32) -> Failure {
     };
     let why = format!("{} holds {holds}, not of {wanted}", directory.display());
     Failure::new(CANNOT_START, why)
-        .remedy(format!("start as many as it is of: -n {known}"))
+        .remedy(format!("start the same number of brokers: -n {known}"))
         .remedy("or keep the data elsewhere: --data-dir DIR, or --ephemeral")
 }
 

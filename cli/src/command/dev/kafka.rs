@@ -63,7 +63,7 @@ impl Options {
     }
 }
 
-/// The line that tells users where Kafka's clients connect; empty where they cannot.
+/// The line that tells users where Kafka's clients connect; empty if they cannot.
 pub(super) fn bootstrap_servers(brokers: &[Broker]) -> String {
     let addresses = brokers.iter().filter_map(Broker::kafka_address);
     let addresses: Vec<_> = addresses.map(|address| address.to_string()).collect();

@@ -40,7 +40,7 @@ const CANNOT_START: &str = "cannot start a broker";
 /// Options of `highwater dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Where to keep the data; made when it is not there
+    /// Where to keep the data; created if missing
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data_dir: PathBuf,
 
@@ -48,7 +48,8 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "data_dir")]
     ephemeral: bool,
 
-    /// Where clients connect, of several brokers to the first; port 0 takes any free port
+    /// Where clients connect (to the first broker, if there are several); port 0 takes any free
+    /// port
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_LISTEN)]
     listen: String,
 
@@ -89,8 +90,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let starting = try_join_all(builders.into_iter().map(BrokerBuilder::start));
     let brokers = tokio::select! {
         started = starting => started.map_err(|error| start_failure(&error))?,
-        () = stop_signals.next() => return Err(Failure::new(CANNOT_START, "there was a signal to \
-            stop")),
+        () = stop_signals.next() => return Err(Failure::new(CANNOT_START, "a stop signal arrived")),
     };
 
     let address = brokers.first().map_or("", Broker::address).to_owned();
@@ -111,7 +111,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         _ = join_all(brokers.into_iter().map(Broker::shutdown)) => Ok(()),
         () = stop_signals.next() => Err(Failure::new(
             "stopped before the broker had finished",
-            "there was a second signal",
+            "a second signal arrived",
         )
         .remedy("nothing acknowledged is lost; the next start takes a little longer")),
     }
@@ -185,8 +185,8 @@ async fn resolve(listen: &str) -> Result<SocketAddr, Failure> {
         None => Err(Failure::new(what, "the name has no address")),
         Some(address) if !address.ip().is_loopback() => {
             Err(Failure::new(what, "other machines could reach it").remedy(
-                "use an address of this machine alone, such as 127.0.0.1:7410; highwater-broker \
-                 serves others",
+                "use a loopback address, such as 127.0.0.1:7410; to serve other machines, run \
+                 highwater-broker",
             ))
         }
         Some(address) => Ok(address),

@@ -187,7 +187,7 @@ async fn waiting(admin: &Admin, topic: &str, partition: u32, offset: u64) -> Opt
 
 #[expect(
     clippy::cast_precision_loss,
-    reason = "nobody minds a millisecond in 285,000 years"
+    reason = "a millisecond in 285,000 years does not matter"
 )]
 fn seconds(ms: u64) -> f64 {
     ms as f64 / 1_000.0

@@ -18,8 +18,8 @@ pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
 
-    /// Only topics whose whole name matches this regular expression, those included that nobody in
-    /// the group reads
+    /// Only topics whose whole name matches this regular expression, including those that no member
+    /// reads
     #[arg(long, value_name = "REGEX", value_parser = whole_name)]
     topics: Option<Regex>,
 
@@ -74,7 +74,7 @@ impl OfGroup {
     }
 }
 
-/// A table; with a heading each where there are several.
+/// One table each, with headings if there are several.
 fn text(of_groups: &[OfGroup]) -> String {
     match of_groups {
         [sole] => verdict_table(&sole.lines).to_string(),

@@ -98,10 +98,10 @@ async fn groups(
     let why = match missing {
         Some(0) => return Ok(groups),
         Some(missing) => format!(
-            "those of {} are missing, which no broker that answers leads",
+            "the groups of {} are missing: no reachable broker leads them",
             counted(missing as u64, "coordinator")
         ),
-        None => "no broker says anything of groups".to_owned(),
+        None => "no broker answered the request for groups".to_owned(),
     };
     context.report(
         &Failure::new("cannot list all groups", why)

@@ -22,7 +22,7 @@ pub(crate) enum Command {
     List(list::Options),
     /// Show groups with their members, committed offsets and lag
     Describe(describe::Options),
-    /// Say of each partition of a group why it does or does not move
+    /// Explain for each partition why a group does or does not make progress
     Explain(explain::Options),
     /// Set the offsets at which a group without members resumes
     #[command(visible_alias = "reset")]

@@ -22,7 +22,7 @@ pub(crate) struct Options {
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     topic: String,
 
-    /// Only these partitions, with commas between them [default: all]
+    /// Only these partitions, separated by commas [default: all]
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
@@ -63,9 +63,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         })
         .collect();
     if forgotten.is_empty() {
-        let why = format!("it has none of topic \"{}\"", options.topic);
+        let why = format!("it has no offsets for topic \"{}\"", options.topic);
         let remedy = format!(
-            "see what there is: highwater group describe {}",
+            "to see its offsets: highwater group describe {}",
             options.group
         );
         return Err(Failure::new(what, why).remedy(remedy));

@@ -34,7 +34,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Offsets, Failure> {
         })
     }?;
     if offsets.is_empty() {
-        let why = "there are no offsets in it";
+        let why = "it contains no offsets";
         return Err(Failure::new(format!("cannot read {file}"), why));
     }
     Ok(offsets)
@@ -49,13 +49,13 @@ fn parse_lines(text: &str) -> Result<Offsets, (usize, String)> {
         }
         let words: Vec<&str> = line.split_whitespace().take(4).collect();
         let [topic, partition, offset] = words[..] else {
-            return Err((number, "there are not three words in it".into()));
+            return Err((number, "it does not have three fields".into()));
         };
         let Some(partition) = parse_digits(partition) else {
-            return Err((number, format!("`{partition}` is no number of a partition")));
+            return Err((number, format!("`{partition}` is not a partition number")));
         };
         let Some(offset) = parse_digits(offset) else {
-            return Err((number, format!("`{offset}` is no offset")));
+            return Err((number, format!("`{offset}` is not an offset")));
         };
         insert(&mut offsets, topic, partition, offset).map_err(|why| (number, why))?;
     }
@@ -85,7 +85,7 @@ fn parse_json(text: &str) -> Result<Offsets, String> {
         }
     }
     if groups > 1 {
-        return Err("it is about several groups".into());
+        return Err("it describes several groups".into());
     }
     Ok(offsets)
 }
@@ -108,7 +108,7 @@ fn insert(offsets: &mut Offsets, topic: &str, partition: u32, offset: u64) -> Re
     let topic_offsets = offsets.entry(topic.to_owned()).or_default();
     match topic_offsets.insert(partition, offset) {
         None => Ok(()),
-        Some(_) => Err(format!("{topic}/{partition} is there twice")),
+        Some(_) => Err(format!("{topic}/{partition} appears twice")),
     }
 }
 
@@ -156,17 +156,17 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said_with_its_line() {
         for (text, told) in [
-            ("a 0 5\na 1\n", "f, line 2: there are not three words in it"),
-            ("a 0 5 6\n", "f, line 1: there are not three words in it"),
-            ("a x 5\n", "f, line 1: `x` is no number of a partition"),
+            ("a 0 5\na 1\n", "f, line 2: it does not have three fields"),
+            ("a 0 5 6\n", "f, line 1: it does not have three fields"),
+            ("a x 5\n", "f, line 1: `x` is not a partition number"),
             (
                 "a 4294967296 5\n",
-                "f, line 1: `4294967296` is no number of a partition",
+                "f, line 1: `4294967296` is not a partition number",
             ),
-            ("a 0 -5\n", "f, line 1: `-5` is no offset"),
-            ("a 0 5\na 0 6\n", "f, line 2: a/0 is there twice"),
-            ("\n# nothing\n", "f: there are no offsets in it"),
-            ("[]", "f: there are no offsets in it"),
+            ("a 0 -5\n", "f, line 1: `-5` is not an offset"),
+            ("a 0 5\na 0 6\n", "f, line 2: a/0 appears twice"),
+            ("\n# nothing\n", "f: it contains no offsets"),
+            ("[]", "f: it contains no offsets"),
             ("[{\"topic\":\"a\",\n\"partition\":-1}]", "line 2"),
             ("[{\"topic\":\"a\"}]", "f: object 1 has no `partition`"),
             (

@@ -42,7 +42,7 @@ pub(crate) struct Options {
     #[arg(value_name = "GROUP", add = group_names::completer())]
     group: String,
 
-    /// Where to go on in each partition: start, end, N, +N (after the start), -N (before the end)
+    /// Where to resume in each partition: start, end, N, +N (after the start), -N (before the end)
     /// or @TIME
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
@@ -50,11 +50,11 @@ pub(crate) struct Options {
     #[arg(required_unless_present = "to_file", conflicts_with = "to_file")]
     to: Option<OffsetSpec>,
 
-    /// To the offsets in this file, in the partitions that it names; - for stdin
+    /// Seek to the offsets in this file, in the partitions that it names; - for stdin
     #[arg(long, value_name = "FILE")]
     to_file: Option<PathBuf>,
 
-    /// Topics, with commas between them [default: those with committed offsets, or those in the
+    /// Topics, separated by commas [default: those with committed offsets, or those in the
     /// file]
     #[arg(long, value_name = "LIST", value_delimiter = ',', add = topic_names::completer())]
     topics: Vec<String>,
@@ -112,12 +112,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     context.answer(|| text(&plan), || &plan)
 }
 
-/// Says of which cluster the group is, and which time was understood.
+/// Notes the group's cluster, and how the time was parsed.
 fn note_target(options: &Options, context: &CommandContext) {
     let remark = options.to.and_then(|to| to.remark(Timestamp::now()));
     let place = remark.unwrap_or("as follows".to_owned());
     let (cluster, group) = (context.cluster(), &options.group);
-    context.note(&format!("at {cluster}: group \"{group}\" goes on {place}"));
+    context.note(&format!("at {cluster}: group \"{group}\" resumes {place}"));
 }
 
 fn by_place(offsets: Vec<CommittedOffset>) -> BTreeMap<TopicPartition, u64> {

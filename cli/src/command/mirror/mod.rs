@@ -27,7 +27,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Options of `highwater import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
-    /// The Kafka cluster to copy from; several brokers with commas between them
+    /// The Kafka cluster to copy from; separate brokers by commas
     #[arg(long, value_name = "kafka://HOST:PORT")]
     from: KafkaUrl,
 
@@ -38,7 +38,7 @@ pub(crate) struct ImportOptions {
 /// Options of `highwater export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportOptions {
-    /// The Kafka cluster to copy to; several brokers with commas between them
+    /// The Kafka cluster to copy to; separate brokers by commas
     #[arg(long, value_name = "kafka://HOST:PORT")]
     to: KafkaUrl,
 

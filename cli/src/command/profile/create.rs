@@ -11,8 +11,7 @@ use crate::profile::{Given, Profile, Said, file, parse_name};
 /// Options of `highwater profile create`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What is kept is what --brokers and the options for TLS and logins say, or the \
-        environment:
+The profile saves --brokers and the TLS and login options, from flags or the environment:
   highwater profile create prod --brokers broker-1:7410,broker-2:7410 --tls-ca ca.pem")]
 pub(crate) struct Options {
     /// Name of the new profile
@@ -31,7 +30,7 @@ pub(super) fn run(
     let mut profiles = file::read()?;
     if profiles.by_name.contains_key(&name) {
         return Err(
-            Failure::new(what, "there is one of this name").remedy(format!(
+            Failure::new(what, "a profile with this name already exists").remedy(format!(
                 "change it: highwater profile set KEY=VALUE --profile {name}; or delete it first: \
                  highwater profile delete {name}"
             )),

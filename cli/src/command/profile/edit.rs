@@ -19,7 +19,7 @@ const DEFAULT_EDITOR: &str = "vi";
 
 /// Options of `highwater profile edit`.
 #[derive(Debug, Args)]
-#[command(after_help = "The editor is what VISUAL or EDITOR in the environment say, or else vi.")]
+#[command(after_help = "The editor is $VISUAL, $EDITOR, or else vi.")]
 pub(crate) struct Options {
     /// Name of the profile [default: the one in use]
     #[arg(value_name = "NAME", add = completer())]
@@ -85,7 +85,7 @@ fn call_editor(path: &Path) -> Result<(), Failure> {
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(Failure::new(WHAT, format!("`{editor}` failed ({status})"))
-            .remedy("name an editor: EDITOR in the environment")),
+            .remedy("set EDITOR in the environment")),
         Err(error) => Err(Failure::new(WHAT, error)),
     }
 }

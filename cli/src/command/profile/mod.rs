@@ -27,7 +27,7 @@ use crate::profile::{Given, Profile, Profiles, file};
 /// The commands about profiles.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Keep how brokers are reached under a name, and use it from now on
+    /// Save connection settings as a profile, and use it from now on
     Create(create::Options),
     /// List profiles
     List,
@@ -37,7 +37,7 @@ pub(crate) enum Command {
     Clear,
     /// Print the name of the profile in use
     Current,
-    /// Show a profile, or one value of it
+    /// Show a profile, or one of its values
     Show(show::Options),
     /// Change values of a profile
     Set(set::Options),

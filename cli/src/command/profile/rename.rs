@@ -30,7 +30,7 @@ pub(super) fn run(options: Options, context: &CommandContext) -> Result<(), Fail
     if profiles.by_name.contains_key(&new) {
         return Err(Failure::new(
             WHAT,
-            format!("there is one of the name \"{new}\""),
+            format!("profile \"{new}\" already exists"),
         ));
     }
     profiles.by_name.remove(&name);
@@ -40,6 +40,6 @@ pub(super) fn run(options: Options, context: &CommandContext) -> Result<(), Fail
     let shown = Shown::new(&new, &profile, profiles.current.as_deref());
     profiles.by_name.insert(new.clone(), profile);
     file::write(&profiles)?;
-    context.note(&format!("profile \"{name}\" is \"{new}\" now"));
+    context.note(&format!("profile \"{name}\" was renamed to \"{new}\""));
     context.answer(String::new, || shown)
 }

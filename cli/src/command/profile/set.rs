@@ -57,7 +57,7 @@ pub(super) fn run(
 fn refuse_tls_without_effect(options: &Options, profile: &Profile) -> Result<(), Failure> {
     let is_off = |(key, _): &(Field, String)| *key == Field::Tls && !profile.tls;
     if options.settings.iter().any(is_off) && profile.names_files() {
-        let why = "TLS is used as long as a file is named that goes with it";
+        let why = "TLS is used as long as the profile names a TLS file";
         return Err(Failure::misuse(WHAT, why).remedy(
             "unset these, too: highwater profile set tls=false tls_ca= tls_certificate= tls_key=",
         ));

@@ -25,7 +25,7 @@ pub(crate) struct Options {
     key: Option<Field>,
 }
 
-/// Shows a profile; where none is given, the `named` one or the one in use.
+/// Shows a profile; if none is given, the `named` one or the one in use.
 pub(super) fn run(
     options: &Options,
     named: Option<&str>,

@@ -21,10 +21,10 @@ Examples:
   highwater tls dev-ca certs                                     one broker, on this machine
   highwater tls dev-ca certs --broker 1@b1.test,2@b2.test        brokers of a cluster by their hosts
   highwater tls dev-ca certs --broker 1@b1.test,1@10.0.0.1       one with two hosts
-All certificates are also good for localhost. They are for development: the key of the authority \
+All certificates are also valid for localhost. They are for development: the key of the authority \
         lies beside them.")]
 pub(crate) struct Options {
-    /// Where to write the files; made when it is not there. What is there is never written over
+    /// Where to write the files; created if missing. Existing files are never overwritten
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
 

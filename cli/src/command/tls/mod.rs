@@ -10,7 +10,7 @@ use crate::failure::Failure;
 /// What can be done about certificates.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make an authority for development, and certificates for brokers and a client
+    /// Create a certificate authority for development, and certificates for brokers and a client
     DevCa(dev_ca::Options),
 }
 

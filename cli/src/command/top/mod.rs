@@ -35,15 +35,15 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Options of `highwater top`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "On a terminal the page is drawn again and again; q or Ctrl-C ends it. \
-    Elsewhere, or with -n, pages come one after another."
+    after_help = "On a terminal the page is refreshed until q or Ctrl-C. Otherwise, or with -n, \
+        pages are printed one after another."
 )]
 pub(crate) struct Options {
-    /// Time between two looks, over which rates are taken
+    /// Time between two samples, over which rates are computed
     #[arg(short, long, value_name = "TIME", default_value = "2s", value_parser = parse_interval)]
     interval: Time,
 
-    /// Print so many pages, one after another
+    /// Print this many pages, one after another
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = parse_count)]
     count: Option<u64>,
 
@@ -52,11 +52,11 @@ pub(crate) struct Options {
     once: bool,
 }
 
-/// Reads an interval. Without a pause the looks would be all that a broker is busy with.
+/// Reads an interval. Without a pause, sampling would keep a broker busy.
 pub(super) fn parse_interval(text: &str) -> Result<Time, String> {
     let interval: Time = text.parse()?;
     if interval.0 < INTERVAL_MIN {
-        return Err(format!("it is at least {} ms", INTERVAL_MIN.as_millis()));
+        return Err(format!("use at least {} ms", INTERVAL_MIN.as_millis()));
     }
     Ok(interval)
 }
@@ -171,7 +171,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// The cluster since the look before, and why nothing is known of its groups where that is so.
+    /// The cluster since the previous sample and, if its groups are unknown, the reason.
     async fn look(&mut self, admin: &Admin) -> Result<(View, Option<Error>), Error> {
         let (sample, problem) = survey::sample(admin).await?;
         let now = Instant::now();

@@ -61,7 +61,7 @@ pub(super) struct Group {
 }
 
 impl Sample {
-    /// The records that a partition holds from `offset` on, where that is known.
+    /// The records that a partition holds from `offset` on, if known.
     pub(super) fn unread(&self, topic: &str, partition: u32, offset: u64) -> Option<u64> {
         let at = |topics: &[Topic]| {
             topics

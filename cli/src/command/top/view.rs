@@ -1,9 +1,8 @@
-//! What is shown of a cluster: how it is, and from two moments how fast it moves.
+//! The view of a cluster: its state, and rates computed from two samples.
 //!
-//! Rates are of what became visible between the two: records by the movement of high watermarks,
-//! bytes by the growth of logs, progress of groups by their committed offsets. What shrank, was not
-//! there before, or was not said counts as no movement; a topic that was made in between began with
-//! nothing.
+//! Record rates come from high watermarks, byte rates from log sizes, and group progress from
+//! committed offsets. A value that shrank or is missing from a sample counts as no movement. A
+//! topic created between the samples starts at zero.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,7 +52,7 @@ pub(super) struct GroupView {
     pub(super) group: String,
     pub(super) state: &'static str,
     pub(super) members: u32,
-    /// Records that are not committed yet; null where that is known of no partition.
+    /// Records that are not committed yet; null if unknown for every partition.
     pub(super) lag: Option<u64>,
     pub(super) records_per_second: u64,
 }

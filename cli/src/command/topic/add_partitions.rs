@@ -70,7 +70,7 @@ async fn extend(admin: &Admin, name: &str, options: &Options) -> Result<Extended
     let to = options
         .partitions
         .total(from)
-        .ok_or_else(|| Failure::new(&what, "that is more than there can be"))?;
+        .ok_or_else(|| Failure::new(&what, "the total number of partitions is too large"))?;
     let added = if options.dry_run {
         admin.validate_partitions(name, to).await
     } else {

@@ -17,7 +17,7 @@ use crate::ownership::Ownership;
 use crate::pair;
 use crate::retention_change::records_lost;
 
-/// What fails, when all of it does.
+/// The error heading if the whole command fails.
 const WHAT: &str = "cannot alter topics";
 
 /// Options of `highwater topic alter`.
@@ -57,7 +57,7 @@ pub(crate) struct Options {
     #[arg(long, requires = "replicas")]
     wait: bool,
 
-    /// Check whether the topics could be changed so, and change nothing
+    /// Check whether the topics could be changed, and change nothing
     #[arg(long)]
     dry_run: bool,
 
@@ -81,7 +81,7 @@ struct Changed {
 /// How the number of replicas is called beside the configs.
 const REPLICAS: &str = "replicas";
 
-/// Changes the configs of each topic, all or none of it, and then its number of replicas.
+/// Changes the configs of each topic atomically, and then its number of replicas.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let Options {

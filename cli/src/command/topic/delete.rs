@@ -13,7 +13,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::ownership::Ownership;
 
-/// What fails, when all of it does.
+/// The error heading if the whole command fails.
 const WHAT: &str = "cannot delete topics";
 
 /// Options of `highwater topic delete`.

@@ -28,7 +28,7 @@ pub(crate) enum Command {
     List(list::Options),
     /// Show topics with their configuration, offsets and sizes
     Describe(describe::Options),
-    /// Say of each partition of topics why it does or does not take records
+    /// Explain for each partition why it does or does not accept records
     Explain(explain::Options),
     /// Change the configuration of a topic
     Alter(alter::Options),
@@ -80,7 +80,7 @@ async fn report_failures<T>(
                     what,
                     name,
                     known,
-                    "see what there is: highwater topic list",
+                    "to list the topics: highwater topic list",
                 ));
             }
             Err(error) => context.report(&crate::explain::explain(what, &error)),
@@ -89,7 +89,7 @@ async fn report_failures<T>(
     succeeded
 }
 
-/// A topic's id as text; nothing where it is none.
+/// A topic's id as text; nothing if the id is invalid.
 fn id_text(bytes: &[u8]) -> String {
     TopicId::from_slice(bytes)
         .map(|id| id.to_string())

@@ -15,7 +15,7 @@ use crate::offset_spec::{self, Doubt, OffsetSpec};
 use crate::ownership::Ownership;
 use crate::positions::{self, Position};
 
-/// What fails, when all of it does.
+/// The error heading if the whole command fails.
 const WHAT: &str = "cannot trim topics";
 
 /// Options of `highwater topic trim`.
@@ -45,7 +45,7 @@ pub(crate) struct Options {
     #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
-    /// Partitions to trim, with commas between them [default: all]
+    /// Partitions to trim, separated by commas [default: all]
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
@@ -139,7 +139,7 @@ fn planned(
     {
         if *offset > held.end {
             let why = format!(
-                "{topic}/{partition}: offset {offset} is not there yet, the next one is {}",
+                "{topic}/{partition}: offset {offset} does not exist yet; the next offset is {}",
                 held.end
             );
             context.report(

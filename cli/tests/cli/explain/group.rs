@@ -42,10 +42,7 @@ async fn a_member_reads_pauses_and_catches_up() {
     let mut consumer = consumer.no_auto_commit().build().await.unwrap();
     consumer.recv().await.unwrap();
     let said = of_group(&address, "g", 0, "never_committed").await;
-    assert!(
-        said.contains("3 records are there from offset 0 on"),
-        "{said}"
-    );
+    assert!(said.contains("has 3 records from offset 0;"), "{said}");
 
     consumer.commit().await.unwrap();
     let said = of_group(&address, "g", 0, "consuming").await;
@@ -56,7 +53,7 @@ async fn a_member_reads_pauses_and_catches_up() {
     let place = (Some("t"), Some(0));
     let said = until(&address, &impatient, place, "not_committing").await;
     assert!(said.contains("has committed nothing for"), "{said}");
-    assert!(said.contains("its heartbeats come"), "{said}");
+    assert!(said.contains("its heartbeats arrive"), "{said}");
 
     consumer.pause("t", 0).unwrap();
     let said = of_group(&address, "g", 0, "paused").await;
@@ -94,18 +91,15 @@ async fn partitions_that_change_hands() {
 
     first.beat().await;
     let said = until(&address, &GROUP, place, "waiting_for_revocation").await;
-    let expected = "member second (program) is to read it and waits until member first (program) \
-        has let it go";
+    let expected = "member second (program) will read it once member first (program) \
+        gives it up";
     assert!(said.starts_with(expected), "{said}");
-    assert!(said.contains("has been asked to for"), "{said}");
+    assert!(said.contains("that member was asked to"), "{said}");
 
     first.keep_only(1 - goes);
     first.beat().await;
     let said = until(&address, &GROUP, place, "waiting_for_member").await;
-    assert!(
-        said.contains("member second (program) is given it"),
-        "{said}"
-    );
+    assert!(said.contains("member second (program) gets it"), "{said}");
     drop(second);
 }
 
@@ -133,7 +127,7 @@ async fn a_static_member_that_left_for_a_while() {
     member.leave_for_a_while().await;
     let said = of_group(&stage.address(), "g", 0, "static_member_away").await;
     assert!(
-        said.starts_with("member reader-1 (program, m) left for a while"),
+        said.starts_with("member reader-1 (program, m) left temporarily"),
         "{said}"
     );
 }
@@ -178,10 +172,7 @@ async fn topics_that_there_are_not() {
     stage.admin.set_group_offsets("g", &offsets).await.unwrap();
     stage.admin.delete_topic("gone", None).await.unwrap();
     let said = until(&address, &GROUP, (None, None), "topic_deleted").await;
-    assert!(
-        said.contains("1 partition of topics that were deleted"),
-        "{said}"
-    );
+    assert!(said.contains("1 partition of deleted topics"), "{said}");
 
     let _member = Member::join(&stage, "m", topics(&["t", "missing"])).await;
     let said = until(&address, &GROUP, (Some("missing"), None), "topic_unknown").await;
@@ -219,9 +210,6 @@ async fn a_group_whose_brokers_are_down() {
     cluster.stop(3).await;
     let addresses = cluster.addresses();
     let said = until(&addresses, &GROUP, (None, None), "coordinator_unavailable").await;
-    assert!(
-        said.contains("bring the brokers back that are down"),
-        "{said}"
-    );
+    assert!(said.contains("restart the brokers that are down"), "{said}");
     cluster.stop(1).await;
 }

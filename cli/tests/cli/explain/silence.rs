@@ -174,10 +174,10 @@ async fn a_process_that_stands_still_is_told_with_what_the_others_know_of_it() {
     processes.signal(1, Signal::STOP);
     let said = seek(async || {
         let said = unreachable(&addresses, 1).await?;
-        said.contains("have not heard it for").then_some(said)
+        said.contains("have not heard from it for").then_some(said)
     })
     .await;
-    let expected = "takes connections and does not answer; the others have not heard it for ";
+    let expected = "takes connections and does not answer; the others have not heard from it for ";
     assert!(said.contains(expected), "{said}");
     for look in [&["topic", "explain", "t"][..], &["cluster", "info"]] {
         run(&addresses, look).await;

@@ -37,8 +37,8 @@ pub(super) struct Ticket {
     reading: u64,
 }
 
-/// How many records may wait: `each` for every handler, of whichever partition; and as many again,
-/// of partitions of which fewer than `each` wait.
+/// How many records may wait: `each` for every handler, from any partition; and as many again from
+/// partitions that have fewer than `each` waiting.
 ///
 /// Partitions without a stuck key therefore have queue space while a handler is free. Each stuck
 /// key occupies a handler, so `n` partitions with stuck keys queue at most `each` per handler plus
@@ -209,7 +209,7 @@ impl KeyQueues {
         progress.filter(|progress| progress.reading == ticket.reading)
     }
 
-    /// A record is done. The offset below which all of its partition are, where that has moved.
+    /// Marks a record done. Returns the offset below which its partition is done, if it moved.
     pub(super) fn finish(&mut self, ticket: Ticket) -> Option<Offset> {
         self.running -= 1;
         let progress = self.reading(&ticket)?;

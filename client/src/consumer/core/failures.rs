@@ -16,7 +16,7 @@ use crate::{Error, StartOffset};
 /// How often in a row a broker may say that a partition which the metadata names does not exist
 /// before that is believed: metadata reaches brokers one after the other.
 pub(super) const MAX_NOT_FOUND: u32 = 6;
-/// A partition that was read for this long without a failure is well: the next failure counts as
+/// A partition that was read for this long without a failure is healthy: the next failure counts as
 /// the first.
 pub(super) const WELL_AFTER: Duration = Duration::from_secs(5);
 

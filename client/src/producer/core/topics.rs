@@ -65,7 +65,7 @@ impl Core {
         let lanes = (partitions..).take(topic.pipelines.len().saturating_sub(partitions as usize));
         for partition in lanes {
             let problem = format!(
-                "topic {} was deleted and made again with {partitions} partitions",
+                "topic {} was deleted and recreated with {partitions} partitions",
                 self.topics[place].name
             );
             let error = Error::Api(ApiError::new(Reason::UnknownTopicOrPartition, problem));

@@ -79,7 +79,7 @@ impl Conversation {
                         self.refused(core, now, correlation, error.into())
                     }
                     None => {
-                        let error = "the broker sent an outcome that says nothing";
+                        let error = "the broker sent an empty outcome";
                         let error = ApiError::new(Reason::UnknownServerError, error);
                         core.refused(now, self.connection, correlation, error)
                     }
