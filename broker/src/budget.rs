@@ -68,8 +68,8 @@ impl Budget {
         ApiError::new(
             Reason::Throttled,
             format!(
-                "the broker holds as many bytes of requests as it may ({} of \
-                 requests.memory_bytes): try again shortly",
+                "the broker's memory for requests is full ({} of requests.memory_bytes): try \
+                 again shortly",
                 self.total_bytes
             ),
         )

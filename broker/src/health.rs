@@ -286,8 +286,7 @@ impl Health {
                 HealthState::Critical,
                 "REPLICA_NOT_STARTED",
                 format!(
-                    "{replica}. It is tried again from time to time; the other partitions are \
-                     served"
+                    "{replica}. The broker retries periodically; the other partitions are served"
                 ),
             )
         }));

@@ -1,10 +1,9 @@
 //! The limit on open files, and its reserve.
 //!
-//! Connections and the data directory take file handles from the same limit. Clients that come in
-//! great numbers must not take those that a partition needs for its next file, so connections leave
-//! some over: they are closed at once, and their clients go elsewhere or come again. The storage
-//! keeps a few more back for itself (`storage/src/fs/spares.rs`), for files that others open
-//! without asking.
+//! Connections and the data directory share one limit on file handles. Many clients must not use up
+//! the handles that a partition needs for its next file. So connections that would use the reserve
+//! are closed at once, and their clients retry or go elsewhere. The storage keeps a few more in
+//! reserve (`storage/src/fs/spares.rs`), because other code opens files without this check.
 
 use std::os::fd::AsRawFd;
 

@@ -183,7 +183,7 @@ impl ControllerClient {
     /// broker is the active controller.
     ///
     /// # Errors
-    /// `NOT_CONTROLLER` where it is not, or did not hear from a majority in time.
+    /// `NOT_CONTROLLER` if it is not, or did not hear from a majority in time.
     pub(crate) async fn barrier_here(&self) -> Result<ControllerReply, ApiError> {
         let by = Instant::now() + self.timeout;
         match self.shards.confirm_leadership(CONTROLLER_GROUP, by).await {
@@ -376,7 +376,8 @@ fn not_controller(detail: &str) -> ApiError {
 fn unknown_outcome() -> ApiError {
     ApiError::new(
         Reason::RequestTimedOut,
-        "the controller did not answer in time: the change may have been made, or may yet be",
+        "the controller did not answer in time: the change may have been made, or may still be \
+         made",
     )
 }
 
@@ -391,7 +392,7 @@ fn not_seen_yet() -> ApiError {
 pub(crate) fn unexpected() -> ApiError {
     ApiError::new(
         Reason::UnknownServerError,
-        "the controller answered another question",
+        "the controller's answer does not match the request",
     )
 }
 

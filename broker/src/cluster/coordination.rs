@@ -1,5 +1,5 @@
-//! What those who ask coordinators share: the clock that members' sessions are measured by, and the
-//! topics in the form that groups see.
+//! State that all callers of coordinators share: the clock for member sessions, and the topics as
+//! groups see them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Coordination {
         self.epoch.elapsed()
     }
 
-    /// The topics now. They are put into form once for each version of the metadata.
+    /// The current topics. They are converted once for each version of the metadata.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         let image = self.cluster.image();
         let known = self.catalog.load_full();
@@ -67,7 +67,8 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     Catalog::new(image.version(), image.client_topics().map(topic))
 }
 
-/// Which of `count` coordinators has the group: the same for all times, as `count` is.
+/// Which of `count` coordinators owns the group. The result never changes, because `count` is
+/// fixed.
 pub(crate) fn coordinator_of(group: &str, count: usize) -> PartitionIndex {
     let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
     PartitionIndex(crc32c::crc32c(group.as_bytes()) % count)

@@ -65,8 +65,8 @@ impl Leaders {
         (leader, term)
     }
 
-    /// The brokers whose replica keeps up with the leader of a partition, as that said last, in
-    /// order.
+    /// The brokers with an in-sync replica of a partition, sorted, as its leader last announced
+    /// them.
     pub(crate) fn in_sync(&self, partition: &Partition) -> Vec<BrokerId> {
         if let [sole] = &partition.replicas[..] {
             return vec![sole.broker];
@@ -83,7 +83,7 @@ impl Leaders {
         brokers
     }
 
-    /// The broker that leads the controller group, given where this one's replica of it stands.
+    /// The broker that leads the controller group, given the state of the local controller replica.
     pub(crate) fn controller(&self, image: &ClusterImage, role: Option<Role>) -> Option<BrokerId> {
         let on = |replica: ReplicaId| {
             let mut replicas = image.controller_replicas();

@@ -155,7 +155,7 @@ impl Partitions {
         Some(with_leader(error, self.leaders.of(partition, None)))
     }
 
-    /// The error with the partition's leader, where it says that this broker is not the one to ask.
+    /// Adds the partition's leader to an error that sends the client to another broker.
     pub(crate) fn with_leader_of(&self, partition: &HostedPartition, error: ApiError) -> ApiError {
         if error.reason != Reason::NotLeaderOrFollower {
             return error;

@@ -22,8 +22,8 @@ pub(super) const STEP_LIMIT: Duration = Duration::from_secs(10);
 /// Memory of a command without its lists, for the mailbox.
 pub(super) const COMMAND_BYTES: usize = 512;
 
-/// Is given the number in an [`Answer::Number`] before the caller is. It runs on the coordinator's
-/// shard, outside of the async runtime, and must not block.
+/// Receives the number in an [`Answer::Number`] before the caller does. It runs on the
+/// coordinator's shard, outside of the async runtime, and must not block.
 pub(crate) type NumberHook = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// A command that is on its way to a coordinator.

@@ -39,7 +39,7 @@ impl TransactionSteps {
     /// A member that owns the transaction must belong to `client`, if that is given.
     ///
     /// # Errors
-    /// What the coordinator refuses. Every failure that passes is `CONCURRENT_TRANSACTIONS`: the
+    /// What the coordinator refuses. Every temporary failure is `CONCURRENT_TRANSACTIONS`: the
     /// client has asked the right broker, and should ask it again.
     pub(crate) async fn enlist(
         &self,

@@ -61,7 +61,7 @@ pub(super) fn check_sender(
     let image = cluster.image();
     let own = image.cluster_id();
     if own.is_none_or(|own| *cluster_id != own.as_bytes()[..]) {
-        let message = "this broker does not belong to the cluster of the one that asks";
+        let message = "this broker and the caller belong to different clusters";
         return Err(ApiError::new(Reason::ClusterAuthorizationFailed, message));
     }
     check_member(origin, asking, &image)
@@ -139,8 +139,8 @@ async fn clean_offset(
         .then(|| vouched_offset(&status, &partition.reader, Term(question.term)))
 }
 
-/// Answers how much there is to read, as far as the partitions are led here. Reads records beside
-/// the threads of the network.
+/// Reports how much there is to read in the partitions that are led here. Records are read off the
+/// network threads.
 pub(crate) async fn measure_lags(
     hosted: Arc<HostedPartitions>,
     questions: Vec<wire::LagQuestion>,
@@ -161,7 +161,7 @@ fn measure_lag(
 ) -> Option<wire::MeasuredLag> {
     let topic = TopicId::from_slice(&question.topic_id)?;
     let partition = hosted.get(topic, PartitionIndex(question.partition))?;
-    // A sole replica that has not needed to be elected since the start knows its end all the same.
+    // A sole replica knows its log end even if it has held no election since startup.
     let leads = partition.shared.role().is_serving();
     if !leads && !partition.is_sole_replica {
         return None;
@@ -180,7 +180,7 @@ fn measure_lag(
     let next_timestamp_ms = match found {
         Ok(found) => found.map(|(_, timestamp_ms)| timestamp_ms),
         Err(error) => {
-            debug!(?partition, %error, "the age of what a group has to read is not known");
+            debug!(?partition, %error, "cannot determine a group's lag in seconds");
             None
         }
     };

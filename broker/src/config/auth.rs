@@ -14,7 +14,7 @@ use super::setting::settings;
 settings! {
     /// How clients log in, on every listener for clients.
     pub struct AuthConfig {
-        /// How clients may log in. Empty: nobody is asked, and everybody may do everything.
+        /// How clients may log in. Empty: no login is required, and every client may do everything.
         pub methods: String = String::new();
         /// With `false`, only wrong credentials are refused. Clients without a login and operations
         /// that no rule allows are served, counted and written to the audit log.
@@ -29,7 +29,8 @@ settings! {
         /// A connection that has not logged in by then is closed.
         pub login_timeout_ms: u32 = 10_000, in 10..=600_000;
         /// Connections at each listener that have not logged in yet. They do not count toward
-        /// `max_connections`. A further one replaces the oldest of the address that has most.
+        /// `max_connections`. At the limit, a new one replaces the oldest from the address with the
+        /// most connections.
         pub max_pending: usize = 1024, in 1..=1 << 20;
         /// Clients must log in again after this time; 0: only when their token or certificate
         /// expires.
@@ -154,7 +155,7 @@ impl AuthConfig {
 }
 
 impl TokenConfig {
-    /// `keys`, if it is a URL whose answer nobody on the network can forge.
+    /// `keys`, if it is a URL whose response cannot be forged on the network.
     pub(crate) fn keys_url(&self) -> Option<Uri> {
         let url: Uri = self.keys.parse().ok()?;
         let host = url.host()?.trim_matches(['[', ']']);

@@ -1,4 +1,4 @@
-//! Checking values, and keeping what is allowed for those who read about it.
+//! Validates values, and records the allowed values for the reference page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,8 +8,8 @@ use super::error::{Problem, Source};
 /// Collects what is wrong with the values of a configuration.
 #[derive(Debug, Default)]
 pub(super) struct Check {
-    /// Keys whose value was refused before and stands at its default here: nothing is said about
-    /// them again.
+    /// Keys whose value was already refused and replaced by the default. They are not reported
+    /// again.
     refused: BTreeSet<String>,
     problems: Vec<Problem>,
     allowed: BTreeMap<&'static str, Vec<Allowed>>,
@@ -108,7 +108,7 @@ impl Check {
         }
     }
 
-    /// Checks what is no range. `allowed` goes on from `it must be`.
+    /// Checks a condition other than a range. `allowed` completes the sentence `it must be`.
     pub(super) fn that(
         &mut self,
         key: &'static str,

@@ -10,41 +10,42 @@ settings! {
     /// How this broker finds the others.
     pub struct ClusterConfig {
         /// The brokers that found the cluster, as `1@HOST:PORT,2@HOST:PORT,...` with the addresses
-        /// of their listeners for brokers; the same on each of them. They found it once, when all
-        /// of them answer. A broker that comes later is given the address of at least one that is
-        /// there. Empty: this broker founds a cluster of its own.
+        /// of their peer listeners. The list must be the same on each of them. They found the
+        /// cluster once, when all of them answer. A broker that joins later needs the address of at
+        /// least one running broker. Empty: this broker founds a cluster of its own.
         pub seeds: String = String::new();
-        /// Brokers that decide about topics and members: 1, 3 or 5. A majority of them must be up.
-        /// Where there are fewer brokers, the largest odd number of them; the others follow, and
-        /// take the place of one that is lost.
+        /// Brokers that vote on changes to topics and membership: 1, 3 or 5. A majority of them
+        /// must be up. A cluster with fewer brokers uses the largest odd number that it can. The
+        /// other brokers follow, and replace a controller that is lost.
         pub controller_voters: usize = 3;
-        /// Time between two heartbeats of a broker to each other one. With `missed_heartbeats` it
-        /// says how soon the leaders on a broker that died are replaced.
+        /// Interval between a broker's heartbeats to each other broker. With `missed_heartbeats` it
+        /// determines how soon the leaders on a dead broker are replaced.
         pub heartbeat_interval_ms: u32 = 100, in 10..=10_000;
-        /// Heartbeats in a row that may be missed before a broker counts as down. Fewer elect more
-        /// often for nothing.
+        /// Heartbeats in a row that may be missed before a broker counts as down. A lower value
+        /// causes more needless elections.
         pub missed_heartbeats: u32 = 3, in 1..=1000;
-        /// How long a broker's sync, or one of its shards, may stand still before it counts as
-        /// down: what cannot acknowledge must not lead.
+        /// How long a broker's sync, or one of its shards, may stall before the broker counts as
+        /// down. A broker that cannot acknowledge writes must not lead.
         pub stall_timeout_ms: u32 = 5_000, in 100..=600_000;
         /// Partitions led by one broker whose records are copied to new replicas at the same time.
-        /// More finish sooner and take more of the disks and the network from producers and
-        /// consumers.
+        /// A higher value finishes sooner, but leaves less disk and network bandwidth for producers
+        /// and consumers.
         pub moves_at_once: usize = 4, in 1..=1 << 10;
-        /// Raft messages that wait to be sent to one broker, on each of its two lanes. Beyond it
-        /// some are dropped, and repeated later.
+        /// Raft messages that wait to be sent to one broker, on each of its two lanes. Above this
+        /// limit, messages are dropped and sent again later.
         pub send_queue_messages: usize = 65_536, in 1..=1 << 24;
-        /// Bytes of them. They are mostly batches that the log holds as well, for as long as the
-        /// other broker is slow.
+        /// Bytes of those queued messages. Most are batches that are also in the log; they stay
+        /// queued while the other broker is slow.
         pub send_queue_bytes: usize = 64 << 20, in 1 << 10..=1 << 34;
-        /// Replicas of this broker that are seeded at once: that copy the whole log of a partition
-        /// from its leader. Others wait.
+        /// Replicas of this broker that copy a partition's whole log from its leader at the same
+        /// time. Others wait.
         pub seedings: usize = 2, in 1..=1024;
-        /// Replicas of other brokers that are seeded from this one at once. Others ask again.
+        /// Replicas of other brokers that copy a whole log from this broker at the same time.
+        /// Others retry.
         pub seedings_given: usize = 16, in 1..=1024;
-        /// Bytes per second that all seedings of this broker take together, and as many again that
-        /// it gives to others, while anything else is written to its logs; while nothing is, they
-        /// take as much as there is. 0: always as much as there is.
+        /// Bytes per second for all log copies that this broker receives, and separately for all
+        /// that it sends. The limit applies only while other data is written to its logs. 0: no
+        /// limit.
         pub seeding_bytes_per_second: u64 = 128 << 20, in 0..=1 << 40;
     }
 }
@@ -89,7 +90,7 @@ impl ClusterConfig {
         );
     }
 
-    /// The seeds by broker id; none where the value is not valid.
+    /// The seeds by broker id; empty if the value is invalid.
     #[must_use]
     pub fn seeds(&self) -> Vec<Seed> {
         self.parse_seeds().unwrap_or_default()

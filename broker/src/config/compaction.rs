@@ -9,7 +9,7 @@ settings! {
         /// the cluster to feature level 3: turn it off on all brokers while you may want to go back
         /// to a version without that level.
         pub enabled: bool = true;
-        /// Time between two looks for logs that are due for cleaning.
+        /// Interval between checks for logs that are due for cleaning.
         pub check_ms: u32 = 15_000, in 10..=86_400_000;
         /// Memory for the keys of one pass, 25 bytes each, held only while the pass runs. A log
         /// with more new keys than fit is read several times.

@@ -1,5 +1,4 @@
-//! What is wrong with a configuration, in words that name the key, where it was set, and what is
-//! allowed.
+//! Configuration errors. Each names the key, where it was set, and what is allowed.
 
 use std::fmt;
 use std::path::PathBuf;

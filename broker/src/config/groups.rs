@@ -6,8 +6,8 @@ use super::setting::settings;
 settings! {
     /// Consumer groups and their offsets.
     pub struct GroupsConfig {
-        /// Coordinators that all groups are spread over. They are made when the first group is
-        /// asked for, and stay as many.
+        /// Coordinators that all groups are spread over. They are created when the first group is
+        /// used, and their number is fixed from then on.
         pub coordinators: u32 = 4, in 1..=64;
         /// Groups of one coordinator. Each takes memory, and room in every snapshot, as long as it
         /// has members or offsets.
@@ -20,20 +20,22 @@ settings! {
         pub max_items: usize = 10_000, in 1..=1 << 20;
         /// Bytes of the text kept beside a committed offset: it stays in memory with each.
         pub max_metadata_bytes: usize = 4_096, in 0..=1 << 20;
-        /// Time between two heartbeats that members are told to keep; less where a third of their
-        /// session is less.
+        /// Heartbeat interval that the coordinator gives to members; at most a third of their
+        /// session timeout.
         pub heartbeat_interval_ms: u32 = 10_000, in 10..=3_600_000;
-        /// How long a member that does not say may be silent before its partitions go to others.
+        /// Default session timeout: how long a member may be silent before its partitions go to
+        /// other members.
         pub session_timeout_ms: u32 = 30_000;
-        /// The shortest such time that a member may ask for: below it, a pause of the network or of
-        /// a garbage collector costs partitions.
+        /// The shortest session timeout that a member may ask for. With less, a network or garbage
+        /// collection pause costs a member its partitions.
         pub min_session_timeout_ms: u32 = 1_000;
-        /// The longest such time that a member may ask for: so long nobody reads its partitions
-        /// when it is gone.
+        /// The longest session timeout that a member may ask for. The partitions of a dead member
+        /// stay unread for that long.
         pub max_session_timeout_ms: u32 = 1_800_000, in 10..=86_400_000;
-        /// How long a member that does not say may take to let partitions go that it was told to.
+        /// Default rebalance timeout: how long a member may take to release revoked partitions.
         pub rebalance_timeout_ms: u32 = 60_000;
-        /// The longest such time that a member may ask for: so long others wait for what it holds.
+        /// The longest rebalance timeout that a member may ask for. Other members may wait that
+        /// long for its partitions.
         pub max_rebalance_timeout_ms: u32 = 3_600_000, in 10..=86_400_000;
         /// How long a classic Kafka group that was empty waits for more members after each new
         /// one, so that starting many consumers costs one rebalance.
@@ -44,9 +46,9 @@ settings! {
         /// The longest heartbeat interval of Kafka clients with `group.protocol=consumer`. They
         /// learn of a new assignment only with their next heartbeat.
         pub kafka_heartbeat_interval_ms: u32 = 3_000, in 10..=3_600_000;
-        /// How long committed offsets are kept of a group that has no members.
+        /// How long a group without members keeps its committed offsets.
         pub offsets_retention_ms: u64 = 7 * 86_400_000, in 1..=3_650 * 86_400_000;
-        /// Time between two looks for offsets that were kept long enough.
+        /// Interval between checks for expired offsets.
         pub offsets_check_ms: u32 = 60_000, in 10..=86_400_000;
     }
 }

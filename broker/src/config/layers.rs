@@ -15,7 +15,7 @@ use super::keys::{self, Key, VARIABLE_PREFIX};
 use super::setting::Kind;
 use super::{Config, Effective};
 
-/// Environment variables of Highwater that are no keys, with the key that they set all the same.
+/// Environment variables that are aliases, each with the key that it sets.
 const OTHER_VARIABLES: &[(&str, Option<&str>)] = &[
     ("HIGHWATER_CONFIG", None),  // the file to read
     ("HIGHWATER_BROKERS", None), // of the command line, like those below
@@ -80,8 +80,8 @@ impl Layers {
         self
     }
 
-    /// Sets a key by a flag of the command line, which is named in what is said about it. The last
-    /// one for a key wins.
+    /// Sets a key by a flag of the command line, which error messages then name. The last one for a
+    /// key wins.
     pub fn flag(
         mut self,
         flag: impl Into<String>,
@@ -257,7 +257,7 @@ impl Loading {
         }
     }
 
-    /// What a value must be, for somebody who gave another kind of thing.
+    /// Describes the expected type, for the error about a value of another type.
     fn demand(&self, key: Key) -> String {
         let range = self
             .defaults

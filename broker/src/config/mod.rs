@@ -2,9 +2,9 @@
 //!
 //! Each component has one struct, and each default is in one place.
 //!
-//! Every value has its unit in its name. What is wrong is said all at once, each with the key,
-//! where it was set, and what is allowed. Names that do not exist are refused with the nearest one
-//! that does, because a misspelt limit that is silently ignored is no limit.
+//! Every value has its unit in its name. All problems are reported at once, each with the key,
+//! where it was set, and what is allowed. An unknown key is refused, so that a misspelt limit is
+//! never silently ignored. The error suggests the nearest known key.
 //!
 //! `docs/configuration.md` is generated from the declarations in here.
 
@@ -71,7 +71,7 @@ settings! {
         pub rack: String = String::new();
         /// How this broker finds the others.
         pub cluster: ClusterConfig = ClusterConfig::default();
-        /// What the process writes about itself, on stderr.
+        /// The broker's own log, on stderr.
         pub log: LogConfig = LogConfig::default();
         /// Traces of calls, for an OpenTelemetry collector. Only in a broker that was built with
         /// the feature `otlp`.
@@ -136,7 +136,8 @@ impl Config {
         self.server.check(check);
         exposure::check(self, check);
         if self.server.kafka.is_on() && i32::try_from(self.broker_id).is_err() {
-            let reason = "Kafka's clients know ids up to 2147483647: unset server.kafka.address";
+            let reason = "Kafka clients support broker ids only up to 2147483647: unset \
+                 server.kafka.address";
             check.wrong("broker_id", self.broker_id, reason.to_owned());
         }
         self.auth.check(check, &self.server);

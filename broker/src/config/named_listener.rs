@@ -1,4 +1,4 @@
-//! Further listeners for clients: for those who reach the broker by another name than the rest.
+//! Additional listeners, for clients that reach the broker by another name.
 
 use std::net::SocketAddr;
 
@@ -23,11 +23,11 @@ pub(super) const NAMED_LISTENERS: &str = "empty, or at most 8 listeners, each na
 /// A listener for clients with a name of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedListener {
-    /// What brokers that belong together call it alike.
+    /// Its name, which is the same on all brokers.
     pub name: String,
     /// Where it listens.
     pub address: SocketAddr,
-    /// Host and port that its clients are told to use; `None`: the address that was bound.
+    /// Host and port advertised to its clients; `None`: the address that was bound.
     pub advertised: Option<(String, u16)>,
 }
 

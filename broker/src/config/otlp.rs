@@ -10,7 +10,7 @@ settings! {
         /// URL of the collector's gRPC endpoint, such as `http://127.0.0.1:4317`; empty: calls are
         /// not traced.
         pub endpoint: String = String::new();
-        /// Calls of a hundred that are traced, of those that belong to no trace of their caller.
+        /// Percentage of calls that are traced, among those that are not part of a caller's trace.
         /// Tracing each call costs some microseconds.
         pub sample_percent: u32 = 1, in 0..=100;
     }

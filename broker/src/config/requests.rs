@@ -9,13 +9,13 @@ settings! {
     /// Limits that all requests share.
     pub struct RequestsConfig {
         /// Bytes that all requests in flight and the answers to them may hold at once. A request
-        /// that does not fit is refused; a stream that does not fit is read no further for now.
+        /// that does not fit is refused; a stream that does not fit is paused.
         pub memory_bytes: u64 = 256 << 20;
         /// Largest message of any method but the produce ones. Such messages hold names and
         /// numbers, so a larger one is a mistake.
         pub max_control_bytes: u32 = 4 << 20, in 1024..=1 << 30;
-        /// Largest produce message: the largest batch plus room for what stands around it. No batch
-        /// goes beyond it, whatever the `max.message.bytes` of its topic.
+        /// Largest produce message: the largest batch plus room for the rest of the message. No
+        /// batch may exceed it, whatever the `max.message.bytes` of its topic.
         pub max_produce_bytes: u32 = (16 << 20) + (64 << 10), in 1024..=1 << 30;
         /// Messages and strings inside one message. Each takes up to some hundred bytes when
         /// decoded, but may take only two when sent, so the size alone does not bound the memory.
@@ -23,8 +23,8 @@ settings! {
         /// Longest time a unary call may take, so that none holds its memory for ever; a client's
         /// own deadline may be shorter.
         pub timeout_ms: u32 = 60_000, in 100..=3_600_000;
-        /// Longest time a stream waits for memory before it is refused, so that its client hears of
-        /// the overload.
+        /// Longest time a stream waits for memory before it is refused, so that its client learns
+        /// of the overload.
         pub memory_wait_ms: u32 = 10_000, in 1..=3_600_000;
     }
 }
@@ -53,8 +53,8 @@ impl RequestsConfig {
 settings! {
     /// Limits of produce requests and streams.
     pub struct ProduceConfig {
-        /// Wait for an acknowledgement where a request names none. Long enough for an election and
-        /// a slow disk.
+        /// How long to wait for an acknowledgement if the request sets no timeout. Long enough for
+        /// an election and a slow disk.
         pub default_timeout_ms: u32 = 30_000;
         /// Longest wait for an acknowledgement that a request may name. Below
         /// `requests.timeout_ms`, so that the answer still gets out.
@@ -70,8 +70,7 @@ settings! {
         /// Batches of a stream that are not acknowledged yet; the stream is read no further above
         /// that.
         pub max_stream_batches: usize = 16_384;
-        /// Records in one batch. A count is cheap to lie about in a header, and readers make room
-        /// by it.
+        /// Records in one batch. A header can claim any count, and readers allocate memory by it.
         pub max_batch_records: u32 = 1 << 20, in 1..=1 << 24;
         /// Bytes of a record's key, checked where the broker sees it: in batches that are not
         /// compressed.
@@ -81,12 +80,12 @@ settings! {
         pub max_headers: u32 = 1_024, in 0..=1 << 20;
         /// Bytes of all headers of one record, as far as the broker sees them.
         pub max_header_bytes: u32 = 256 << 10, in 0..=1 << 30;
-        /// Bytes that the records of a batch may take when they are decompressed; where
-        /// `fetch.max_decompressed_bytes` is more, that holds. Consumers take no more than 64 MiB
-        /// unless they are told to, and would come no further.
+        /// Bytes that the records of a batch may take when they are decompressed. If
+        /// `fetch.max_decompressed_bytes` is larger, that limit applies. By default consumers
+        /// accept at most 64 MiB, and a larger batch would block them.
         pub max_decompressed_bytes: u32 = 64 << 20, in 1..=1 << 30;
-        /// Compressed batches that are decompressed at once, to see that consumers can read them.
-        /// Each takes a processor, and memory for some pieces of it or its largest record.
+        /// Compressed batches that are decompressed at once, to check that consumers can read them.
+        /// Each takes a core, and memory for a few chunks of the batch or for its largest record.
         pub check_threads: usize = 4, in 1..=512;
     }
 }
@@ -129,8 +128,8 @@ impl ProduceConfig {
 settings! {
     /// Limits of fetch requests and subscriptions.
     pub struct FetchConfig {
-        /// Bytes of one partition in an answer where the request names none. One busy partition
-        /// leaves room for others.
+        /// Bytes of one partition in an answer if the request sets no limit. Keeps one busy
+        /// partition from filling the answer.
         pub default_partition_bytes: u32 = 1 << 20;
         /// Most bytes of batches that one answer may hold; a request may ask for less. One batch
         /// may be larger.
@@ -138,8 +137,9 @@ settings! {
         /// Longest wait for new records that a request may name. Shorter than what proxies and load
         /// balancers cut off.
         pub max_wait_ms: u32 = 30_000;
-        /// How long a request waits, whatever it says itself, for a partition that elects its
-        /// leader. Partitions do so when they are first needed after a start.
+        /// How long a request waits for a partition to elect its leader, regardless of the
+        /// request's own wait time. After a start, a partition holds its election when it is first
+        /// needed.
         pub leader_wait_ms: u32 = 2_000;
         /// Partitions in one request or assignment. Each is looked up and waited for.
         pub max_partitions: usize = 10_000, in 1..=1 << 20;
@@ -162,7 +162,7 @@ settings! {
 }
 
 impl FetchConfig {
-    /// How long somebody waits for a partition that elects its leader.
+    /// How long a request waits for a partition to elect its leader.
     pub(crate) fn leader_wait(&self) -> Duration {
         Duration::from_millis(u64::from(self.leader_wait_ms))
     }
@@ -210,7 +210,7 @@ impl FetchConfig {
 settings! {
     /// Limits of offset queries.
     pub struct OffsetsConfig {
-        /// Questions in one request. Each question by time reads one batch.
+        /// Offset lookups in one request. Each lookup by time reads one batch.
         pub max_items: usize = 10_000, in 1..=1 << 20;
     }
 }
@@ -222,11 +222,11 @@ settings! {
         pub max_names: usize = 10_000, in 1..=1 << 20;
         /// Partitions in one trim request, each of which is a write of its own.
         pub max_items: usize = 10_000, in 1..=1 << 20;
-        /// Configs in one create or alter request. There are fewer than that.
+        /// Configs in one create or alter request. The default is more than a topic has.
         pub max_configs: usize = 256, in 1..=1 << 16;
         /// Longest wait until the partitions of a new topic have leaders, so that its creator can
-        /// produce at once. The topic exists after it in any case; partitions without a leader get
-        /// one as soon as it is possible.
+        /// produce at once. The topic is created even if the wait runs out; its partitions then
+        /// elect leaders as soon as they can.
         pub leader_wait_ms: u32 = 30_000;
         /// Metadata watches at once; each holds one version of the metadata.
         pub max_watches: usize = 4_096, in 1..=1 << 20;

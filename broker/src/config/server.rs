@@ -25,14 +25,13 @@ settings! {
         /// HTTP for probes.
         pub http: HttpListenerConfig = HttpListenerConfig::default();
         /// Certificates and keys, for the listeners that have `tls = true`. `highwater tls dev-ca`
-        /// makes some to try it.
+        /// creates a set for testing.
         pub tls: TlsConfig = TlsConfig::default();
         /// HTTP/2 of the client listener.
         pub http2: Http2Config = Http2Config::default();
-        /// Connections at once at each listener whose clients have not begun to speak: their TLS
-        /// handshake is missing, or the first words after it. They take none of the places in
-        /// `max_connections`. A further one takes the place of the one that has waited longest, of
-        /// the address that has most of them.
+        /// Half-open connections at each listener: the client has not finished its TLS handshake,
+        /// or has sent nothing after it. They do not count toward `max_connections`. At the limit,
+        /// a new one replaces the oldest from the address with the most connections.
         pub max_half_open: usize = 1024, in 1..=1 << 20;
         /// A client that does not read an answer for this long loses its connection: it holds
         /// memory that others need.
@@ -50,13 +49,13 @@ settings! {
     pub struct ListenerConfig {
         /// IP address and port; port 0 takes any free one.
         pub address: String = "127.0.0.1:7410".to_owned();
-        /// Host and port that clients are told to use; empty: the address that was bound. Needed
-        /// where clients reach the broker by another name or through a proxy.
+        /// Host and port advertised to clients; empty: the bound address. Needed if clients reach
+        /// the broker by another name or through a proxy.
         pub advertised: String = String::new();
-        /// Further listeners, as `NAME=IP:PORT@HOST:PORT,...`: where some clients reach the brokers
-        /// by other addresses than the rest, such as from outside of a container network. Who came
-        /// in by a listener is told the addresses of that name at all brokers, what stands behind
-        /// the `@` (without it: the address that was bound).
+        /// Additional listeners, as `NAME=IP:PORT@HOST:PORT,...`, for clients that reach the
+        /// brokers by other addresses, such as from outside a container network. A client gets each
+        /// broker's address for the listener name that it connected to. That address is the part
+        /// after `@`, or the bound address if there is no `@`.
         pub named: String = String::new();
         /// Takes connections with TLS only, here and at the named listeners (`server.tls`).
         pub tls: bool = false;
@@ -72,7 +71,7 @@ settings! {
         /// IP address and port, such as `127.0.0.1:9092`; port 0 takes any free one; empty: the
         /// broker does not speak Kafka's protocol.
         pub address: String = String::new();
-        /// Host and port that clients are told to use; empty: the address that was bound.
+        /// Host and port advertised to clients; empty: the bound address.
         pub advertised: String = String::new();
         /// Further listeners, each with its advertised address, as in `server.client.named`.
         pub named: String = String::new();
@@ -95,14 +94,14 @@ settings! {
     pub struct PeerListenerConfig {
         /// IP address and port; port 0 takes any free one.
         pub address: String = "127.0.0.1:7411".to_owned();
-        /// Host and port that other brokers are told to use; empty: the address that was bound.
-        /// Needed where they reach this broker by another name.
+        /// Host and port advertised to other brokers; empty: the bound address. Needed if they
+        /// reach this broker by another name.
         pub advertised: String = String::new();
-        /// Takes connections with TLS only, from brokers that show a certificate of theirs, and
-        /// connects to the others in the same way (`server.tls`). All brokers of a cluster have it
-        /// or none has, unless the next two settings bridge the difference.
+        /// Accepts only TLS connections from brokers with a broker certificate, and connects to
+        /// other brokers in the same way (`server.tls`). Set it on all brokers or on none, unless
+        /// the next two settings bridge the difference.
         pub tls: bool = false;
-        /// With `tls`, also accepts connections without TLS, from anybody: for turning TLS on one
+        /// With `tls`, also accepts connections without TLS, from any host: for turning TLS on one
         /// broker at a time.
         pub accept_plaintext: bool = false;
         /// With `tls`, still connects to other brokers without TLS: until all of them have `tls`.
@@ -199,13 +198,13 @@ impl ServerConfig {
 }
 
 impl ListenerConfig {
-    /// Host and port that clients are told to use, given what was bound.
+    /// The host and port advertised to clients, given the bound address.
     #[must_use]
     pub fn advertised_or(&self, bound: SocketAddr) -> (String, u16) {
         advertised_or(&self.advertised, bound)
     }
 
-    /// The further listeners; none where the value is not valid.
+    /// The further listeners; empty if the value is invalid.
     #[must_use]
     pub fn named(&self) -> Vec<NamedListener> {
         named_listener::parse_all(&self.named).unwrap_or_default()
@@ -234,7 +233,7 @@ impl KafkaListenerConfig {
 }
 
 impl PeerListenerConfig {
-    /// Host and port that other brokers are told to use, given what was bound.
+    /// The host and port advertised to other brokers, given the bound address.
     #[must_use]
     pub fn advertised_or(&self, bound: SocketAddr) -> (String, u16) {
         advertised_or(&self.advertised, bound)
@@ -287,14 +286,14 @@ settings! {
         /// Streams (requests) at once on one connection, so that one client cannot take all of a
         /// broker.
         pub max_concurrent_streams: u32 = 256, in 1..=1 << 16;
-        /// Silence after which the broker asks whether the client is still there. A dead one holds
-        /// its streams until then.
+        /// Idle time before the broker sends a keepalive ping. A dead client holds its streams
+        /// until then.
         pub keepalive_interval_ms: u32 = 20_000, in 100..=3_600_000;
-        /// Silence after that question that ends the connection. Long enough for a client that
-        /// collects garbage.
+        /// How long the broker waits for the reply to a ping before it closes the connection. Long
+        /// enough for a client's garbage collection pause.
         pub keepalive_timeout_ms: u32 = 20_000, in 100..=3_600_000;
         /// Bytes of all metadata (headers) of a request, as HTTP/2 counts them. Clients of
-        /// Highwater send some hundred.
+        /// Highwater send a few hundred.
         pub max_metadata_bytes: u32 = 16 << 10, in 1024..=1 << 20;
     }
 }
@@ -311,11 +310,11 @@ impl Http2Config {
 }
 
 settings! {
-    /// What the process writes about itself, on stderr.
+    /// The broker's own log, on stderr.
     pub struct LogConfig {
         /// Lines for people (`text`) or objects for programs (`json`).
         pub format: LogFormat = LogFormat::Text;
-        /// Least level to write: error, warn, info, debug or trace; or directives such as
+        /// Lowest level to log: error, warn, info, debug or trace; or directives such as
         /// `info,highwater_broker::grpc=debug`.
         pub level: String = "info".to_owned();
     }
@@ -345,11 +344,11 @@ impl LogConfig {
         LogLevel::read(&self.level, &Self::default().level)
     }
 
-    /// What lets the lines of [`level`](Self::level) pass. A directive for a module of
-    /// [`OTHER_NAMES`] holds for what it stands for, unless that has one of its own.
+    /// The log filter for [`level`](Self::level). A directive for a module in [`OTHER_NAMES`] also
+    /// applies to the modules that it stands for, unless they have their own directive.
     ///
     /// # Errors
-    /// When a directive is none.
+    /// A directive is invalid.
     pub(crate) fn filter(&self) -> Result<EnvFilter, ParseError> {
         let level = self.read_level().directives;
         let names = OTHER_NAMES.iter();

@@ -7,30 +7,31 @@ use super::setting::settings;
 
 settings! {
     /// Certificates and keys, for the listeners that have `tls = true`. `highwater tls dev-ca`
-    /// makes some to try it.
+    /// creates a set for testing.
     pub struct TlsConfig {
-        /// PEM file with the certificate of this broker, followed by those between it and its
-        /// authority. It holds for the hosts that clients are told, and for `broker-N`, by which
-        /// other brokers know broker N.
+        /// PEM file with this broker's certificate, followed by any intermediate certificates. It
+        /// must be valid for the advertised hosts, and for `broker-N`, the name by which other
+        /// brokers identify broker N.
         pub certificate: PathBuf = PathBuf::new();
         /// PEM file with the private key of the certificate.
         pub key: PathBuf = PathBuf::new();
-        /// PEM file with the authorities that certificates of brokers are of. Nothing but brokers
-        /// has certificates of these with names such as `broker-1`: who has one is that broker.
+        /// PEM file with the authorities that issue broker certificates. They must issue names such
+        /// as `broker-1` to brokers only: the holder of such a certificate is trusted as that
+        /// broker.
         pub peer_ca: PathBuf = PathBuf::new();
-        /// PEM file with the authorities that certificates of clients are of; empty: clients need
-        /// none.
+        /// PEM file with the authorities that issue client certificates; empty: clients need none.
         pub client_ca: PathBuf = PathBuf::new();
         /// PEM file with revocation lists (CRLs) of those authorities; empty: none.
         pub client_revoked: PathBuf = PathBuf::new();
         /// The listeners for clients also accept connections without TLS or without a certificate:
         /// for the time in which clients move to TLS.
         pub optional: bool = false;
-        /// A client that has not completed its handshake by then is cut off, and so is one that has
-        /// not begun to speak this long after it, or after connecting where there is no TLS.
+        /// Time that a client has to complete its handshake. It has the same time again to send its
+        /// first bytes, counted from connecting if there is no TLS. Slower clients are
+        /// disconnected.
         pub handshake_timeout_ms: u32 = 5_000, in 10..=600_000;
-        /// How often the files are looked at. Connections made after a change use the new ones,
-        /// without a restart.
+        /// How often the files are checked for changes. Connections made after a change use the new
+        /// ones, without a restart.
         pub reload_interval_ms: u32 = 30_000, in 10..=86_400_000;
     }
 }

@@ -1,4 +1,4 @@
-//! Topics, shards, storage and what happens by the clock.
+//! Topics, shards, storage and periodic work.
 
 use super::check::{Bound, Check};
 use super::setting::settings;
@@ -7,12 +7,13 @@ use crate::raft;
 settings! {
     /// Defaults and limits of topics.
     pub struct TopicsConfig {
-        /// Partitions of a topic whose creator names no number. One keeps all records in order.
+        /// Default number of partitions of a new topic. A single partition keeps all records in
+        /// order.
         pub default_partitions: u32 = 1;
-        /// Replicas of each partition of a topic whose creator names no number. 0: three, or one on
-        /// each broker where there are fewer.
+        /// Default replication factor of a new topic. 0: three, or one on each broker if there are
+        /// fewer than three.
         pub default_replication_factor: u32 = 0, in 0..=15;
-        /// Partitions of one topic, so that a slip of the finger does not use up `max_partitions`.
+        /// Partitions of one topic, so that a typo does not use up `max_partitions`.
         pub max_partitions_per_topic: u32 = 10_000;
         /// Partitions of all topics together: each takes memory and files on its brokers.
         pub max_partitions: u32 = 100_000, in 1..=1 << 24;
@@ -21,7 +22,7 @@ settings! {
         /// Idempotent producers that one partition remembers. Each takes some 300 bytes of memory
         /// and of every snapshot.
         pub max_producers: usize = 10_000, in 1..=1 << 24;
-        /// Silence after which a partition forgets an idempotent producer. Longer than any client
+        /// Idle time after which a partition forgets an idempotent producer. Longer than any client
         /// retries a batch.
         pub producer_expiration_ms: u64 = 24 * 3_600_000, in 1..=365 * 86_400_000;
         /// The same while more than three quarters of `max_producers` are in use, so that
@@ -74,9 +75,9 @@ settings! {
         /// Bytes that one partition may have proposed and not committed; further batches are
         /// refused until the disk (or a majority) follows.
         pub max_uncommitted_bytes: u64 = 64 << 20, in 1 << 20..=1 << 40;
-        /// Bytes that a replica may lack and still be sent entry after entry, where its leader has
-        /// them all. One that lacks more than this and more than half of the log copies the whole
-        /// log instead, which writes each byte once.
+        /// Bytes that a replica may lag and still catch up entry by entry, if its leader has all
+        /// the entries. A replica that lacks more than this and more than half of the log copies
+        /// the whole log instead, which writes each byte once.
         pub seeding_bytes: u64 = 256 << 20, in 1..=1 << 50;
     }
 }
@@ -121,8 +122,8 @@ settings! {
         /// wait. Bounds how long a start takes.
         pub checkpoint_interval_bytes: u64 =
             highwater_storage::Config::default().checkpoint_interval_bytes, in 4096..=1 << 40;
-        /// Free bytes of the disk below which produce is refused. Reads, trims and deletes go on,
-        /// which is how room is made. Files kept for reuse count as free.
+        /// Free bytes of the disk below which produce is refused. Reads, trims and deletes still
+        /// work, so space can be freed. Files kept for reuse count as free.
         pub min_free_bytes: u64 = highwater_storage::Config::default().min_free_bytes,
             in 0..=1 << 50;
         /// Bytes set aside at start for journal and checkpoints, so that a full disk does not stop
@@ -168,15 +169,15 @@ impl StorageConfig {
 settings! {
     /// What happens by the clock.
     pub struct UpkeepConfig {
-        /// Time between two looks at retention and `segment.ms` of all partitions. Records may stay
-        /// that much longer, and by a twentieth of `retention.ms`; what is too much by
-        /// `retention.bytes` goes within a second.
+        /// Interval between checks of retention and `segment.ms` on all partitions. Records may
+        /// stay that much longer, plus a twentieth of `retention.ms`. Data beyond `retention.bytes`
+        /// is removed within a second.
         pub retention_check_ms: u32 = 60_000, in 10..=86_400_000;
-        /// Time between two looks at the disk, to say in the log and to the other brokers when it
-        /// gets full and when it has room again, and to know since when something on it fails.
+        /// Interval between disk checks. A check tells the log and the other brokers when the disk
+        /// becomes full or has space again, and records when a failure began.
         pub disk_check_ms: u32 = 1_000, in 10..=3_600_000;
-        /// Time between two looks for idempotent producers that went silent. They take memory that
-        /// much longer.
+        /// Interval between checks for idle idempotent producers. They take memory that much
+        /// longer.
         pub producer_check_ms: u32 = 600_000, in 10..=86_400_000;
     }
 }

@@ -8,7 +8,7 @@ use crate::tls::Age;
 /// How long before its expiry a certificate is reported: enough time to renew it manually.
 const NOTICE: Duration = Duration::from_secs(14 * 86_400);
 
-/// That a certificate whose last second is `end` ends soon, or has ended, where that is so. Both
+/// The finding, if any, that a certificate valid until `end` expires soon or has expired. Both
 /// times are seconds since the Unix epoch.
 pub(super) fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
     const REMEDY: &str = "Replace the file that server.tls.certificate names, and the key with it: \

@@ -1,4 +1,4 @@
-//! Since when the broker finds what it finds. Pure.
+//! Tracks when each health finding first appeared. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::HealthFinding;
 /// Which log a finding is about, or the data directory; and its name.
 type Subject = (Option<LogId>, String);
 
-/// When each thing was first found that is found now, in milliseconds since the Unix epoch.
+/// When each current finding first appeared, in milliseconds since the Unix epoch.
 #[derive(Debug, Default)]
 pub(super) struct FirstFound(BTreeMap<Subject, i64>);
 

@@ -1,5 +1,5 @@
-//! What is said of a log that is not whole, and of the replica whose log it is: one wording for all
-//! who find that out.
+//! The wording of findings about a damaged or failed log and its replica, shared by all code that
+//! detects them.
 
 use highwater_proto::PartitionIndex;
 use highwater_storage::LogId;

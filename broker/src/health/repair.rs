@@ -1,6 +1,6 @@
-//! How a person gives up what a data directory has lost.
+//! How an operator accepts the losses of a data directory.
 
-/// The command that gives up what the data directory of a stopped broker has lost.
+/// The command that accepts the losses in the data directory of a stopped broker.
 pub(crate) fn repair_command(data_dir: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+:@%,".contains(&byte);
     let quoted = if !data_dir.is_empty() && data_dir.bytes().all(is_plain) {

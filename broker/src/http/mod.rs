@@ -50,7 +50,7 @@ pub(crate) async fn serve(mut listener: Listener, pages: Arc<Pages>, stop: Cance
                 let (pages, stop) = (Arc::clone(&pages), stop.clone());
                 connections.spawn(serve_connection(TokioIo::new(connection), pages, stop));
             }
-            // The listener waits by itself where it cannot accept.
+            // The listener backs off by itself if accepting fails.
             Some(Err(_)) => {}
             None => break,
         }

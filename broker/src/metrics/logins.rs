@@ -32,11 +32,11 @@ impl Logins {
             ),
             pending: catalog.gauge(
                 "highwater_pending_connections",
-                "Connections that have begun to speak and have not logged in yet",
+                "Connections that have sent data and have not logged in yet",
             ),
             pending_dropped: catalog.counter(
                 "highwater_pending_dropped_total",
-                "Connections that were closed for auth.login_timeout_ms or auth.max_pending",
+                "Connections that were closed because of auth.login_timeout_ms or auth.max_pending",
             ),
             token_keys_age: catalog.gauge(
                 "highwater_token_keys_age_seconds",

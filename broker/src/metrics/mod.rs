@@ -85,12 +85,13 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
         ),
         turn_commands: catalog.histogram(
             "highwater_shard_turn_commands",
-            "Commands, mostly batches, that a shard took up in one turn that had any",
+            "Commands, mostly batches, that a shard handled in one turn. Turns without commands \
+             are not counted",
             COUNTS,
         ),
         sync_seconds: catalog.histogram(
             "highwater_journal_sync_duration_seconds",
-            "Time to write what has gathered to the journal and sync it. Every acknowledgement \
+            "Time to write the pending data to the journal and sync it. Every acknowledgement \
              waits for one",
             SECONDS,
         ),
@@ -113,7 +114,7 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
         ),
         checkpoint_bytes: catalog.histogram(
             "highwater_checkpoint_bytes",
-            "Bytes written since the checkpoint before",
+            "Bytes written since the previous checkpoint",
             BYTES,
         ),
         checkpoint_failures: catalog.counter(

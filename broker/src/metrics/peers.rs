@@ -1,4 +1,4 @@
-//! What is said to other brokers and heard from them.
+//! Metrics of the traffic between brokers.
 
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 
@@ -47,9 +47,9 @@ impl Peers {
             ),
             clock_differences: catalog.gauges(
                 "highwater_peer_clock_difference_seconds",
-                "Seconds that a broker's clock is ahead of this one's, as its last heartbeat said; \
-                 negative where it is behind. More than 300 either way: one of the two is wrong, \
-                 see CLOCK_SKEW",
+                "Seconds that a broker's clock is ahead of this one's, as its last heartbeat \
+                 said; negative if it is behind. More than 300 either way: one of the two is \
+                 wrong, see CLOCK_SKEW",
                 &["broker"],
             ),
             connects: catalog.counters(
@@ -75,20 +75,20 @@ impl Peers {
             ),
             received: catalog.counter(
                 "highwater_peer_received_messages_total",
-                "Raft messages taken from other brokers",
+                "Raft messages received from other brokers",
             ),
             lost: catalog.counters(
                 "highwater_peer_lost_messages_total",
                 "Raft messages that were not sent, by cause: queue (it was full, or there is no \
-                 connection), route (it is not known where the replica is), form. Raft repeats \
-                 what matters",
+                 connection), route (the replica's broker is unknown), form (it cannot be \
+                 encoded). Raft resends the messages that it needs",
                 &["cause"],
             ),
             refused: catalog.counters(
                 "highwater_peer_refused_messages_total",
-                "What other brokers sent and this one did not take, by cause. Some of `unknown` \
-                 while a broker starts or a topic is deleted is no fault; `damaged` points to the \
-                 network or a memory",
+                "Messages from other brokers that this broker rejected, by cause. A few `unknown` \
+                 are normal while a broker starts or a topic is deleted; `damaged` points to \
+                 faulty network or memory",
                 &["cause"],
             ),
         }

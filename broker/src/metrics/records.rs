@@ -37,8 +37,8 @@ impl Records {
             ),
             acknowledged: catalog.histogram(
                 "highwater_produce_acknowledgement_seconds",
-                "Time from the arrival of a batch to its outcome, on streams and in requests: what \
-                 a producer waits, without the network",
+                "Time from the arrival of a batch to its outcome, on streams and in requests: the \
+                 producer's latency without the network",
                 SECONDS,
             ),
             fetched_records: catalog.counter(
@@ -47,7 +47,7 @@ impl Records {
             ),
             fetched_bytes: catalog.counter(
                 "highwater_fetched_bytes_total",
-                "Bytes of those records: batches as stored, or decoded where the client asked for \
+                "Bytes of those records: batches as stored, or decoded if the client asked for \
                  that",
             ),
         }

@@ -93,13 +93,13 @@ impl ConnectionInfo {
     /// # Errors
     /// `UNKNOWN_SERVER_ERROR` if it did not come by a listener.
     pub(crate) fn of(extensions: &http::Extensions) -> Result<&Self, ApiError> {
-        let message = "the call did not come by a listener";
+        let message = "the call did not arrive through a listener";
         extensions
             .get()
             .ok_or_else(|| ApiError::new(Reason::UnknownServerError, message))
     }
 
-    /// Whether the other end may speak as `broker`. Without TLS nothing can be said against it.
+    /// Whether the other end may speak as `broker`. Without TLS this cannot be checked, so it may.
     pub(crate) fn may_be(&self, broker: BrokerId) -> bool {
         self.brokers()
             .is_none_or(|brokers| brokers.contains(&broker))
@@ -117,7 +117,7 @@ type Cancelled = Pin<Box<WaitForCancellationFutureOwned>>;
 #[derive(Debug)]
 pub(crate) struct Connection {
     transport: Transport,
-    /// What the client said before the connection was handed out, as far as it is not read yet.
+    /// The unread rest of the bytes that arrived before the connection was handed to the server.
     first_words: Bytes,
     info: ConnectionInfo,
     is_cut: Cancelled,

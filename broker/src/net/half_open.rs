@@ -1,5 +1,5 @@
-//! Connections that are accepted and have not begun to speak: a TLS handshake is missing, or the
-//! first words of the protocol.
+//! Accepted connections that have not completed the TLS handshake or sent the first bytes of the
+//! protocol.
 //!
 //! They have their own slots. When all are taken, the oldest connection of the address with the
 //! most connections is closed. Active clients need a slot only briefly, so silent clients evict
@@ -37,8 +37,7 @@ impl<T: Send + 'static> HalfOpen<T> {
         }
     }
 
-    /// Waits for the beginning of a connection from `address`: what it comes to, or `None` where it
-    /// fails.
+    /// Waits for the start of a connection from `address`, which yields `None` if it fails.
     pub(super) fn admit(
         &mut self,
         address: IpAddr,

@@ -1,5 +1,5 @@
-//! The beginning of a connection: a TLS handshake where there is TLS, with an answer that is
-//! understood for those who begin without, and the first words of the protocol.
+//! The start of a connection: the TLS handshake, if TLS is on, and the first bytes of the protocol.
+//! A plaintext client of a TLS listener gets an error that it can read.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,8 +18,7 @@ use crate::tls::{Acceptor, Side, brokers_named};
 
 /// The first byte of a connection with TLS: a record of the type handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// What is read from a client that is sent away, in bytes: its first words, so that it has time to
-/// read the answer.
+/// Bytes read from a refused client, so that it has time to read the answer.
 const LAST_BYTES: u64 = 4096;
 /// What an HTTP/2 client begins with (RFC 9113, section 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -56,8 +55,8 @@ pub(super) async fn shake_hands(
     None
 }
 
-/// Reads the first words of a client, which are all that HTTP/2 begins with, or some of another
-/// protocol; `None` where they do not come in time.
+/// Reads a client's first bytes: the whole HTTP/2 preface, or some bytes of another protocol.
+/// `None` if they do not arrive in time.
 pub(super) async fn first_words(
     stream: &mut (impl AsyncRead + Unpin),
     client: SocketAddr,
@@ -68,7 +67,7 @@ pub(super) async fn first_words(
         Ok(Err(error)) => error.to_string(),
         Err(_) => "it takes too long (server.tls.handshake_timeout_ms)".to_owned(),
     };
-    debug!(%client, problem, "a connection ended before a word was said");
+    debug!(%client, problem, "a connection ended before the client sent any data");
     None
 }
 
@@ -102,7 +101,7 @@ async fn accept(acceptor: &Acceptor, mut stream: TcpStream) -> io::Result<TlsStr
     // The authority of the brokers may have given certificates to others, too.
     if acceptor.side() == Side::Peers && brokers_shown(&stream).is_none_or(|shown| shown.is_empty())
     {
-        let problem = "the certificate speaks for no broker";
+        let problem = "the certificate names no broker";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, problem));
     }
     Ok(stream)
@@ -114,7 +113,7 @@ fn brokers_shown(stream: &TlsStream<TcpStream>) -> Option<Arc<[BrokerId]>> {
     certificates.first().map(|leaf| brokers_named(leaf).into())
 }
 
-/// Says in the words of a client without TLS that this is needed here.
+/// Tells a plaintext client, in its own protocol, that TLS is required.
 async fn send_away(stream: &mut TcpStream, side: Side) -> io::Result<()> {
     match side {
         Side::Clients | Side::Peers => {
@@ -136,8 +135,8 @@ async fn send_away(stream: &mut TcpStream, side: Side) -> io::Result<()> {
     take_leave(stream).await
 }
 
-/// Ends a connection so that the client has what was sent to it: closing with bytes unread would
-/// take that away.
+/// Closes a connection without losing the data sent to the client. Closing with unread bytes would
+/// discard that data.
 async fn take_leave(stream: &mut TcpStream) -> io::Result<()> {
     stream.shutdown().await?;
     tokio::io::copy(&mut stream.take(LAST_BYTES), &mut tokio::io::sink()).await?;

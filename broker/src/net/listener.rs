@@ -304,8 +304,8 @@ impl Listener {
             self.connections.refused.fetch_add(1, Ordering::Relaxed);
             warn!(
                 %peer,
-                "connection refused: the file handles that are left are for the data directory \
-                 (raise the limit of open files)"
+                "connection refused: the remaining file descriptors are reserved for the data \
+                 directory (raise the limit of open files)"
             );
             return None;
         }

@@ -117,7 +117,7 @@ impl Body for MeteredBody {
         loop {
             if let Some((_, _, charging)) = &mut this.held {
                 let charge = ready!(charging.as_mut().poll(cx));
-                let (data, needs, _) = this.held.take().expect("it was there a line ago");
+                let (data, needs, _) = this.held.take().expect("its presence was just checked");
                 let Some(charge) = charge else {
                     return Poll::Ready(Some(Err(this.budget.exhausted().into_status())));
                 };

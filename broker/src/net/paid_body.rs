@@ -1,9 +1,9 @@
 //! The memory of answers: each message's is held until the transport has sent the bytes of it, or
 //! dropped them.
 //!
-//! hyper asks a body for more as soon as it has handed to HTTP/2 what it got before, whether the
-//! client takes that or not. So being asked says nothing, nor does being dropped, and the memory
-//! goes with the bytes themselves.
+//! hyper polls a body as soon as it has passed the previous data to HTTP/2, whether or not the
+//! client reads it. So neither a poll nor a drop shows that data was sent, and the memory charge is
+//! attached to the bytes themselves.
 
 use std::sync::{Arc, Mutex};
 

@@ -298,7 +298,7 @@ impl Scanner {
             .at
             .checked_add(length)
             .filter(|end| *end <= limit)
-            .ok_or(Malformed("a field is longer than what it stands in"))?;
+            .ok_or(Malformed("a field is longer than its enclosing message"))?;
         self.elements += u64::from(field.is_some());
         self.state = match field {
             Some(Field::Message(message)) => {

@@ -29,15 +29,15 @@ use crate::replica::{GroupMachine, Hosted};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum uptime of the target broker. A broker that just started is already busy.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
-/// How long a partition is led here at least, and the wait before one that was not taken over is
-/// tried again. Longer than a stop takes: a broker that hands over before it stops must not get its
-/// partitions back.
+/// The minimum time that a partition is led here, and the wait before a failed transfer is retried.
+/// Longer than a stop takes: a broker that hands over before it stops must not get its partitions
+/// back.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 /// Maximum leadership transfers per check.
 const AT_ONCE: usize = 16;
 /// The same where this broker should lead nothing: requests may be refused until then.
 const MOVED_AWAY_AT_ONCE: usize = 256;
-/// The wait before a leadership is moved away again that was not taken over.
+/// The wait before a failed leadership transfer is retried.
 const MOVED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Hands leaderships over.
@@ -128,7 +128,7 @@ impl Balance {
             match self.shards.operate(group, handover) {
                 Ok(()) => count += 1,
                 Err(error) => {
-                    debug!(group = group.0, %error, "a partition is led from here for now")
+                    debug!(group = group.0, %error, "cannot start a leadership transfer")
                 }
             }
         }

@@ -3,8 +3,8 @@
 //! Every registered broker's replica is a member, so that each broker holds the cluster's image: as
 //! a learner at first. One, three or five of them are voters: as many as configured, or the largest
 //! odd number that brokers can fill. Learners are promoted when they have caught up, and two at a
-//! time, so that the number of voters is never even: two voters would be lost with any one of them.
-//! A voter that was not heard of for long changes places with a learner that was.
+//! time, so that the number of voters is never even: a group of two loses its majority if either
+//! fails. A voter that has been silent for long swaps places with a responsive learner.
 //!
 //! A replica whose broker is gone or fully drained hands over its vote and is then removed. If no
 //! replica can take the vote, the voter count shrinks to the next odd number. This task also
@@ -161,7 +161,7 @@ impl ControllerView<'_> {
     }
 }
 
-/// How many voters the group has where `wanted` are configured and there are so many brokers.
+/// The number of voters, given the configured number `wanted` and the number of brokers.
 pub(super) fn voters(wanted: usize, brokers: usize) -> usize {
     largest_odd(wanted.min(brokers))
 }
@@ -244,7 +244,7 @@ impl ControllerMembership {
             Ok(Ok(members)) => info!(
                 voters = ?members.voters.iter().map(|id| id.0).collect::<Vec<_>>(),
                 learners = ?members.learners.iter().map(|id| id.0).collect::<Vec<_>>(),
-                "the controller group has other members"
+                "the controller group's members changed"
             ),
             Ok(Err(error)) => {
                 warn!(%error, ?changes, "the controller group's members cannot be changed now");
@@ -261,7 +261,7 @@ impl ControllerMembership {
     /// Has this broker, which leads the controller, carry out a command.
     async fn ask(&self, command: Command) {
         if let Err(error) = self.controller.execute_here(command).await {
-            warn!(%error, "a broker that is to go, or lost its disk, makes no progress");
+            warn!(%error, "cannot advance the removal or replacement of a broker");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! What other brokers ask the controller.
 //!
-//! Where brokers have TLS, each speaks for itself only. There is one exception: a broker that joins
-//! asks any broker of the cluster, and where that is not the active controller, it passes on what
-//! the new one says of itself. So what comes at second hand is confirmed with the broker that it is
-//! about, which has to answer at the address given, with its own certificate.
+//! With TLS, a broker may make requests only for itself. There is one exception: a joining broker
+//! asks any broker of the cluster, which forwards the registration to the active controller. A
+//! forwarded registration is therefore confirmed with the joining broker. That broker must answer
+//! at the given address with its own certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::node::joining::check_feature_level;
 use crate::peer::{Address, Peers, check_member, check_speaker};
 use crate::raft::{GroupId, ReplicaId};
 
-/// How long a broker that joins may take to confirm what another one says of it.
+/// How long a broker that joins may take to confirm its forwarded registration.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers other brokers for the controller.
@@ -45,7 +45,7 @@ impl Controller {
         }
         Err(ApiError::new(
             Reason::ClusterAuthorizationFailed,
-            format!("this broker belongs to cluster {own}, the one that asks to another"),
+            format!("this broker belongs to cluster {own}, the caller to another"),
         ))
     }
 
@@ -78,7 +78,7 @@ impl Controller {
         Ok(Command::RegisterBroker(confirmed))
     }
 
-    /// What another broker says of one that joins, as far as that one confirms it.
+    /// A forwarded registration, as far as the joining broker confirms it.
     async fn confirm(&self, told: Registration) -> Result<Registration, ApiError> {
         let id = told.id;
         let address = Address::among(&told.listeners).ok_or_else(|| {
@@ -122,7 +122,7 @@ fn confirmed(
         None => true,
     };
     if !is_same || !is_so {
-        return Err("what it says of itself is something else");
+        return Err("its own description differs from the forwarded one");
     }
     if described.registration.is_some() {
         return Ok(told);
@@ -130,8 +130,8 @@ fn confirmed(
     if told.lost_controller_replica.is_some() || told.is_set_back {
         return Err("its version reports what it has lost only to the active controller");
     }
-    // A later start than is known is left out: an older version gives its number with its next
-    // words, which it says itself.
+    // Drop a start number above the known one: an older version reports it in its next request,
+    // which it sends directly.
     let number = match told.start.number {
         number if number > known_start => 0,
         number => number,

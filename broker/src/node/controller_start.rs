@@ -63,7 +63,7 @@ pub(super) struct ControllerStart<'a> {
     pub(super) me: Registration,
     /// Reports what startup is waiting for.
     pub(super) readiness: &'a Readiness,
-    /// The cluster that the data directory goes over to with this start.
+    /// The cluster that the data directory moves to during this start.
     pub(super) new_cluster_id: Option<NewClusterId>,
 }
 
@@ -234,7 +234,7 @@ impl ControllerStart<'_> {
                         %seed,
                         %cluster_id,
                         %error,
-                        "waiting for the cluster to take this broker"
+                        "waiting for the cluster to accept this broker"
                     );
                     tokio::time::sleep(JOIN_PAUSE).await;
                 }
@@ -326,7 +326,7 @@ impl ControllerStart<'_> {
                 Err(self.unusable("it failed; the log of this process says more"))
             }
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(self.unusable("it did not come to lead in time")),
+            Ok(Err(_)) | Err(_) => Err(self.unusable("it did not become the leader in time")),
         }
     }
 
@@ -343,8 +343,8 @@ impl ControllerStart<'_> {
 
     /// Waits until the log that was created is on disk.
     async fn make_durable(&self) -> Result<(), Error> {
-        // The turn that created it is over when the shard answers again: what it wrote waits for
-        // the next sync.
+        // When the shard answers again, the turn that created the log is over, and its writes wait
+        // for the next sync.
         self.shards.status(CONTROLLER_GROUP).await?;
         let store = Arc::clone(self.store);
         super::blocking("syncing the controller's log", move || store.sync()).await?;

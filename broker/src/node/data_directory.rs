@@ -105,8 +105,8 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
             HealthState::Critical,
             "JOURNAL_DAMAGED",
             format!(
-                "the journal in {data_dir} is damaged: {damage}. What each log may lack is \
-                 reported beside this; a partition that was created in what is lost does not start"
+                "the journal in {data_dir} is damaged: {damage}. Separate findings say what each \
+                 log may lack. A partition that was created in the lost part does not start"
             ),
         ));
     }

@@ -26,7 +26,7 @@ impl Engine {
         }
     }
 
-    /// Ends the shards, makes a last checkpoint and gives the data directory free. Blocks.
+    /// Ends the shards, makes a last checkpoint and releases the data directory. Blocks.
     pub(super) fn stop(mut self) {
         if let Some(parts) = self.parts.take() {
             parts.stop();
@@ -38,7 +38,7 @@ impl Parts {
     fn stop(self) {
         self.threads.stop();
         if let Err(error) = self.store.close() {
-            warn!(%error, "the data directory was not closed in order");
+            warn!(%error, "the data directory was not closed cleanly");
         }
     }
 }

@@ -49,8 +49,8 @@ pub enum Error {
     },
     /// The controller's log is not there or cannot be used.
     #[error(
-        "the controller's log in {data_dir} cannot be used, so it is not known what the cluster \
-         consists of: {reason}"
+        "the controller's log in {data_dir} cannot be used, so the cluster's metadata is unknown: \
+         {reason}"
     )]
     Controller {
         /// Path of the data directory.
@@ -60,9 +60,8 @@ pub enum Error {
     },
     /// The controller's log is damaged, and no other broker has it.
     #[error(
-        "the controller's log in {data_dir} is damaged, so it is not known what the cluster \
-         consists of: {reason}. No other broker can have it. To accept the loss, run \
-         `{}`",
+        "the controller's log in {data_dir} is damaged, so the cluster's metadata is unknown: \
+         {reason}. No other broker can have it. To accept the loss, run `{}`",
         repair_command(.data_dir)
     )]
     ControllerDamaged {

@@ -1,5 +1,5 @@
-//! Finding out where a broker without a cluster belongs: asks the seeds until it is clear, and
-//! listens for a while before it founds one.
+//! Finds the cluster for a broker that has none. The broker asks the seeds until the answer is
+//! clear, and listens for a while before it founds a cluster.
 
 mod decision;
 mod obstacle;
@@ -35,7 +35,7 @@ const STARTING_TOGETHER: Duration = Duration::from_secs(2);
 /// How long a broker listens before it founds a cluster: four heartbeats. Any broker that knows it
 /// calls at least once in that time.
 const LISTENING: Duration = Duration::from_millis(400);
-/// What a start waits for is said again after this time.
+/// Interval at which the reason for waiting is logged again.
 const REMINDER: Duration = Duration::from_secs(10);
 
 /// Where a broker belongs.
@@ -87,7 +87,7 @@ struct SeedReply {
 }
 
 impl SeedReply {
-    /// Says what the start waits for when that is new, and from time to time.
+    /// Reports the reason for waiting when it changes, and periodically.
     fn tell(&mut self, obstacles: Vec<Obstacle>, readiness: &Readiness) {
         let is_due = self.at.is_none_or(|at| at.elapsed() >= REMINDER);
         if !is_due && obstacles == self.last {
@@ -129,7 +129,7 @@ async fn describe(peers: &Peers, seed: &Seed) -> Result<Answer, ApiError> {
         .into_inner();
     let uuid = |bytes: &[u8]| {
         Uuid::from_slice(bytes).map_err(|_| {
-            let problem = "it is no broker of a version that is understood";
+            let problem = "it is not a broker of a supported version";
             ApiError::new(highwater_proto::Reason::InvalidRequest, problem)
         })
     };

@@ -1,5 +1,5 @@
-//! What happens to consumer groups by the clock, where their coordinators are led: sessions end,
-//! groups follow the topics, offsets of groups without members are forgotten.
+//! Periodic work for the coordinators that are led here: expires sessions, applies topic changes to
+//! groups, and expires the offsets of empty groups.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::trusted_clock::TrustedClock;
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Memory of a command, for the mailbox.
 const COMMAND_BYTES: usize = 64;
-/// How long a coordinator may take to answer. What it did not do by then is looked at again.
+/// How long a coordinator may take to answer. Unfinished work is retried at the next check.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 
 /// The last updates sent to a coordinator while this broker led it.
@@ -122,7 +122,7 @@ async fn tell(coordinator: &HostedCoordinator, command: Command) -> Option<Respo
         debug!(
             group = coordinator.partition.group.0,
             ?error,
-            "a coordinator cannot look after its groups now"
+            "a coordinator cannot run its periodic group maintenance now"
         );
     };
     telling.await.inspect_err(cannot).ok()

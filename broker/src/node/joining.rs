@@ -1,4 +1,4 @@
-//! Becoming a broker of a cluster that is there, and being registered in it at each start.
+//! Joins an existing cluster, and registers the broker at each start.
 
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ pub(super) struct Joined {
 pub(super) enum Registered {
     /// It is registered, and has this replica of the controller group.
     With(ReplicaId),
-    /// It is not: the start of this number is known already, so that the data directory is an old
-    /// copy.
+    /// It is not registered: the cluster already knows this start number, so the data directory is
+    /// an old copy.
     SupersededBy(u64),
 }
 
@@ -73,14 +73,14 @@ pub(super) fn check_feature_level(level: u32, understood: u32) -> Result<(), Api
 /// Asks a seed to take this broker in. Asked again, the cluster gives the same answer.
 ///
 /// # Errors
-/// Why it does not, or that it cannot be said now.
+/// The cluster refused the broker, or cannot decide now.
 pub(super) async fn join(
     peers: &Peers,
     seed: BrokerId,
     me: &Registration,
 ) -> Result<Joined, ApiError> {
     let registration = encode_registration(me);
-    // Whom the seed passes it on to asks this broker whether it is so.
+    // The controller that receives the forwarded request asks this broker to confirm it.
     peers.set_registration(registration.clone());
     let mut client = ControllerServiceClient::new(peers.channel(seed)?);
     let mut request = tonic::Request::new(wire::JoinRequest {

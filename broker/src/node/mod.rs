@@ -129,7 +129,7 @@ impl Node {
             .store(crate::replica::HostedPartitions::default());
         let engine = self.engine;
         if let Err(error) = tokio::task::spawn_blocking(move || engine.stop()).await {
-            warn!(%error, "the shards did not stop in order");
+            warn!(%error, "the shards did not stop cleanly");
         }
     }
 }

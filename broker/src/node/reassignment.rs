@@ -198,7 +198,7 @@ impl Reassigner {
         let image = match self.controller.read_barrier().await {
             Ok(image) => image,
             Err(error) => {
-                debug!(%error, "replicas are changed when the controller answers");
+                debug!(%error, "the reassignment waits for the controller to answer");
                 return;
             }
         };
@@ -289,7 +289,7 @@ impl Reassigner {
                 %partition,
                 voters = ?members.voters.iter().map(|id| id.0).collect::<Vec<_>>(),
                 learners = ?members.learners.iter().map(|id| id.0).collect::<Vec<_>>(),
-                "a partition has other members"
+                "a partition's members changed"
             ),
             Err(error) => {
                 debug!(
@@ -297,7 +297,7 @@ impl Reassigner {
                     %partition,
                     %error,
                     ?changes,
-                    "a partition's members are not changed now"
+                    "a partition's members cannot be changed now"
                 );
             }
         }
@@ -314,7 +314,7 @@ impl Reassigner {
             debug!(
                 group = led.group.0,
                 %error,
-                "a leader that is not sure of itself reports nothing"
+                "cannot confirm leadership; the partition's members are not reported"
             );
             return;
         }
@@ -329,7 +329,7 @@ impl Reassigner {
             learners: status.members.learners.into_iter().collect(),
         };
         if let Err(error) = self.controller.ask(Command::ReportMembers(report)).await {
-            debug!(group = led.group.0, %error, "a partition's members are reported later");
+            debug!(group = led.group.0, %error, "cannot report a partition's members yet");
         }
     }
 }

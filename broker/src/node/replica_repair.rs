@@ -98,9 +98,9 @@ impl ReplicaRepair {
     fn controller_failure(&self) -> Option<HealthFinding> {
         let has_failed = self.cluster.role() == Some(Role::Quarantined);
         has_failed.then(|| {
-            let message = "this broker's replica of the controller failed, so that the broker \
-                hears of no changes of the cluster; its log says why. Restart the broker: it is \
-                given another one where the other controllers are a majority";
+            let message = "this broker's controller replica failed, so the broker receives no \
+                 metadata changes; its log says why. Restart the broker: it gets a new replica if \
+                 the other controllers are a majority";
             finding(
                 HealthState::Critical,
                 "CONTROLLER_FAILED",
@@ -159,7 +159,7 @@ impl ReplicaRepair {
                     reason: format!("a reader met damage: {reason}"),
                 };
                 if let Err(error) = self.shards.operate(hosted.group, operation) {
-                    debug!(group = hosted.group.0, %error, "a damaged replica goes on for now");
+                    debug!(group = hosted.group.0, %error, "cannot stop a damaged replica yet");
                 }
             }
         }
@@ -202,9 +202,9 @@ impl ReplicaRepair {
             );
             let message = if topic.is_internal() {
                 format!(
-                    "{began}: what its consumer groups committed last before that may be lost, so \
-                     that they read records again. This stays until it has its other replicas \
-                     again, which it gets by itself when three brokers are up"
+                    "{began}: the last commits of its consumer groups may be lost, so they may \
+                     read records again. This finding stays until the partition has its other \
+                     replicas again. They are added automatically when three brokers are up"
                 )
             } else {
                 format!(

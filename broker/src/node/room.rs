@@ -56,8 +56,8 @@ impl Room {
         let tending = tokio::task::spawn_blocking(move || health.store().tend_space());
         match tending.await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => warn!(%error, "files that are not needed keep their room"),
-            Err(error) => warn!(%error, "the disk could not be given room"),
+            Ok(Err(error)) => warn!(%error, "cannot free the space of unused files"),
+            Err(error) => warn!(%error, "the task that frees disk space failed"),
         }
         if self.health.store().checkpoint_pressure() > Pressure::None {
             self.shards.request_checkpoint();

@@ -30,7 +30,7 @@ use crate::raft::Members;
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How long one may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Wait before those who did not answer are asked again.
+/// Wait before asking the brokers that did not answer again.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What the others say of the data directory.
@@ -47,7 +47,7 @@ pub(super) enum Verdict {
     Unsure,
 }
 
-/// What the data directory's own log of the controller says of it, and whom to ask for more.
+/// What the local controller log records about the data directory, and which brokers to ask.
 #[derive(Clone, Debug)]
 pub(super) struct Testimony {
     inquiry: Inquiry,
@@ -153,9 +153,9 @@ impl Testimony {
     }
 }
 
-/// The last start of this data directory that an answer tells of, if it does. Older versions tell
-/// the highest number of all directories that the broker had: where it had others, such a number
-/// says something only when it is not too high.
+/// The last start of this data directory that an answer reports, if any. Older versions report the
+/// highest number among all of the broker's directories. If the broker had others, that number
+/// counts only if it is not too high.
 fn start_in(described: &DescribeResponse, newest: u64, has_forerunner: bool) -> Option<u64> {
     let known = described.known_start_number;
     let is_told = described.is_start_of_directory || !has_forerunner || known <= newest;

@@ -1,5 +1,5 @@
-//! The steps of a node's start behind the open data directory: the shards run, the broker is a
-//! member of its cluster, and it serves.
+//! The startup steps after the data directory is open: start the shards, join the cluster, and
+//! serve.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;

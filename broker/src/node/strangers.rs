@@ -1,7 +1,7 @@
-//! Says when brokers of two clusters take each other for one.
+//! Reports brokers of two clusters that mistake each other for members of their own.
 //!
 //! That happens when seeds lost their disks and found another cluster while brokers of the old one
-//! are left. Everything then looks well from either side, and half of it is missing.
+//! are left. Each cluster then looks healthy, but lacks the other's data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,9 +39,9 @@ pub(super) async fn tell(peers: Peers, health: Arc<Health>) {
 fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> Vec<HealthFinding> {
     let told = answering.iter().map(|(broker, other)| {
         let message = format!(
-            "this broker belongs to cluster {own}, and at the address of broker {broker} answers \
-             one of cluster {other}: what is in the one is not in the other. If broker {broker} \
-             lost its disk and founded a cluster anew, stop it, and let it come back into this one \
+            "this broker belongs to cluster {own}, but a broker of cluster {other} answers at the \
+             address of broker {broker}. The two clusters share no data. If broker {broker} lost \
+             its disk and founded a cluster anew, stop it, and let it come back into this one \
              with an empty data directory (`highwater cluster replace {broker}`)"
         );
         finding(HealthState::Critical, OTHER_CLUSTER, message)
@@ -51,15 +51,19 @@ fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> 
     let callers = callers
         .iter()
         .filter(|caller| caller.is_calling && caller.cluster_id != own && !is_told(caller));
-    let callers = callers.map(|Stranger { broker, cluster_id, .. }| {
-        let message = format!(
-            "broker {broker} of cluster {cluster_id} takes this broker for one of its cluster, and \
-             it belongs to {own}: topics that are missed here may be there. If that cluster is the \
-             one that counts, stop the brokers of this one before they take records. Otherwise \
-             stop broker {broker} permanently"
-        );
-        finding(HealthState::Warning, OTHER_CLUSTER, message)
-    });
+    let callers = callers.map(
+        |Stranger {
+             broker, cluster_id, ..
+         }| {
+            let message = format!(
+                "broker {broker} of cluster {cluster_id} takes this broker for one of its cluster, \
+                 but this broker belongs to {own}. Topics that are missing here may be there. If \
+                 that cluster is the right one, stop the brokers of this one before they accept \
+                 records. Otherwise stop broker {broker} permanently"
+            );
+            finding(HealthState::Warning, OTHER_CLUSTER, message)
+        },
+    );
     told.chain(callers).collect()
 }
 

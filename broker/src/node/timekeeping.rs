@@ -1,5 +1,5 @@
-//! Watches over this broker's clock: tells of one that is wrong, also [`balance`](super::balance),
-//! which has others lead meanwhile, and notes the time for the next start.
+//! Monitors this broker's clock, and records the time for the next start. A wrong clock is
+//! reported, also to [`balance`](super::balance), which moves leaderships to other brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,19 +69,19 @@ impl Timekeeping {
         let noted = tokio::task::spawn_blocking(move || store.note_time(now.0)).await;
         if let Ok(Err(error)) = noted {
             // The next start waits a little longer until it trusts its clock.
-            debug!(%error, "the time could not be noted");
+            debug!(%error, "cannot record the time in the data directory");
         }
         true
     }
 }
 
-/// Whether something has been so for some looks, `count` of them by now.
+/// Whether a condition has held for enough consecutive checks. `count` counts them.
 fn is_confirmed(is_so: bool, count: &mut u32) -> bool {
     *count = if is_so { count.saturating_add(1) } else { 0 };
     *count >= CONFIRMING_LOOKS
 }
 
-/// Says in the log when doubt has begun and when it is over.
+/// Logs when the clock stops being trusted and when it is trusted again.
 fn tell_of_doubt(doubt: Option<Doubt>, looks: &mut u32) {
     let was_doubted = *looks >= CONFIRMING_LOOKS;
     let is_doubted = is_confirmed(doubt.is_some(), looks);

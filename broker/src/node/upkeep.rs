@@ -29,7 +29,7 @@ const IDLE_MS: u32 = 60_000;
 const SIZE_CHECK_MS: u32 = 1_000;
 /// Memory of a command, for the mailbox.
 const COMMAND_BYTES: usize = 64;
-/// How long a partition may take to answer. What it did not do by then is looked at again.
+/// How long a partition may take to answer. Unfinished work is retried at the next check.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum partitions per check that record the time in their log. Leaves mailbox capacity for
 /// produce requests.
@@ -75,8 +75,8 @@ fn rest(store: &Store, shards: &Shards<GroupMachine>) {
     }
 }
 
-/// Ends segments that are due and lets those go that are too old or too much. Has logs note the
-/// time where that is due.
+/// Rolls the segments that are due, and removes those beyond the retention time or size. Records
+/// the time in the logs that are due for it.
 async fn retain(hosted: &Hosted, ages: &mut HashMap<GroupId, SegmentAges>, clock: &TrustedClock) {
     let partitions = hosted.load();
     let mut kept = HashMap::new();
@@ -124,7 +124,7 @@ async fn retain_by_size(
     }
 }
 
-/// Without a time that can be trusted only what is too much goes.
+/// Without a trusted clock, only retention by size applies.
 async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Option<Timestamp>) {
     let shared = &partition.shared;
     let config = shared.config();
@@ -139,7 +139,7 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
             group: partition.group,
         };
         if let Err(error) = partition.shards.operate(partition.group, roll) {
-            debug!(?partition, %error, "a segment could not be ended now");
+            debug!(?partition, %error, "a segment could not be rolled now");
         }
     }
     let log_start = shared.log_start();

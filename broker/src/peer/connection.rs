@@ -48,7 +48,7 @@ pub(super) struct PeerConnection {
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
-    #[error("{0} is no address")]
+    #[error("{0} is not a valid address")]
     Address(Address),
     #[error("it cannot be reached: {}", chain(.0))]
     Unreachable(tonic::transport::Error),
@@ -61,7 +61,7 @@ enum Ended {
 }
 
 impl Ended {
-    /// Why the other broker itself refuses, where it does.
+    /// The other broker's reason, if it refused.
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Refused(status) if status.source().is_none() => Some(status.message().to_owned()),

@@ -13,7 +13,7 @@ use crate::tls::{Dial, Tls};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Idle time before an HTTP/2 keepalive ping, so that a dead connection is detected and replaced.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Silence after that question that ends the connection.
+/// How long to wait for the reply to a ping before closing the connection.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes on their way on one stream that its reader has not taken. Fixed: enough for 10 Gbit/s over
 /// 6 ms, and a bound of what a reader that stalls makes this broker hold.

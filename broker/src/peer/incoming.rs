@@ -23,11 +23,11 @@ use crate::controller::CONTROLLER_GROUP;
 use crate::net::ConnectionInfo;
 use crate::raft::{self, GroupId, PeerMessage, ReplicaId, TERM_LIMIT};
 
-/// How long a stream may take to say who sends on it.
+/// How long a stream may take to identify its sender.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Voters that a group has at most, those of a joint configuration counted together. More is
-/// nothing that a broker says.
+/// Voters that a group has at most, those of a joint configuration counted together. No correct
+/// broker announces more.
 const MAX_VOTERS: usize = 64;
 
 /// Answers other brokers.
@@ -68,7 +68,7 @@ impl PeerService for Incoming {
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
         let sender = self.meet(first.hello, origin.as_ref())?;
-        // The other broker is there: it may be worth to connect to it at once.
+        // The other broker is up, so an immediate connection attempt may succeed.
         if let Some(outbox) = self.shared.outboxes.load().get(&sender.broker) {
             outbox.retry.notify_one();
         }
@@ -147,7 +147,7 @@ impl Incoming {
         origin: Option<&ConnectionInfo>,
     ) -> Result<Sender, Status> {
         let hello = hello.ok_or_else(|| {
-            Status::invalid_argument("the first message of a stream says who sends on it")
+            Status::invalid_argument("the first message of a stream must identify its sender")
         })?;
         if let Some((broker, cluster_id)) = self.shared.identity.stranger(&hello)
             && origin.is_none_or(|origin| origin.may_be(broker))
@@ -254,7 +254,8 @@ impl Incoming {
 
 async fn first<T>(requests: &mut Streaming<T>) -> Result<T, Status> {
     let first = tokio::time::timeout(HELLO_TIMEOUT, requests.message()).await;
-    let first = first.map_err(|_| Status::deadline_exceeded("the stream says nothing"))??;
+    let first = first
+        .map_err(|_| Status::deadline_exceeded("the stream sent no first message in time"))??;
     first.ok_or_else(|| Status::invalid_argument("the stream is empty"))
 }
 

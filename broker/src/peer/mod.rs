@@ -346,7 +346,7 @@ impl Peers {
         let unknown = || {
             ApiError::new(
                 Reason::BrokerNotAvailable,
-                format!("it is not known where broker {broker} listens for other brokers"),
+                format!("the peer address of broker {broker} is unknown"),
             )
             .with("broker_id", broker)
         };
@@ -377,7 +377,7 @@ impl Peers {
         let way = Way::to(broker, address, self.shared.tls.as_ref());
         let way = way.ok_or_else(|| {
             let problem =
-                format!("broker {broker} says that it listens at {address}, which is no address");
+                format!("broker {broker} advertises {address}, which is not a valid address");
             ApiError::new(Reason::InvalidRequest, problem)
         })?;
         Ok(CountedChannel::new(

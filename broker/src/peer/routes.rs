@@ -1,7 +1,7 @@
 //! Which broker holds a replica, and where each broker is reached.
 //!
-//! The cluster's image says both. Before a broker has one it knows the addresses that it was given,
-//! and of the controller group it learns from each message where its sender is.
+//! The cluster's image has both. Until a broker has an image, it uses the addresses that it was
+//! given, and learns the location of controller replicas from their messages.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -52,7 +52,7 @@ pub(super) struct Table {
     controllers: HashMap<ReplicaId, BrokerId>,
     learned: HashMap<ReplicaId, BrokerId>,
     registered: HashMap<BrokerId, Registered>,
-    /// Addresses that were told in other ways, the latest first.
+    /// Addresses from other sources, the latest first.
     given: HashMap<BrokerId, Vec<Address>>,
     /// Where brokers answered that did not at the first of their addresses.
     found: HashMap<BrokerId, Address>,
@@ -152,9 +152,8 @@ impl Routes {
         found.or_else(|| table.addresses(broker).next()).cloned()
     }
 
-    /// Where `broker` may be reached, the likeliest first. Brokers that all came back at other
-    /// addresses find each other by those that they are configured with, and say then where they
-    /// are.
+    /// Where `broker` may be reached, the likeliest first. If all brokers restart at new addresses,
+    /// they find each other by the configured ones and then announce their own.
     pub(super) fn addresses(&self, broker: BrokerId) -> Vec<Address> {
         let mut addresses: Vec<Address> = Vec::new();
         for address in self.read().addresses(broker) {
@@ -180,7 +179,7 @@ impl Routes {
         self.read().broker_of(replica)
     }
 
-    /// Takes over what changed from one image to the next, and says which groups are no more.
+    /// Applies the changes between two images, and returns the groups that no longer exist.
     pub(super) fn follow(&self, old: &ClusterImage, new: &ClusterImage) -> Vec<GroupId> {
         let delta = Delta::between(old, new);
         let mut table = self.write();

@@ -1,4 +1,4 @@
-//! What all parts of a broker's way to the others share.
+//! State that all parts of the peer layer share.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -182,7 +182,7 @@ impl Groups for Shards<GroupMachine> {
 
 fn tell(shards: &Shards<GroupMachine>, group: GroupId, operation: ShardOperation<GroupMachine>) {
     if let Err(error) = shards.operate(group, operation) {
-        debug!(group = group.0, %error, "a shard did not hear of a log copy; it begins again");
+        debug!(group = group.0, %error, "a shard missed a log copy event; the copy restarts");
     }
 }
 
@@ -269,7 +269,7 @@ impl Shared {
         self.tell(change, groups);
     }
 
-    /// Sends signs of life, and looks who is missing. To be called once per interval.
+    /// Sends heartbeats and detects silent peers. Call it once per interval.
     pub(super) fn tick(&self, groups: &dyn Groups) {
         let is_leaving = [&self.is_leaving, &self.is_clock_wrong];
         let pulse = Pulse {

@@ -55,6 +55,6 @@ pub(crate) fn check_member(
     }
     Err(ApiError::new(
         Reason::BrokerNotAvailable,
-        "the certificate is that of no broker of the cluster, as far as it is known here",
+        "the certificate does not belong to any known broker of the cluster",
     ))
 }

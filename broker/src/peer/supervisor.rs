@@ -1,4 +1,4 @@
-//! Keeps a link to each other broker, and watches over who is up.
+//! Keeps a link to each other broker, and monitors which brokers are up.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Supervisor {
         self.keep_links();
         loop {
             tokio::select! {
-                // Signs of life go first: nothing must delay them.
+                // Heartbeats go first: nothing must delay them.
                 biased;
                 () = stop.cancelled() => break,
                 _ = ticks.tick(), if !self.links.is_empty() => self.tick(),

@@ -1,4 +1,4 @@
-//! The way of one shard's messages to their brokers' outboxes.
+//! Routes one shard's messages to their brokers' outboxes.
 
 use std::sync::Arc;
 
@@ -61,7 +61,10 @@ impl PeerTransport for Transport {
         for pull in pulls {
             let group = pull.group().0;
             if self.shared.wanted.try_send(pull).is_err() {
-                debug!(group, "too much is to be copied; it is offered again");
+                debug!(
+                    group,
+                    "too many log copies are queued; the leader will offer this one again"
+                );
             }
         }
     }

@@ -57,11 +57,11 @@ pub(super) enum Refused {
     Entries,
     #[error("an entry is longer than the limit")]
     EntryBytes,
-    #[error("an entry is of no kind")]
+    #[error("an entry is of an unknown kind")]
     EntryKind,
-    #[error("its snapshot is missing, too large, or no part of such a message")]
+    #[error("its snapshot is missing, too large, or not allowed in this type of message")]
     Snapshot,
-    #[error("the bytes of an entry or a snapshot are not those that were sent")]
+    #[error("an entry or a snapshot was corrupted in transit")]
     Damaged,
 }
 

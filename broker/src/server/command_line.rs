@@ -24,8 +24,8 @@ use crate::{Broker, Clock, Config, Error, tls};
 /// Threads that serve requests when the machine has fewer cores.
 const LEAST_WORKER_THREADS: usize = 2;
 
-/// Exit status of a broker that the cluster has removed: to start it again is of no use. 2 is that
-/// of a wrong command line.
+/// Exit status of a broker that the cluster has removed; restarting it is useless. Status 2 means a
+/// wrong command line.
 const REMOVED_STATUS: u8 = 3;
 
 /// The Highwater event broker.
@@ -51,7 +51,7 @@ enum Command {
     Config(ConfigCommand),
     /// Show what is in the data directory of a stopped broker; changes nothing
     Inspect(offline::Inspect),
-    /// Let damaged logs of a stopped broker take records again by giving up what is lost
+    /// Make the damaged logs of a stopped broker writable again by accepting the loss of records
     Repair(offline::AcceptLoss),
     /// Recover the controller from one stopped broker after its majority is permanently lost
     Recover(offline::Recover),
@@ -59,7 +59,7 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Say everything that is wrong with the configuration
+    /// Report all problems in the configuration
     Check(Run),
     /// Print every value in force and where it comes from
     Print {
@@ -85,7 +85,7 @@ struct Run {
     /// TOML file to configure the broker by
     #[arg(long, value_name = "FILE", env = config_variable())]
     config: Option<PathBuf>,
-    /// Number of this broker, from 1; another for each broker of a cluster
+    /// Id of this broker: at least 1, and unique in the cluster
     #[arg(long, value_name = "N")]
     node_id: Option<String>,
     /// Directory that holds everything the broker stores
@@ -97,7 +97,7 @@ struct Run {
     /// Where Kafka's clients connect; without it the broker does not speak their protocol
     #[arg(long, value_name = "IP:PORT")]
     kafka_listen: Option<String>,
-    /// Host and port that Kafka's clients are told to connect to
+    /// Host and port advertised to Kafka clients
     #[arg(long, value_name = "HOST:PORT")]
     kafka_advertise: Option<String>,
     /// Where the other brokers of the cluster connect; port 0 takes any free port
@@ -109,10 +109,10 @@ struct Run {
     /// Where probes connect by HTTP; port 0 takes any free port
     #[arg(long, value_name = "IP:PORT")]
     http_listen: Option<String>,
-    /// Host and port that clients are told to connect to
+    /// Host and port advertised to clients
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
-    /// Host and port that other brokers are told to connect to
+    /// Host and port advertised to other brokers
     #[arg(long, value_name = "HOST:PORT")]
     peer_advertise: Option<String>,
     /// Listen where other machines can connect, without encryption or authentication
@@ -121,7 +121,7 @@ struct Run {
     /// Form of the log lines on stderr
     #[arg(long, value_name = "text|json")]
     log_format: Option<String>,
-    /// Least level to log: error, warn, info, debug, trace, or directives
+    /// Lowest level to log: error, warn, info, debug, trace, or directives
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
     /// Any key of the configuration; may be repeated
@@ -242,8 +242,8 @@ fn configure(command: &ConfigCommand) -> anyhow::Result<()> {
     print(&text)
 }
 
-/// Checks certificates and keys. Files that cannot be read here may be there where the broker runs,
-/// and be its user's alone.
+/// Checks certificates and keys. A file that is unreadable here may exist on the broker's machine,
+/// or be readable only by the broker's user.
 fn check_tls(config: &Config) -> anyhow::Result<()> {
     match tls::check(config) {
         Err(error) if matches!(error.problem, tls::Problem::Unreadable(_)) => {
@@ -332,8 +332,7 @@ async fn serve(config: Config, clock: Clock) -> anyhow::Result<()> {
     }
 }
 
-/// Tells whoever started the program where it serves. A broker whose stdout is closed serves all
-/// the same.
+/// Prints the client address for the parent process. A broker whose stdout is closed still serves.
 fn print_ready(address: &str) -> anyhow::Result<()> {
     print(&format!("ready {address}\n"))
 }

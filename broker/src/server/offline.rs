@@ -19,7 +19,7 @@ use crate::config::{self, Layers};
 /// Which data directory, and how its broker is configured.
 #[derive(Debug, Args)]
 struct Stopped {
-    /// The data directory; without this it is that of the configuration
+    /// The data directory; by default the one in the configuration
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// TOML file that the broker is configured by
@@ -42,7 +42,7 @@ pub(crate) struct Inspect {
 pub(crate) struct AcceptLoss {
     #[command(flatten)]
     stopped: Stopped,
-    /// Give up what is lost; without this it is only shown
+    /// Accept the loss; without this flag it is only shown
     #[arg(long)]
     accept_loss: bool,
     /// Do not ask
@@ -52,7 +52,7 @@ pub(crate) struct AcceptLoss {
 
 impl Stopped {
     fn config(&self) -> Result<Config, config::Error> {
-        // Nothing listens, so where the broker would is of no concern.
+        // No listener is opened, so the listen addresses do not matter.
         let mut layers =
             Layers::new()
                 .environment(std::env::vars_os())
@@ -81,7 +81,7 @@ pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Shows what is lost, and gives it up where that is asked for and confirmed.
+/// Shows what is lost, and accepts the loss if that is requested and confirmed.
 pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     let config = options.stopped.config()?;
     let fs = Arc::new(open_directory(&config.data_dir)?);

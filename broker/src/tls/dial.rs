@@ -1,9 +1,8 @@
 //! Connections with TLS to other brokers.
 //!
-//! Looking up a name, connecting to each of its addresses and shaking hands have a limit of their
-//! own each: a name server that does not answer, which resolvers notice after some seconds, must
-//! not be taken for a broker that does not. The address that worked last is kept, and tried while a
-//! look-up takes its time.
+//! The name lookup, each connection attempt and the handshake have separate timeouts. A resolver
+//! needs several seconds to notice a silent name server, and that must not be mistaken for a silent
+//! broker. The last working address is kept, and is tried while a lookup is slow.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -186,7 +185,7 @@ impl Dial {
     }
 }
 
-/// What `work` comes to, or an error that names it where it takes longer than `limit`.
+/// The result of `work`, or an error that names it if it takes longer than `limit`.
 async fn in_time<T>(
     limit: Duration,
     what: impl FnOnce() -> String,

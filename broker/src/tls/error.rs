@@ -41,7 +41,7 @@ pub enum Problem {
     OtherKey,
     /// The certificate is not this broker's.
     #[error(
-        "other brokers take only a certificate for the name {wanted}, and this one is for {}",
+        "other brokers accept only a certificate for the name {wanted}, and this one is for {}",
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     )]
     OtherBroker {
@@ -60,7 +60,7 @@ pub enum Problem {
         ago: Age,
     },
     /// The certificate begins later.
-    #[error("it is valid in {wait} only: is the clock of this machine right?")]
+    #[error("it becomes valid only in {wait}: is the clock of this machine right?")]
     NotValidYet {
         /// Until then.
         wait: Age,
@@ -72,13 +72,13 @@ pub enum Problem {
     )]
     OtherUsage(Usage),
     /// The certificate is of another authority, or a link between them is missing or wrong.
-    #[error("brokers that trust what server.tls.peer_ca names would not take it: {0}")]
+    #[error("brokers that trust what server.tls.peer_ca names would not accept it: {0}")]
     Untrusted(String),
 }
 
 impl Problem {
-    /// Whether it is one whatever the clock of this machine says and whomever the other brokers
-    /// trust.
+    /// Whether the problem holds regardless of this machine's clock and of the authorities that
+    /// other brokers trust.
     pub(super) fn is_certain(&self) -> bool {
         !matches!(self, Self::NotValidYet { .. } | Self::Untrusted(_))
     }

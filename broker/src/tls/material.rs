@@ -1,4 +1,4 @@
-//! From the files that the configuration names to what connections are made with.
+//! Builds the TLS configurations from the configured files.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ const PEER_CA: &str = "server.tls.peer_ca";
 
 const HTTP_2: &[u8] = b"h2";
 const HTTP_1: &[u8] = b"http/1.1";
-/// Brokers are all of our making: nothing between them needs less.
+/// All peers are Highwater brokers, so none needs an older TLS version.
 const BETWEEN_BROKERS: &[&SupportedProtocolVersion] = &[&TLS13];
 const WITH_OTHERS: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 
@@ -271,8 +271,8 @@ fn authority(pem: &[u8]) -> Result<RootCertStore, Problem> {
     Ok(roots)
 }
 
-/// Takes those who show a certificate of the authority that is not revoked, and with `is_optional`
-/// those who show none.
+/// Accepts clients with an unrevoked certificate from the authority. With `is_optional`, also
+/// accepts clients without a certificate.
 fn verifier(
     authority: RootCertStore,
     revoked: Option<&[u8]>,

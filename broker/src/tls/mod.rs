@@ -73,8 +73,8 @@ impl Tls {
     /// Reads the files that the configuration names; `None` when no listener has TLS.
     ///
     /// # Errors
-    /// What is wrong with them. What may come right by itself, and a certificate that only clients
-    /// see, is used all the same, with a warning.
+    /// What is wrong with them. A problem that may resolve itself, or that affects a certificate
+    /// that only clients see, causes only a warning.
     pub(crate) fn of(config: &Config, now: UnixTime) -> Result<Option<Self>, Error> {
         if !is_wanted(config) {
             return Ok(None);
@@ -140,7 +140,7 @@ impl Tls {
                     if told != problem {
                         warn!(
                             problem,
-                            "changed TLS files are not used; those read before stay in force"
+                            "changed TLS files are not used; the previous ones stay in use"
                         );
                         told = problem;
                     }
@@ -149,7 +149,7 @@ impl Tls {
         }
     }
 
-    /// Uses these files from now on, if they are others than before and others take what they hold.
+    /// Switches to these files if they have changed and peers would accept them.
     fn take_up(&self, files: Files, now: UnixTime) -> Result<(), Error> {
         if self.current.load().files != files {
             let material = Material::of(files, &self.source)?;

@@ -370,7 +370,7 @@ fn what_is_wrong_with_a_file_is_said_with_its_key_and_path() {
     );
     assert_eq!(
         place(&|place| place.show(authority.issue(&["broker-2", "b.example.com"], |_| {}))),
-        "server.tls.certificate names DIR/broker.pem: other brokers take only a certificate for \
+        "server.tls.certificate names DIR/broker.pem: other brokers accept only a certificate for \
          the name broker-1, and this one is for broker-2, b.example.com"
     );
 }

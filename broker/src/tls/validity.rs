@@ -1,4 +1,4 @@
-//! Whether others take a certificate: its time, what it may be used for, and whose it is.
+//! Whether others accept a certificate: its validity period, its key usages and its issuer.
 
 use std::time::Duration;
 
@@ -92,8 +92,7 @@ fn problem(error: &Error, now: UnixTime, usage: Usage) -> Problem {
         },
         Error::RequiredEkuNotFoundContext(_) => Problem::OtherUsage(usage),
         Error::UnknownIssuer => Problem::Untrusted(
-            "it is of another authority, or a certificate between them is missing in the file"
-                .to_owned(),
+            "another authority issued it, or the file lacks an intermediate certificate".to_owned(),
         ),
         error => Problem::Untrusted(error.to_string()),
     }

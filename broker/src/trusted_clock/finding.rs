@@ -5,7 +5,7 @@ use crate::health::{HealthFinding, HealthState, finding};
 
 /// The longest downtime or machine suspension for which the clock's advance is not reported.
 const USUAL_PAUSE_MS: i64 = 24 * 3_600_000;
-/// What a clock in doubt is good for.
+/// What the broker does while its clock is in doubt.
 const KEPT: &str = "removes no records, committed offsets or producers by their age";
 
 /// What is wrong with the clock, if it is worth telling. `notable_lead_ms` is what it is ahead of
@@ -37,9 +37,9 @@ fn of_doubt(doubt: Doubt) -> Option<String> {
     {
         return Some(if is_outvoted {
             format!(
-                "this broker's clock is {} most brokers. Until it is set right the broker {KEPT}, \
-                 and others lead in its place where they can. Set the clock, and check the time \
-                 service of the machine",
+                "this broker's clock is {} most brokers. Until the clock is corrected, the broker \
+                 {KEPT}, and others lead in its place if they can. Set the clock, and check the \
+                 time service of the machine",
                 against(ahead_ms, "that of")
             )
         } else {
@@ -56,9 +56,9 @@ fn of_doubt(doubt: Doubt) -> Option<String> {
     }
     let minutes = doubt.ends_in_ms.unwrap_or_default().div_ceil(60_000);
     let then = format!(
-        "The broker {KEPT} for another {minutes} min. If the time is right, nothing need be done, \
-         unless records that are old by now are to stay: then raise their retention.ms. If it is \
-         wrong, set the clock before that"
+        "The broker {KEPT} for another {minutes} min. If the time is right, no action is needed; \
+         to keep records that have expired meanwhile, raise their retention.ms. If it is wrong, \
+         set the clock before that"
     );
     let is_usual = |ahead_ms: i64| (0..USUAL_PAUSE_MS).contains(&ahead_ms);
     match doubt.cause {

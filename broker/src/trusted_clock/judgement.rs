@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 use highwater_consensus::Reading;
 use highwater_proto::BrokerId;
 
-/// Clocks that are further apart are not both right. Less than this is not worth to wait for.
+/// If two clocks differ by more than this, one of them is wrong. A smaller difference does not
+/// pause deletion.
 const APART_MS: u64 = 5 * 60_000;
 /// A clock difference that is worth reporting.
 const NOTABLE_MS: u64 = 30_000;
@@ -243,7 +244,7 @@ impl Judgement {
         probation
     }
 
-    /// What is said to a clock with this lead, where clocks agree that are not further apart than
+    /// The other brokers' verdict on a clock with this lead. Clocks agree if they differ by at most
     /// `limit_ms`.
     fn vote(&self, lead_ms: i64, now_ms: u64, limit_ms: u64) -> Vote {
         let majority = self.others.len().div_ceil(2) + 1;

@@ -99,8 +99,8 @@ fn outdated(broker: BrokerId, feature: Feature) -> ApiError {
 fn unknown_version(broker: BrokerId, feature: Feature) -> ApiError {
     let level = feature.level();
     let message = format!(
-        "{feature} needs feature level {level}, and broker {broker} does not answer whether it \
-         understands that level: start or decommission that broker, then try again"
+        "{feature} needs feature level {level}, and broker {broker} does not confirm that it \
+         supports that level: start or decommission that broker, then try again"
     );
     ApiError::new(Reason::BrokerNotAvailable, message).with("broker_id", broker)
 }

@@ -22,7 +22,7 @@ const HEARD_LATELY: Duration = Duration::from_secs(1);
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 impl ControllerClient {
-    /// The command with what is left of the replicas that it gives up.
+    /// Adds to the command what remains of the replicas that it abandons.
     pub(crate) async fn traced(&self, mut command: RecoverPartition) -> RecoverPartition {
         let image = self.cluster.image();
         let Some(topic) = image.any_topic_named(&command.topic) else {
@@ -89,8 +89,8 @@ impl ControllerClient {
         Ok(answered.into_inner().failure)
     }
 
-    /// Why a replica on this broker is of no use; `None` where it is well, may be once it has
-    /// started, or is not known here.
+    /// Why a replica on this broker is unusable; `None` if it is healthy, has not started yet, or
+    /// is unknown here.
     pub(crate) async fn examine(
         &self,
         topic: TopicId,
@@ -104,7 +104,7 @@ impl ControllerClient {
         }
         let here = partition.replica_on(self.peers.me().broker)?;
         if here.id != replica {
-            // One that is well is never replaced on its own broker.
+            // A healthy replica is never replaced on its own broker.
             return Some("another one takes its place".to_owned());
         }
         let hosted = self.hosted.load();

@@ -73,13 +73,13 @@ impl Groups {
             partition: Lag {
                 records: catalog.gauges(
                     "highwater_group_partition_lag_records",
-                    "The same, of one partition. Absent where the groups of this page have more \
-                     than 10,000 partitions together",
+                    "The same, for one partition. Absent if the groups on this page have more \
+                     than 10,000 partitions in total",
                     &["group", "topic", "partition"],
                 ),
                 seconds: catalog.real_gauges(
                     "highwater_group_partition_lag_seconds",
-                    "The same, of one partition. Absent likewise",
+                    "The same, for one partition. Absent under the same condition",
                     &["group", "topic", "partition"],
                 ),
             },

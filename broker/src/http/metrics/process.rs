@@ -34,7 +34,7 @@ impl Process {
         Self {
             cpu_seconds: catalog.real_counter(
                 "highwater_process_cpu_seconds_total",
-                "CPU time of the process, in all of its threads, in and out of the kernel",
+                "CPU time of the process, user and system, over all threads",
             ),
             resident_bytes: catalog.gauge(
                 "highwater_process_resident_memory_bytes",

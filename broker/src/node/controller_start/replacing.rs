@@ -1,4 +1,4 @@
-//! A replica of the controller group that is of no use any more, and the one that takes its place.
+//! Replaces an unusable replica of the controller group.
 //!
 //! A starting broker first gets its start number, and checks whether the replica is usable: it is
 //! not if its log is damaged or its data directory is an old copy. In that case the broker asks the
@@ -24,8 +24,7 @@ use crate::raft::{FoundLog, Members, ReplicaId, ShardOperation};
 /// Why a replica in an old copy of the data directory is of no use.
 const STALE_DIRECTORY: &str = "the data directory was set back to an old copy";
 
-/// A replica of the controller group whose place another one takes, and its log, where it never
-/// started.
+/// A controller replica that is being replaced, and its log if the replica never started.
 pub(super) struct Replaced {
     pub(super) replica: ReplicaId,
     pub(super) found: Option<FoundLog>,
@@ -85,8 +84,8 @@ impl ControllerStart<'_> {
                 replaced.extend(newest);
                 return Ok(replica);
             }
-            // Too few others are there to do without this one. If it was taken for a copy wrongly,
-            // they may need it.
+            // Too few other voters are up to do without this replica. They may need it if it was
+            // mistaken for an old copy.
             if let (Some(own), Some(testimony)) = (&newest, &testimony)
                 && reason == STALE_DIRECTORY
                 && !self.is_copy(testimony).await?
@@ -129,10 +128,10 @@ impl ControllerStart<'_> {
 
     /// Whether the data directory is an old copy of itself, as far as the others can tell now.
     ///
-    /// Where that is noted already, its number says nothing any more. Then it is one if the others
-    /// know of a start that its own log of the controller does not know of. That takes back what
-    /// older versions noted of a directory that had taken the place of a lost one: they compared
-    /// the numbers of both.
+    /// If the directory is already marked as a copy, its start number proves nothing. It then
+    /// counts as a copy only if the others know of a start that its own controller log lacks. This
+    /// clears a wrong mark from older versions, which compared the number of a replacement
+    /// directory with that of the lost one.
     async fn is_copy(&mut self, testimony: &Testimony) -> Result<bool, Error> {
         let newest = if self.me.is_set_back {
             testimony.last_start
@@ -187,7 +186,7 @@ impl ControllerStart<'_> {
         if self.me.is_set_back {
             let message = format!(
                 "the data directory {} was set back to an old copy. Its replicas are rebuilt from \
-                 the others; nothing is to be done. Partitions that no other broker holds continue \
+                 the others; no action is needed. Partitions that no other broker holds continue \
                  with what the copy holds: what was acknowledged since it was made is lost. This \
                  stays until the next start",
                 self.data_dir()
@@ -215,8 +214,7 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// From here on the cluster is asked for another replica in place of this one; 0: it is not
-    /// known which.
+    /// Starts asking the cluster to replace this replica; 0: its id is unknown.
     fn lose(&mut self, lost: ReplicaId, reason: &str) {
         warn!(
             reason,
@@ -266,8 +264,7 @@ impl ControllerStart<'_> {
         others.into_keys().collect()
     }
 
-    /// Registers this start. Where the replica turns out to be of no use, another one takes its
-    /// place first.
+    /// Registers this start. If the replica turns out to be unusable, it is replaced first.
     pub(super) async fn register(
         &mut self,
         mut own: ReplicaId,
@@ -279,8 +276,8 @@ impl ControllerStart<'_> {
             let (lost, reason) = tokio::select! {
                 registered = registering => match registered? {
                     Registered::With(replica) if replica == own => break,
-                    // It was given up at an earlier start, and the one that was to take its place
-                    // is not here. What that one promised is lost, so that it is given up, too.
+                    // An earlier start abandoned this replica, and its replacement is missing. The
+                    // replacement's promises are lost, so it is abandoned too.
                     Registered::With(replica) => {
                         self.await_majority_without(own).await?;
                         (replica, "another replica took its place".to_owned())
@@ -336,8 +333,8 @@ impl ControllerStart<'_> {
             if !is_told {
                 warn!(
                     replica = own.0,
-                    "another replica of the controller takes the place of this one when the other \
-                     controllers are a majority without it"
+                    "this controller replica will be replaced once the other controllers are a \
+                     majority without it"
                 );
                 is_told = true;
             }
@@ -356,9 +353,9 @@ impl ControllerStart<'_> {
         Ok(detached.await?)
     }
 
-    /// Deletes logs of replicas that others have taken the place of. What is in them is in the
-    /// image that the new one shows. One that still has a vote stays until a later start: should
-    /// the others be lost before they can do without it, its log may be all that is left.
+    /// Deletes the logs of replaced replicas; the new replica's image has their contents. The log
+    /// of a replica that still has a vote stays until a later start: if the other voters are lost
+    /// first, it may be the only copy.
     pub(super) async fn delete(&self, replaced: Vec<Replaced>) -> Result<(), Error> {
         if replaced.is_empty() {
             return Ok(());
@@ -370,8 +367,8 @@ impl ControllerStart<'_> {
             if members.votes(replica) {
                 warn!(
                     replica = replica.0,
-                    "the log of a replica of the controller that was replaced is kept: the \
-                     controllers still count its vote"
+                    "the log of a replaced controller replica is kept: the controllers still \
+                     count its vote"
                 );
                 continue;
             }
@@ -385,7 +382,7 @@ impl ControllerStart<'_> {
                 .await?;
             info!(
                 replica = replica.0,
-                "the log of a replica of the controller that was replaced is deleted"
+                "the log of a replaced controller replica is deleted"
             );
         }
         Ok(())

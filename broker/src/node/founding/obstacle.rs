@@ -14,13 +14,13 @@ pub(in crate::node) enum Obstacle {
     )]
     Unreachable { seed: Seed, cause: String },
     #[error(
-        "at the address of seed {seed} broker {found} answers: correct cluster.seeds, or broker_id \
-         there"
+        "broker {found} answers at the address of seed {seed}: correct cluster.seeds, or \
+         broker_id there"
     )]
     OtherBroker { seed: Seed, found: BrokerId },
     #[error(
-        "at this broker's own address, {seed}, a broker with the same number and the data \
-         directory {found} answers: stop one of them, or give it a number of its own"
+        "another broker with the same id and the data directory {found} answers at this broker's \
+         own address, {seed}: stop one of them, or give it its own id"
     )]
     Impostor { seed: Seed, found: Uuid },
     #[error(

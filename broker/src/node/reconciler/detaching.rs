@@ -9,8 +9,8 @@ use crate::controller::reconcile::{Location, StartReplica};
 use crate::raft::{self, GroupId, ShardOperation};
 
 impl Reconciler {
-    /// Stops a replica whose place another one takes, or that was given up, and keeps its data. Of
-    /// a group that is no more it is the one that it runs in.
+    /// Stops a replica that is being replaced or was abandoned, and keeps its data. If its group no
+    /// longer exists, this uses the group that the replica runs in.
     pub(super) async fn detach(
         &mut self,
         location: Location,
@@ -37,9 +37,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Puts a replica back that was detached: the one that was to take its place did not come to
-    /// be. One that had failed is back as it was, and seen to like any other that failed; one that
-    /// was well is to be started.
+    /// Reattaches a replica whose replacement did not happen. A failed replica stays failed and is
+    /// handled like any other failed one. A healthy replica must be started again.
     pub(super) async fn reattach(
         &mut self,
         start: StartReplica,

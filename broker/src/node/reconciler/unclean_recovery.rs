@@ -11,8 +11,7 @@ use crate::controller::reconcile::{Location, StartReplica};
 use crate::controller::{Command, RecoveryReport};
 use crate::raft::{self, GroupId, LogSource, ShardOperation};
 
-/// How long a checkpoint is waited for that holds the new members. Later the next attempt waits
-/// again.
+/// How long one attempt waits for a checkpoint that holds the new members.
 const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(30);
 
 impl Reconciler {
@@ -97,7 +96,7 @@ impl Reconciler {
         let checkpointed = self.parts.shards.checkpointed();
         let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;
         if checkpointed != Ok(true) {
-            error!("partitions began again, and no checkpoint holds that yet");
+            error!("partitions were recovered, but no checkpoint records that yet");
             return false;
         }
         let mut is_done = true;
@@ -117,14 +116,14 @@ impl Reconciler {
                     info!(
                         topic = %location.topic_id,
                         partition = %location.partition,
-                        "a partition has begun again"
+                        "a partition's recovery is complete"
                     );
                 }
                 Err(error) => {
                     warn!(
                         topic = %location.topic_id,
                         %error,
-                        "that a partition began again could not be reported"
+                        "cannot report a partition's recovery to the controller"
                     );
                     is_done = false;
                 }

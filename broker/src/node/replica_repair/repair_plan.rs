@@ -1,4 +1,4 @@
-//! Which failure of a replica asks for what: rules only.
+//! Chooses the repair for each kind of replica failure. Pure logic.
 //!
 //! A replica with damaged data or a failed log must never vote: it would vouch for records that it
 //! does not hold. If the rest of its group is available, a replica with a new id replaces it on the
@@ -25,8 +25,8 @@ pub(super) struct Case {
 pub(super) enum RepairPlan {
     /// A new replica takes its place.
     Rebuild,
-    /// The replicas are being changed: that may be its rebuilding, or has to be over before that
-    /// can begin.
+    /// A reassignment is under way. It is either the rebuild itself, or must finish before the
+    /// rebuild can begin.
     AwaitChange,
     /// The others have no majority that could rebuild it.
     AwaitMajority,
@@ -34,7 +34,7 @@ pub(super) enum RepairPlan {
     AcceptLoss,
     /// The disk takes nothing, so nothing can be rebuilt on it.
     ReplaceDisk,
-    /// A new replica would fail as well: a person has to look.
+    /// A new replica would fail as well: an operator must investigate.
     Investigate,
 }
 

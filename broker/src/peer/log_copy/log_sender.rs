@@ -50,9 +50,8 @@ struct Giving {
 /// The requested frames. The requester has already been checked.
 ///
 /// # Errors
-/// Why there are none: UNAVAILABLE when it is worth to ask again, here or elsewhere; OUT_OF_RANGE
-/// when the log begins above what is wanted, so that it takes a later snapshot; PERMISSION_DENIED,
-/// INVALID_ARGUMENT.
+/// UNAVAILABLE if a retry here or elsewhere may succeed; OUT_OF_RANGE if the log starts after the
+/// requested frames, so that a later snapshot is needed; PERMISSION_DENIED, INVALID_ARGUMENT.
 pub(in crate::peer) async fn give(
     shared: Arc<Shared>,
     groups: Arc<dyn Groups>,
@@ -116,8 +115,8 @@ fn ahead(pieces: impl Stream<Item = Result<SeedResponse, Status>> + Send + 'stat
     ))
 }
 
-/// Lets the leader know, as long as the other broker is connected, that its follower is being
-/// seeded.
+/// Lets the leader know, as long as the other broker is connected, that its follower is copying the
+/// log.
 async fn give_signs(
     groups: Arc<dyn Groups>,
     (group, to): (GroupId, ReplicaId),
@@ -206,7 +205,7 @@ impl Giving {
             // The log was compacted, or lacks them. The other broker asks again.
             return Err(Status::unavailable("the frames are not here"));
         }
-        debug!(group = group.0, index = %begins, "a replica copies the log from later on");
+        debug!(group = group.0, index = %begins, "a log copy skips to the new log start");
         self.next = begins;
         Ok(Some((self.beginning(), self)))
     }
@@ -250,7 +249,7 @@ impl Giving {
         };
         let first_index = self.next.0;
         let entries = wire::encode_entries(entries)
-            .ok_or_else(|| Status::internal("an entry of the log has no form here"))?;
+            .ok_or_else(|| Status::internal("a log entry cannot be encoded"))?;
         self.next = RaftIndex(last).next();
         self.done_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(SeedResponse {

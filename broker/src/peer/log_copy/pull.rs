@@ -25,8 +25,8 @@ const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 /// Silence of a source after which it is asked again.
 const SILENCE: Duration = Duration::from_secs(30);
-/// A pull that gets no further for so long is given up. The leader offers again, where it is still
-/// needed.
+/// A pull that makes no progress for this long is abandoned. The leader offers it again if it is
+/// still needed.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
 
 /// What [`Pulls`] works with.
@@ -141,8 +141,8 @@ impl Pulls {
         }
     }
 
-    /// Pulls until the source ends, or all is there. What is left to be gone on with, and how it
-    /// ended.
+    /// Pulls until the source ends or the copy is complete. Returns the remaining work and the
+    /// outcome.
     async fn attempt(&self, receiving: Receiving) -> (Option<Receiving>, Ended) {
         let mut pieces = match self.open(&receiving).await {
             Ok(pieces) => pieces,
@@ -160,7 +160,7 @@ impl Pulls {
                 Ok(Ok(Some(piece))) => piece,
                 Ok(Ok(None)) => return (Some(receiving), again("the source ended it")),
                 Ok(Err(status)) => return (Some(receiving), ended_by(&status)),
-                Err(_) => return (Some(receiving), again("the source says nothing")),
+                Err(_) => return (Some(receiving), again("the source stopped sending")),
             };
             // What was written so far may be of no use any more.
             if piece.beginning.is_some()
@@ -189,7 +189,7 @@ impl Pulls {
         let pull = receiving.pull();
         let source = pull.source().ok_or_else(|| again("no leader is known"))?;
         let broker = self.peers.routes().broker_of(source);
-        let broker = broker.ok_or_else(|| again("it is not known where the leader is"))?;
+        let broker = broker.ok_or_else(|| again("the leader's broker is unknown"))?;
         let cluster_id = self.peers.cluster_id();
         let cluster_id = cluster_id.ok_or_else(|| again("this broker belongs to no cluster"))?;
         let channel = self.peers.channel(broker);

@@ -1,4 +1,4 @@
-//! Leaving behind a controller whose majority is lost for good.
+//! Recovers a controller whose majority is permanently lost.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use crate::raft::Members;
 pub(crate) struct Recover {
     #[command(flatten)]
     stopped: Stopped,
-    /// Let the controller begin again with this broker, as another cluster; without this it is only
-    /// shown what that would lose
+    /// Recover the controller from this broker, under a new cluster id; without this flag the
+    /// command only shows what would be lost
     #[arg(long, conflicts_with = "follow")]
     accept_loss: bool,
-    /// Have this broker follow another one that began again as this cluster
+    /// Make this broker join the recovered cluster with this id
     #[arg(long, value_name = "CLUSTER")]
     follow: Option<Uuid>,
     /// Do not ask
@@ -27,8 +27,8 @@ pub(crate) struct Recover {
     yes: bool,
 }
 
-/// Shows what the cluster would go on with, and has that happen at the next start where it is asked
-/// for and confirmed.
+/// Shows the state that the cluster would recover. If requested and confirmed, the next start
+/// performs the recovery.
 pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     let config = options.stopped.config()?;
     let fs = Arc::new(open_directory(&config.data_dir)?);
@@ -80,7 +80,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     if !options.yes && !is_confirmed("permanently discard all changes acknowledged after that")? {
         anyhow::bail!("nothing was changed");
     }
-    // Asked twice, the cluster that was announced first stays.
+    // A repeated request keeps the cluster id that was announced first.
     let cluster = match store.new_cluster_id()? {
         Some(known) if known.part == Part::Begins => known.cluster,
         _ => Uuid::new_v4(),
@@ -88,8 +88,8 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     let part = Part::Begins;
     store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
     println!(
-        "start the broker: the cluster goes on as {cluster}. For each other broker that is to take \
-         part, stop it, and run `highwater-broker recover --data-dir DIR --follow {cluster}` \
+        "start the broker: the cluster goes on as {cluster}. For each other broker that is to \
+         take part, stop it, and run `highwater-broker recover --data-dir DIR --follow {cluster}` \
          before it starts again"
     );
     Ok(())
@@ -118,16 +118,13 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
         }
     };
     Ok(format!(
-        "cluster {own}: the controller's log here ends with entry {last} of term {term}\n\
-         controllers: brokers {}; other brokers: {}\n\
-         What other controllers acknowledged after that entry is lost: topics that were created, \
-         changed or deleted since, replicas that \
-         were moved, brokers that came or went, and changes of users, passwords, access rules \
-         and quotas. Of several brokers that are left, use the \
-         one whose entry has the highest term, and of \
-         these the highest number. Stop all others first, and never start one again that does not \
-         follow: together they could still be \
-         the old cluster.",
+        "cluster {own}: the controller's log here ends with entry {last} of term \
+         {term}\ncontrollers: brokers {}; other brokers: {}\nWhat other controllers acknowledged \
+         after that entry is lost: topics that were created, changed or deleted since, replicas \
+         that were moved, brokers that came or went, and changes of users, passwords, access \
+         rules and quotas. If several brokers remain, use the one whose entry has the highest \
+         term, and then the highest number. Stop all others first, and never restart one without \
+         --follow: together they could still form the old cluster.",
         numbers(voters),
         numbers(others)
     ))

@@ -28,9 +28,8 @@ impl ClusterLevels {
             topics: catalog.gauge("highwater_topics", "Topics of the cluster"),
             partitions: catalog.gauges(
                 "highwater_partitions",
-                "Partitions on this broker: led here; electing a leader; led elsewhere; idle, not \
-                 needed since the start, and led here as soon as they are; failed, which take no \
-                 records",
+                "Partitions on this broker, by state: led here; electing a leader; led elsewhere; \
+                 idle (unused since startup, led here on first use); failed (writes are refused)",
                 &["state"],
             ),
             under_replicated: catalog.gauge(
@@ -39,14 +38,14 @@ impl ClusterLevels {
             ),
             leaderless: catalog.gauge(
                 "highwater_partitions_without_leader",
-                "Partitions of the whole cluster that are neither written nor read, as this \
-                 broker sees it: too few of their replicas are up, or they have elected no leader \
-                 for 5 s. Those of the coordinators of groups are among them",
+                "Partitions of the whole cluster that cannot be written or read, as this broker \
+                 sees it: too few of their replicas are up, or they have had no leader for 5 s. \
+                 Includes the partitions of group coordinators",
             ),
             below_min_in_sync: catalog.gauge(
                 "highwater_partitions_below_min_insync",
-                "Partitions that are led here and refuse records, because fewer replicas keep up \
-                 than min.insync.replicas wants",
+                "Partitions that are led here and refuse records, because fewer than \
+                 min.insync.replicas are in sync",
             ),
             controller: catalog.gauge(
                 "highwater_controller_broker_id",

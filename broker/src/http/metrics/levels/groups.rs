@@ -19,8 +19,8 @@ impl GroupLevels {
         Self {
             coordinators: catalog.gauge(
                 "highwater_group_coordinators",
-                "Coordinators that are led here; those of all brokers together are \
-                 groups.coordinators once a group was asked for",
+                "Coordinators that are led here. The sum over all brokers is groups.coordinators \
+                 once a group has been used",
             ),
             groups: catalog.gauge(
                 "highwater_groups",

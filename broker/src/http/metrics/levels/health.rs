@@ -36,11 +36,11 @@ impl HealthLevels {
             ),
             failed_logs: catalog.gauge(
                 "highwater_failed_logs",
-                "Logs that take no more records since a write failed",
+                "Logs that refuse records because a write failed",
             ),
             damaged_logs: catalog.gauge(
                 "highwater_damaged_logs",
-                "Logs in which readers met damage since the start. Damage that the start found is \
+                "Logs in which reads found damage since startup. Damage found during startup is \
                  in highwater_health_findings",
             ),
         }

@@ -24,7 +24,7 @@ impl QueueLevels {
             ),
             mailbox_bytes: catalog.gauges(
                 "highwater_shard_mailbox_bytes",
-                "Bytes of what waits for a shard",
+                "Bytes of the commands and messages that wait for a shard",
                 &["shard"],
             ),
             memory_bytes: catalog.gauge(
