@@ -49,7 +49,7 @@ impl Buckets {
             at: now,
             rate,
         });
-        // What was used under another limit is not held against this one.
+        // Usage under another limit does not count against this one.
         let before = if bucket.rate == rate {
             bucket.used_at(now)
         } else {

@@ -66,7 +66,7 @@ impl Delta {
     }
 }
 
-/// What came of a change.
+/// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// Rules that were removed.
@@ -77,6 +77,6 @@ pub struct Outcome {
     pub in_force_on: Vec<u32>,
     /// Brokers that are down or behind. They apply the change when they catch up.
     pub pending_on: Vec<u32>,
-    /// Things that the caller should know, for a person.
+    /// Human-readable notes for the caller.
     pub warnings: Vec<String>,
 }

@@ -30,8 +30,7 @@ macro_rules! named_enum {
 
             /// The variant with this number.
             ///
-            /// # Errors
-            /// There is none.
+            /// # Errors No variant has this number.
             pub fn from_code(code: impl Into<i32>) -> Result<Self, $crate::Error> {
                 match code.into() {
                     $($code => Ok(Self::$variant),)+

@@ -11,7 +11,7 @@ use crate::{
 };
 
 named_enum! {
-    /// The ground of a decision.
+    /// The reason for a decision.
     Verdict as "verdict" {
         /// Allowed: no rule binds an administrator.
         Administrator = 1 "administrator",
@@ -36,20 +36,20 @@ impl Verdict {
 /// Whether a login may do something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision<'a> {
-    /// The answer and its ground.
+    /// The answer and its reason.
     pub verdict: Verdict,
     /// The rule that decides, if one does.
     pub rule: Option<&'a Rule>,
 }
 
-/// A decision for a person.
+/// A decision with its explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The answer and its ground.
+    /// The answer and its reason.
     pub verdict: Verdict,
     /// The rule that decides, if one does.
     pub rule: Option<Rule>,
-    /// Where no rule allows it: a few that differ only in name, operation or host.
+    /// If no rule allows it: a few rules that differ only in name, operation or host.
     pub closest: Vec<Rule>,
     /// Whether the broker that answers refuses what the rules do not allow.
     pub is_enforced: bool,

@@ -54,7 +54,7 @@ pub type Limits = BTreeMap<QuotaKind, Limit>;
 
 /// Whom a quota limits: a user, a client id, both, or an address.
 ///
-/// The name [`DEFAULT`](Self::DEFAULT) gives each name without a quota of its own this one.
+/// The name [`DEFAULT`](Self::DEFAULT) applies the quota to each name that has no quota of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity {
     /// The user's name.

@@ -13,12 +13,11 @@ use crate::raft::machine::Refusal;
 use crate::replica;
 use crate::topic::config_keys::ConfigError;
 
-/// Key of the fact that says which broker the data directory was that of, where it is refused
-/// because that broker was removed.
+/// Key of the fact that names the removed broker to which a refused data directory belonged.
 pub(crate) const REMOVED_BROKER: &str = "removed_broker_id";
 /// Key of the fact that names an existing topic from which a new one differs in `.` and `_` only.
 pub(crate) const COLLIDING_TOPIC: &str = "colliding_topic";
-/// Advice for what clears by itself within a moment: an election, a full queue.
+/// The suggested retry delay for brief conditions, such as an election or a full queue.
 const RETRY_SOON: Duration = Duration::from_millis(50);
 /// The suggested retry delay for errors that need an operator, such as a full disk.
 const RETRY_LATER: Duration = Duration::from_secs(1);
@@ -78,7 +77,7 @@ fn not_enough_replicas(needed: usize, in_sync: usize, appended: bool) -> ApiErro
     ApiError::new(
         reason,
         format!(
-            "{in_sync} replicas are in sync where the topic's min.insync.replicas wants {needed}: \
+            "{in_sync} replicas are in sync but the topic's min.insync.replicas requires {needed}: \
              {outcome}"
         ),
     )
@@ -87,7 +86,7 @@ fn not_enough_replicas(needed: usize, in_sync: usize, appended: bool) -> ApiErro
     .retry_after(RETRY_LATER)
 }
 
-/// The answer to whom the broker cannot serve any longer.
+/// The error for a request that a stopping broker cannot serve.
 pub(crate) fn shutting_down() -> ApiError {
     ApiError::new(
         Reason::ShuttingDown,
@@ -96,17 +95,17 @@ pub(crate) fn shutting_down() -> ApiError {
     .retry_after(RETRY_LATER)
 }
 
-/// The answer to records whose time cannot be judged here.
+/// The error for records whose timestamps this broker cannot check.
 pub(crate) fn wrong_clock() -> ApiError {
     ApiError::new(
         Reason::BrokerNotAvailable,
-        "the clock of this broker is wrong, so that it cannot judge the records' timestamps: \
-         another one takes over, try again shortly",
+        "this broker's clock is wrong, so it cannot check the records' timestamps. Another broker \
+         takes over: try again shortly",
     )
     .retry_after(RETRY_LATER)
 }
 
-/// The API's form of what the machine of a group refused.
+/// The API's form of a refusal by a Raft group's state machine.
 pub(crate) fn of_replica(error: replica::Error) -> ApiError {
     match error {
         replica::Error::Partition(error) => of_partition(&error),
@@ -165,7 +164,7 @@ pub(crate) fn of_controller(error: &controller::Error) -> ApiError {
     }
 }
 
-/// The API's form of a refusal of the Raft layer where the controller was asked.
+/// The API's form of a Raft refusal of a controller request.
 pub(crate) fn of_raft_to_controller(refusal: &Refusal) -> ApiError {
     match refusal {
         Refusal::NotLeader { .. } | Refusal::UnknownGroup => ApiError::new(
@@ -207,7 +206,7 @@ pub(crate) fn of_coordinator(error: &coordinator::Error) -> ApiError {
     }
 }
 
-/// The API's form of a refusal of the Raft layer where a coordinator was asked.
+/// The API's form of a Raft refusal of a coordinator request.
 pub(crate) fn of_raft_to_coordinator(refusal: &Refusal) -> ApiError {
     match refusal {
         Refusal::NotLeader { .. } | Refusal::UnknownGroup => ApiError::new(
@@ -264,8 +263,8 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
     }
 }
 
-/// The API's form of a failed read of a partition. What is damaged here is read at another replica,
-/// unless there is none.
+/// The API's form of a failed partition read. If the local replica is damaged, the client is sent
+/// to another replica, if there is one.
 pub(crate) fn of_read(error: &storage::Error, is_sole_replica: bool) -> ApiError {
     use storage::Error;
     match error {

@@ -1,8 +1,7 @@
-//! How the controller's values stand in protobuf messages: of its log, of its snapshots, and
-//! between brokers.
+//! Maps the controller's values to the protobuf messages of its log, snapshots and peer requests.
 //!
-//! A table says it once for both directions ([`records!`], [`variants!`]). Lists are sorted, so
-//! that equal values give equal bytes.
+//! One table defines both directions ([`records!`], [`variants!`]). Lists are sorted, so that equal
+//! values give equal bytes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ use super::partition::{Partition, Recovery, ReplicaAssignment};
 
 /// A value with its form in messages.
 pub(super) trait Codec: Sized {
-    /// What stands in the message.
+    /// Its type in the message.
     type Wire;
 
     fn encode(&self) -> Self::Wire;
@@ -33,8 +32,8 @@ pub(super) trait Codec: Sized {
     fn decode(wire: Self::Wire) -> Result<Self, String>;
 }
 
-/// Structs: each field of ours with the message's name for it. What stands behind `without` is not
-/// sent, and empty where it arrives.
+/// Structs: each field of ours with the message's name for it. Fields after `without` are not sent,
+/// and are empty when decoded.
 macro_rules! records {
     ($($record:ident as $message:ident {
         $($field:ident: $name:ident),* $(; without $($absent:ident),+)?
@@ -109,7 +108,7 @@ macro_rules! variants {
 
 pub(super) use {records, variants};
 
-/// Values that stand in messages as they are.
+/// Values that need no conversion.
 macro_rules! plain {
     ($($value:ty),+) => {$(
         impl Codec for $value {
@@ -231,7 +230,7 @@ by_functions! {
         |replicas| Ok(decode_replicas(replicas));
 }
 
-/// No bytes stand for no id.
+/// Empty bytes mean no id.
 fn encode_optional(id: &Option<TopicId>) -> Bytes {
     id.map(|id| encode_uuid(id.0)).unwrap_or_default()
 }

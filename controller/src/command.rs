@@ -158,11 +158,11 @@ pub struct Registration {
     pub id: BrokerId,
     /// UUID of its data directory.
     pub incarnation_id: Uuid,
-    /// Where it is reached.
+    /// Its addresses.
     pub listeners: Vec<Listener>,
     /// Its rack, if configured.
     pub rack: Option<String>,
-    /// This start of it.
+    /// Identifies this start of the broker.
     pub start: Start,
     /// The replica of the controller group that it has lost and needs another one for; 0: it does
     /// not know which.
@@ -295,7 +295,7 @@ pub struct SetReplicationFactor {
 pub struct CancelMoves {
     /// Of this topic; `None`: of all.
     pub topic: Option<String>,
-    /// Of this partition of it; `None`: of all.
+    /// Only this partition of the topic; `None`: all.
     pub partition: Option<PartitionIndex>,
     /// Brokers that have been unreachable for [`AWAY_AFTER`](super::AWAY_AFTER). Rebuilds on them
     /// cannot finish. Callers leave this empty.
@@ -330,7 +330,7 @@ pub struct RecoverPartition {
     pub epoch: u64,
     /// The replica to recover from.
     pub survivor: ReplicaId,
-    /// The brokers whose replicas are given up.
+    /// The brokers whose replicas are abandoned.
     pub lost: BTreeSet<BrokerId>,
     /// The survivor's log end when it was inspected.
     pub log_end_offset: u64,

@@ -45,9 +45,9 @@ impl ClusterImage {
         self.partition_count() - coordinators
     }
 
-    /// Coordinators that were made when there were fewer brokers and can be replicated as they
-    /// should now. One has three replicas or stays as it is: two are lost with either of their
-    /// brokers.
+    /// Coordinators that were created with fewer brokers and can now be fully replicated. A
+    /// coordinator goes to three replicas or stays as it is: with two, losing either broker loses
+    /// the majority.
     pub(super) fn small_coordinators(
         &self,
     ) -> impl Iterator<Item = (&Arc<Topic>, PartitionIndex, &Partition)> {
@@ -66,9 +66,9 @@ impl ClusterImage {
         numbered.filter(is_small)
     }
 
-    /// The replica with which a coordinator begins anew, without any group, where each of its
-    /// replicas was lost with its data directory. Topics can be deleted and made again; without
-    /// this, groups that belong to such a coordinator would be lost for ever.
+    /// The replica on which a coordinator restarts empty if all its replicas were lost with their
+    /// data directories. A topic can be deleted and recreated, but a coordinator cannot: without
+    /// this, its groups would stay unusable.
     pub fn beginner(&self, topic: &Topic, partition: &Partition) -> Option<ReplicaAssignment> {
         let is_lost = |at: &ReplicaAssignment| partition.lost.contains(&at.id);
         let is_empty = topic.is_internal() && partition.replicas.iter().all(is_lost);

@@ -24,7 +24,7 @@ pub enum Error {
     },
     /// The broker id belongs to another data directory.
     #[error(
-        "broker id {id} belongs to the data directory {registered}, and this is another one. Where \
+        "broker id {id} belongs to the data directory {registered}, and this is another one. If \
          that directory is unrecoverable, `highwater cluster replace {id}` lets this one take its \
          place; otherwise start it with an id that no broker of the cluster ever had"
     )]
@@ -103,8 +103,8 @@ pub enum Error {
         /// The number.
         partition: PartitionIndex,
     },
-    /// The replicas cannot be changed so.
-    #[error("partition {partition} of topic `{topic}` cannot be moved so: {problem}")]
+    /// The requested reassignment is invalid.
+    #[error("partition {partition} of topic `{topic}` cannot be moved: {problem}")]
     InvalidReplicas {
         /// Name of the topic.
         topic: String,
@@ -130,8 +130,8 @@ pub enum Error {
         /// The partition.
         partition: PartitionIndex,
     },
-    /// The partition cannot begin again so.
-    #[error("partition {partition} of topic `{topic}` cannot be recovered so: {problem}")]
+    /// The partition cannot be recovered as requested.
+    #[error("partition {partition} of topic `{topic}` cannot be recovered: {problem}")]
     CannotRecover {
         /// Name of the topic.
         topic: String,
@@ -146,7 +146,7 @@ pub enum Error {
     /// The change of replicas is part of the decommissioning of a broker.
     #[error(
         "partition {partition} of topic `{topic}` is moved because broker {broker} is being \
-         decommissioned: cancel that"
+         decommissioned: cancel the decommissioning instead"
     )]
     MovedByDraining {
         /// Name of the topic.
@@ -156,11 +156,11 @@ pub enum Error {
         /// The broker.
         broker: BrokerId,
     },
-    /// The change of replicas puts one in place of another that is of no use.
+    /// The reassignment replaces an unusable replica.
     #[error(
         "partition {partition} of topic `{topic}` gets a new replica on broker {broker} in place \
-         of one that is damaged or lost: undone, that would only begin again. Let it end, or take \
-         the broker out: highwater cluster decommission {broker}"
+         of one that is damaged or lost. The move would restart if cancelled. Let it finish, or \
+         remove the broker: highwater cluster decommission {broker}"
     )]
     Rebuilt {
         /// Name of the topic.
@@ -216,7 +216,7 @@ pub enum Error {
         /// The rule.
         problem: String,
     },
-    /// The cluster holds as many partitions as it may.
+    /// The cluster has reached its partition limit.
     #[error(
         "{asked} more partitions would exceed the cluster's limit of {limit} \
          (cluster.max.partitions)"

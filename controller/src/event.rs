@@ -24,7 +24,7 @@ pub(super) enum Event {
     ClusterFounded { cluster_id: Uuid },
     /// What every broker must understand.
     FeatureLevelSet { level: u32 },
-    /// A broker, or what changed of it.
+    /// A new or changed broker.
     BrokerRegistered(Broker),
     /// A topic.
     TopicCreated(Arc<Topic>),
@@ -48,18 +48,18 @@ pub(super) enum Event {
         count: u32,
         broker: BrokerId,
     },
-    /// The replicas of a partition are changed from now on.
+    /// A reassignment starts.
     ReassignmentStarted {
         topic_id: TopicId,
         partition: PartitionIndex,
         target: Vec<ReplicaAssignment>,
     },
-    /// A change of replicas is to be undone.
+    /// A reassignment is cancelled.
     ReassignmentCancelled {
         topic_id: TopicId,
         partition: PartitionIndex,
     },
-    /// A change of replicas is over; `is_done`: with those that were wanted.
+    /// A reassignment ends; `is_done`: it reached its target.
     ReassignmentEnded {
         topic_id: TopicId,
         partition: PartitionIndex,
@@ -67,12 +67,12 @@ pub(super) enum Event {
     },
     /// A broker holds nothing of a removed replica any more.
     ReplicaRemovalReported { replica: ReplicaId },
-    /// Replicas that partitions of a topic have from now on.
+    /// A topic's new replication factor.
     ReplicationFactorSet {
         topic_id: TopicId,
         replication_factor: u32,
     },
-    /// A partition begins again with one of its replicas, as another group.
+    /// A partition is recovered from one of its replicas, as a new Raft group.
     PartitionRecovered {
         topic_id: TopicId,
         partition: PartitionIndex,
@@ -80,19 +80,19 @@ pub(super) enum Event {
         survivor: ReplicaId,
         recovery: Recovery,
     },
-    /// It has durably begun.
+    /// The recovery is durable.
     RecoveryReported {
         topic_id: TopicId,
         partition: PartitionIndex,
     },
-    /// What is to become of a broker.
+    /// A broker's new lifecycle state.
     BrokerStateSet {
         broker: BrokerId,
         state: BrokerState,
     },
     /// A broker is permanently removed.
     BrokerRemoved { broker: BrokerId },
-    /// The data directory of a broker was set back to an old copy.
+    /// The data directory of a broker was replaced by an old copy.
     BrokerSetBack { broker: BrokerId },
     /// The cluster continues under a new id, after the controller permanently lost its majority.
     ClusterSucceeded { cluster_id: Uuid },

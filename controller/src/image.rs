@@ -353,7 +353,7 @@ impl ClusterImage {
         let topics = Arc::make_mut(&mut self.topics);
         let mut topic = topics.by_id.remove(&id).ok_or_else(|| no_topic(id))?;
         topics.by_folded_name.remove(&folded(&topic.name));
-        // Both maps gave it up, so that it is copied only where an older image holds it.
+        // Both maps have released the topic, so it is copied only if an older image holds it.
         change(Arc::make_mut(&mut topic));
         topics
             .by_folded_name
@@ -440,7 +440,7 @@ impl ClusterImage {
                 .is_some()
                 || topics.by_id.insert(topic.id, Arc::clone(&topic)).is_some()
             {
-                return Err(format!("topic {} stands twice", topic.id));
+                return Err(format!("topic {} appears twice", topic.id));
             }
         }
         let mut reassigned = BTreeSet::new();
@@ -457,7 +457,7 @@ impl ClusterImage {
                 return Err(format!("two brokers have controller replica {id}"));
             }
             if let Some(twice) = brokers.insert(broker.id, Arc::new(broker)) {
-                return Err(format!("broker {} stands twice", twice.id));
+                return Err(format!("broker {} appears twice", twice.id));
             }
         }
         Ok(Self {
@@ -478,7 +478,7 @@ impl ClusterImage {
     }
 }
 
-/// What an image is made of.
+/// The parts of an image.
 pub(super) struct Parts {
     pub(super) metadata_version: RaftIndex,
     pub(super) cluster_id: Option<Uuid>,

@@ -7,7 +7,7 @@
 //! is served and from which [`reconcile`] tells a broker what to start and to delete.
 //!
 //! Everything random (topic ids) and every time comes in with the command. Ids of groups, replicas
-//! and producers are counted and never used again, also not after what they named is deleted.
+//! and producers are counted and never reused, even after a deletion.
 
 mod codec;
 mod command;

@@ -1,4 +1,4 @@
-//! What the data directory holds of the controller.
+//! The controller's logs in the data directory.
 
 use highwater_storage::{Frame, FrameKind, Log, RecoveredLog};
 
@@ -12,11 +12,11 @@ const READ_BYTES: u64 = 1 << 20;
 /// The logs of this broker's replicas of the controller group.
 #[derive(Debug, Default)]
 pub struct ControllerLogs {
-    /// That of the replica that it was given last.
+    /// The log of the newest replica.
     pub newest: Option<RecoveredLog>,
     /// Why that one cannot be used.
     pub damage: Option<String>,
-    /// Those of replicas whose place others have taken.
+    /// The logs of replicas that were replaced.
     pub older: Vec<RecoveredLog>,
     /// The brokers that it names.
     pub registrations: Registrations,

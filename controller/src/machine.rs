@@ -402,9 +402,8 @@ impl ControllerMachine {
 
     /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).
     ///
-    /// # Errors
-    /// [`InvalidEntry`] when no correct controller of a known version wrote the entry; the state is
-    /// then good for nothing.
+    /// # Errors [`InvalidEntry`] when no correct controller of a known version wrote the entry; the
+    /// state is then unusable.
     pub fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry> {
         let invalid = |reason| InvalidEntry {
             index: entry.index,
@@ -464,7 +463,7 @@ fn check_min_insync_replicas(config: &TopicConfig, replication_factor: u32) -> R
     })
 }
 
-/// What was found by this name, if it has this id where one is given.
+/// The result of a lookup by name, checked against the id if one is given.
 fn check_found<'a>(
     found: Option<&'a Arc<Topic>>,
     name: &str,

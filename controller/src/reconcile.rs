@@ -1,8 +1,8 @@
 //! Plans the actions that make a broker's replicas match the cluster image.
 //!
 //! Data is deleted only when a committed deletion names the topic's UUID and the image says that
-//! this broker holds a replica of it, or when a committed decision names the replica: it is a
-//! member of its group no more. A replica that the image does not know at all is kept and reported.
+//! this broker holds a replica of it, or when a committed decision has removed the replica from its
+//! group. A replica that the image does not know at all is kept and reported.
 //!
 //! Where a new replica takes the place of one on the same broker, only the new one runs: the old
 //! one is detached with its data until the change is over.

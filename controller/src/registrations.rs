@@ -60,7 +60,7 @@ impl Registrations {
         }
     }
 
-    /// The last registration counts; of one directory that with the highest number.
+    /// The last registration counts; for one directory, the one with the highest start number.
     fn register(&mut self, broker: Broker) {
         self.note(broker.incarnation_id, broker.id, broker.start.number);
         let is_outdated = self.brokers.get(&broker.id).is_some_and(|known| {

@@ -17,7 +17,7 @@ pub enum Error {
     UnknownMember,
     /// The member's epoch is neither its current one nor one that it may still use.
     #[error(
-        "the member is at epoch {current} and the request says {asked}: give everything up and \
+        "the member is at epoch {current} and the request says {asked}: drop all partitions and \
          join again"
     )]
     FencedEpoch {
@@ -31,14 +31,14 @@ pub enum Error {
     Away,
     /// The member claims to own a partition that is not assigned to it.
     #[error(
-        "the member says to own a partition that it does not have: give everything up and join \
+        "the member claims a partition that is not assigned to it: drop all partitions and join \
          again"
     )]
     NotItsPartition,
     /// The member's epoch predates its current assignment of the partition.
     #[error(
-        "the member has the partition only since epoch {since}, the commit is of epoch {asked}: \
-         send a heartbeat and commit again"
+        "the member has owned the partition only since epoch {since}, but the commit has epoch \
+         {asked}: send a heartbeat and commit again"
     )]
     StaleEpoch {
         /// The epoch in the request.
@@ -77,7 +77,7 @@ pub enum Error {
     #[error("the group is rebalancing: try again after joining and syncing")]
     Rebalancing,
     /// The group is full.
-    #[error("the group has {limit} members, which is as many as it may have (groups.max_members)")]
+    #[error("the group has reached its limit of {limit} members (groups.max_members)")]
     GroupFull {
         /// The limit.
         limit: usize,

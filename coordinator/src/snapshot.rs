@@ -91,7 +91,7 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
         state.members += entry.group.member_count();
         state.bytes += entry.bytes(&id);
         if state.groups.insert(Arc::clone(&id), entry).is_some() {
-            return Err(format!("group {id} stands twice"));
+            return Err(format!("group {id} appears twice"));
         }
     }
     for event in snapshot.transactions {
@@ -115,7 +115,7 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
         add_member(&mut group, member)?;
     }
     if group.is_empty() != group.empty_since_ms.is_some() {
-        return Err("it says to have members and has none, or the other way".to_owned());
+        return Err("its member list contradicts whether it is marked as empty".to_owned());
     }
     let offsets = wire.offsets.into_iter().map(codec::decode_committed);
     Ok(Entry {
@@ -125,8 +125,7 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
 }
 
 fn add_member(group: &mut Group, wire: wire::CoordinatedMemberState) -> Result<(), String> {
-    let member: Member =
-        codec::decode_member(wire.member.ok_or("a member says nothing of itself")?)?;
+    let member: Member = codec::decode_member(wire.member.ok_or("a member's record is missing")?)?;
     let held: CurrentAssignment = codec::decode_held(wire.held.unwrap_or_default())?;
     let target = codec::decode_indexes(wire.target.unwrap_or_default().partitions)?;
     let id = Arc::clone(&member.id);
@@ -148,7 +147,7 @@ fn add_member(group: &mut Group, wire: wire::CoordinatedMemberState) -> Result<(
         target: Arc::new(target.into_iter().collect()),
     };
     if group.records.insert(Arc::clone(&id), record).is_some() {
-        return Err(format!("member {id} stands twice"));
+        return Err(format!("member {id} appears twice"));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::messages::ApiVersion;
 pub trait Request: Decode {
     /// What it asks for.
     const API: ApiKey;
-    /// What it is answered with.
+    /// The type of its response.
     type Response: Response;
 }
 

@@ -21,7 +21,7 @@ structs! {
         /// What the member subscribes to.
         topics: Vec<String>,
     }
-    /// What a member is to read.
+    /// A member's assignment.
     ConsumerProtocolAssignment {
         /// Of this struct, beginning with 0.
         version: i16,

@@ -27,7 +27,7 @@ pub struct DecodeError {
 pub enum Problem {
     /// The frame's size is negative or above the limit.
     FrameSize {
-        /// What stands before the frame.
+        /// The frame's size prefix.
         claimed: i32,
         /// What is allowed.
         limit: usize,
@@ -120,7 +120,7 @@ pub trait Decode: Sized {
     fn decode(reader: &mut Reader) -> Result<Self, DecodeError>;
 }
 
-/// What says itself whether it is null.
+/// A type whose own encoding says whether it is null.
 pub trait DecodeNullable: Sized {
     fn decode_nullable(reader: &mut Reader) -> Result<Option<Self>, DecodeError>;
 }
@@ -133,9 +133,9 @@ pub(crate) const fn at_least_one(size: usize) -> usize {
     if size == 0 { 1 } else { size }
 }
 
-/// A place in a frame.
+/// A position in a frame.
 ///
-/// `at <= end <= frame.len()`. After an error it is good for nothing.
+/// `at <= end <= frame.len()`. After an error it is unusable.
 pub struct Reader {
     frame: Bytes,
     at: usize,
@@ -194,8 +194,8 @@ impl Reader {
         Ok(true)
     }
 
-    /// The end of a struct. `known` reads a field with the given tag, or says that there is none;
-    /// that is skipped.
+    /// The end of a struct. `known` reads a field with the given tag, or reports an unknown tag,
+    /// which is skipped.
     pub(crate) fn tagged_fields(
         &mut self,
         known: &mut dyn FnMut(&mut Self, u32) -> Result<bool, DecodeError>,

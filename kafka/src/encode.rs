@@ -11,7 +11,7 @@ use crate::schema::Field;
 /// few bytes.
 const SHORTEST_SLICE: usize = 4096;
 
-/// Why a response cannot be said in the client's version. The fault is the broker's.
+/// Why a response cannot be encoded in the client's version. The fault is the broker's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EncodeError {
@@ -73,7 +73,7 @@ pub struct Writer {
     /// A tagged field is prefixed with its size, so it is written to a separate buffer.
     is_in_tagged_field: bool,
     field: &'static str,
-    /// The first one. What is written after it is lost.
+    /// The first one. Later writes are discarded.
     error: Option<EncodeError>,
 }
 
@@ -299,7 +299,7 @@ impl<T: Encode> Encode for Vec<T> {
     }
 }
 
-/// Where a version has no null, it is written as what is empty.
+/// In a version without null, it is written as the empty value.
 impl<T: EncodeNullable> Encode for Option<T> {
     fn encode(&self, writer: &mut Writer) {
         match self {

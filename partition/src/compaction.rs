@@ -8,9 +8,9 @@
 //! collects each member's [`vouched_offset`] and replicates the lowest as the [`DeleteHorizon`].
 //! Tombstones below it expire `delete.retention.ms` later.
 //!
-//! Transactions leave in three steps. Aborted records go with the first pass, and never replace
-//! others. Their entry in the aborted index goes when all replicas have cleaned them. Their marker,
-//! which readers need as long as that entry exists, expires like a tombstone.
+//! Aborted transactions are removed in three steps. Aborted records go with the first pass, and
+//! never replace others. Their entry in the aborted index goes when all replicas have cleaned them.
+//! Their marker, which readers need as long as that entry exists, expires like a tombstone.
 
 mod horizon;
 mod key_map;

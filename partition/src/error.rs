@@ -44,8 +44,8 @@ pub enum Error {
     },
     /// The sequence neither follows the producer's last one nor was stored before.
     #[error(
-        "producer {producer_id} sent sequence {found} in epoch {epoch} where {expected} comes \
-         next: batches in between are missing"
+        "producer {producer_id} sent sequence {found} in epoch {epoch} but {expected} was \
+         expected: batches in between are missing"
     )]
     OutOfOrderSequence {
         /// The producer.
@@ -82,7 +82,7 @@ pub enum Error {
     },
     /// Nothing is remembered of the producer, and its batch is not its first.
     #[error(
-        "nothing is known of producer {producer_id}, so sequence {sequence} cannot be placed: it \
+        "producer {producer_id} is unknown, so sequence {sequence} cannot be checked: its state \
          expired, or an earlier batch did not arrive"
     )]
     UnknownProducerId {
@@ -91,7 +91,7 @@ pub enum Error {
         /// The batch's sequence.
         sequence: Sequence,
     },
-    /// The partition remembers as many producers as it may.
+    /// The partition has reached its limit of producers.
     #[error(
         "the partition remembers {limit} idempotent producers already (partition.max.producers)"
     )]

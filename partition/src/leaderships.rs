@@ -1,11 +1,11 @@
-//! Changes of who leads the partitions of a broker, as one number that grows.
+//! A counter of the leader changes of a broker's partitions.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
 
-/// Counts the changes of leaders and terms of all partitions on a broker, and wakes who waits for
-/// one.
+/// Counts the changes of leaders and terms of all partitions on a broker, and wakes the tasks that
+/// wait for one.
 #[derive(Debug)]
 pub struct Leaderships {
     version: watch::Sender<u64>,
@@ -30,7 +30,7 @@ impl Leaderships {
         }
     }
 
-    /// What is looked at after this call is at least as new as the version that it returns.
+    /// State read after this call is at least as new as the returned version.
     pub fn version(&self) -> u64 {
         *self.version.borrow()
     }

@@ -60,7 +60,7 @@ pub struct PartitionMachine {
 }
 
 impl PartitionMachine {
-    /// The machine whose applied state is `snapshot`; no bytes mean a partition that begins.
+    /// The machine whose applied state is `snapshot`; an empty one means a new partition.
     ///
     /// # Errors
     /// [`BadSnapshot`] when no known version wrote it.

@@ -10,8 +10,8 @@
 //! the replicated state, and an unknown producer with a later sequence is one whose first batch is
 //! still on its way or was refused. Taking the later batch first would store the two in the wrong
 //! order. The same rule makes "stored before" provable: everything from the start of the epoch to
-//! the last sequence is in the log. Kafka's clients cannot begin again at 0, so their connection
-//! keeps its own batches in order instead ([`FirstSequence::Any`](crate::FirstSequence::Any)).
+//! the last sequence is in the log. Kafka's clients cannot restart at 0, so their connection keeps
+//! its own batches in order instead ([`FirstSequence::Any`](crate::FirstSequence::Any)).
 //!
 //! How long a producer was silent is measured by times that leaders note in the log
 //! ([`ProducerTable::note_time`]), not by its records' timestamps: a producer may replay events
@@ -297,9 +297,9 @@ impl ProducerTable {
         for state in states {
             let id = ProducerId(state.producer_id);
             let producer = Producer::decode(state)
-                .ok_or_else(|| format!("the state of producer {id} makes no sense"))?;
+                .ok_or_else(|| format!("the state of producer {id} is invalid"))?;
             if producers.insert(id, producer).is_some() {
-                return Err(format!("producer {id} stands twice"));
+                return Err(format!("producer {id} appears twice"));
             }
         }
         Ok(Self { producers })

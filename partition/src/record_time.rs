@@ -13,7 +13,7 @@ pub enum Error {
     /// The log cannot be read there.
     #[error(transparent)]
     Read(#[from] highwater_storage::Error),
-    /// What stands there is no valid batch.
+    /// The stored bytes are not a valid batch.
     #[error(transparent)]
     Header(#[from] batch::Error),
     /// Its records cannot be decoded.
@@ -22,8 +22,8 @@ pub enum Error {
 }
 
 /// The first record at or after `from` and below `upto`, the high watermark, and its timestamp;
-/// `None` where there is none. Blocks. Decompresses at most `max_decompressed_bytes` at a time, and
-/// only where the header does not say it.
+/// `None` if there is none. Blocks. Decompresses at most `max_decompressed_bytes` at a time, and
+/// only if the header is not enough.
 ///
 /// # Errors
 /// See [`Error`]; among them, that `from` is below the first segment.
@@ -39,7 +39,7 @@ pub fn record_time(
         let Some(last) = frames.last() else {
             return Ok(None);
         };
-        // Behind offsets that hold no record there may be some.
+        // Records may follow offsets that hold none.
         at = last.next_offset();
         for frame in frames {
             if frame.kind == FrameKind::Batch

@@ -105,9 +105,8 @@ impl Machine for PartitionReplica {
     }
 
     fn role_changed(&mut self, role: Role) {
-        // Readers look at the standing first. What a new leader has applied must be there when they
-        // hear that it serves: after a restart they would otherwise find the log of the last
-        // checkpoint.
+        // Readers load the role first. A new leader's applied state must be visible when they see
+        // it serving; otherwise, after a restart, they would find the log of the last checkpoint.
         self.publish();
         self.shared.set_role(role);
     }

@@ -134,7 +134,7 @@ impl PartitionShared {
         }
     }
 
-    /// For how long the replica has known no leader; `None` while it leads, knows who does, or is
+    /// For how long the replica has known no leader; `None` while it leads, knows the leader, or is
     /// quarantined.
     pub fn leaderless_for(&self) -> Option<Duration> {
         let since = self.leaderless_since.lock();

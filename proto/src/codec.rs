@@ -1,8 +1,8 @@
 //! How messages become bytes on a stream.
 //!
-//! The same bytes as with the codec that comes with tonic, made with fewer copies: that one begins
-//! with a small buffer for each message and lets it grow, which copies a message full of batches
-//! about once more. Here the room for all of it is taken first.
+//! Produces the same bytes as tonic's codec, with fewer copies. That codec begins with a small
+//! buffer for each message and lets it grow, which copies a message full of batches about once
+//! more. This one reserves the full size first.
 
 use std::marker::PhantomData;
 

@@ -45,7 +45,7 @@ struct Newer {
 }
 
 impl Newer {
-    /// All that a status tells is its code.
+    /// The status carries only its code.
     fn of_status(reason: &str, code: Code) -> Self {
         Self {
             reason: reason.to_owned(),
@@ -176,8 +176,8 @@ impl ApiError {
     }
 }
 
-/// Whether a call failed before anything of it was sent: there was no connection and none could be
-/// made, or the one there was ended first.
+/// Whether a call failed before any of it was sent: no connection could be made, or the existing
+/// one was closed first.
 pub fn never_left(status: &Status) -> bool {
     is_unsent(status)
         || source_chain(status).any(<dyn std::error::Error>::is::<tonic::ConnectError>)

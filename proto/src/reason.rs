@@ -15,7 +15,7 @@ enum Retry {
 /// What is known of the effect of the failed request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Effect {
-    /// Surely none: nothing of it is in the log, nor will be.
+    /// Definitely no effect: the request is not in the log and never will be.
     None,
     /// It may have happened, or may still happen.
     Unknown,
@@ -64,13 +64,13 @@ macro_rules! reasons {
 reasons! {
     // The cluster and the way to it.
     UnknownServerError "UNKNOWN_SERVER_ERROR" Internal No Unknown
-        "The broker met an error it has no name for; its log says more."
+        "The broker hit an unexpected error; its log says more."
     NetworkException "NETWORK_EXCEPTION" Unavailable Yes Unknown
         "The connection failed before an answer came; the request may have been carried out."
     RequestTimedOut "REQUEST_TIMED_OUT" DeadlineExceeded Yes Unknown
         "No answer in time; the request may still be carried out."
     ShuttingDown "SHUTTING_DOWN" Unavailable Yes None
-        "The broker is stopping and took nothing of the request; try again, another broker will \
+        "The broker is stopping and did not carry out the request; try again, another broker will \
          lead."
     BrokerNotAvailable "BROKER_NOT_AVAILABLE" Unavailable Yes None
         "The broker is not ready to serve; try again shortly."
@@ -117,7 +117,8 @@ reasons! {
     NotEnoughReplicas "NOT_ENOUGH_REPLICAS" Unavailable Yes None
         "Too few replicas are up to keep the record safe; nothing was appended."
     NotEnoughReplicasAfterAppend "NOT_ENOUGH_REPLICAS_AFTER_APPEND" Unavailable Yes Unknown
-        "The record is appended, but too few replicas are up to keep it as safe as the topic wants."
+        "The record is appended, but too few replicas are up to keep it as safe as the topic \
+         requires."
 
     // Topics and partitions.
     UnknownTopicOrPartition "UNKNOWN_TOPIC_OR_PARTITION" NotFound Yes None
@@ -152,8 +153,8 @@ reasons! {
     InvalidTimestamp "INVALID_TIMESTAMP" InvalidArgument No None
         "A timestamp is too far in the future, or not what the batch declares."
     OutOfOrderSequenceNumber "OUT_OF_ORDER_SEQUENCE_NUMBER" FailedPrecondition No None
-        "The producer's batch does not follow the last one the partition has of it; an earlier one \
-         is missing."
+        "The batch does not follow the producer's last batch in the partition; an earlier one is \
+         missing."
     DuplicateSequenceNumber "DUPLICATE_SEQUENCE_NUMBER" AlreadyExists No Unknown
         "The batch was appended before, so long ago that its offset is no longer known."
     InvalidProducerEpoch "INVALID_PRODUCER_EPOCH" FailedPrecondition No None
@@ -187,7 +188,7 @@ reasons! {
     NonEmptyGroup "NON_EMPTY_GROUP" FailedPrecondition No None
         "The group has members; stop them first."
     GroupMaxSizeReached "GROUP_MAX_SIZE_REACHED" ResourceExhausted No None
-        "The group has as many members as it may have."
+        "The group has reached its member limit."
     GroupSubscribedToTopic "GROUP_SUBSCRIBED_TO_TOPIC" FailedPrecondition No None
         "The group is subscribed to the topic; its offsets cannot be deleted."
     UnknownMemberId "UNKNOWN_MEMBER_ID" NotFound No None
@@ -260,7 +261,7 @@ impl Reason {
         self.entry().retry == Retry::Yes
     }
 
-    /// Whether the request surely had no effect: nothing of it is in the log, nor will be.
+    /// Whether the request definitely had no effect: it is not in the log and never will be.
     #[must_use]
     pub fn is_definite(self) -> bool {
         self.entry().effect == Effect::None

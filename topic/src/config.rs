@@ -7,7 +7,7 @@ use std::fmt;
 
 pub use highwater_proto::batch::TimestampType;
 
-/// What a topic is configured to, with defaults filled in.
+/// A topic's configuration, with defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
     /// How old records are removed.

@@ -22,7 +22,7 @@ const SHOWN_CHARS: usize = 64;
 /// What a config means and which values it takes.
 #[derive(Debug)]
 pub struct Key {
-    /// Kafka's name of it.
+    /// Its name, as in Kafka.
     pub name: &'static str,
     /// Kafka's name of the broker config that holds its default.
     pub broker_name: Option<&'static str>,
@@ -150,7 +150,7 @@ pub fn suits_first_feature_level(overrides: &Overrides) -> bool {
 /// A config of a topic as it is in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Kafka's name of it.
+    /// Its name, as in Kafka.
     pub name: &'static str,
     /// Its value.
     pub value: String,
@@ -221,7 +221,7 @@ impl Key {
     }
 }
 
-/// What is repeated of text that a client sent.
+/// The part of a client's text that an error repeats.
 fn shown(text: &str) -> String {
     text.chars().take(SHOWN_CHARS).collect()
 }

@@ -56,8 +56,7 @@ impl Hash {
 
     /// The function with Kafka's number.
     ///
-    /// # Errors
-    /// There is none.
+    /// # Errors No function has this number.
     pub fn from_code(code: impl Into<i32>) -> Result<Self, InvalidVerifier> {
         let code = code.into();
         let found = Self::ALL.into_iter().find(|hash| *hash as i32 == code);

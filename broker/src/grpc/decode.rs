@@ -1,4 +1,4 @@
-//! What messages of the API mean.
+//! Decodes the API's request messages.
 
 use bytes::Bytes;
 use highwater_proto::{ApiError, Reason, TopicId, v1};
@@ -43,8 +43,7 @@ pub(super) fn partitions(named: &[v1::TopicPartition]) -> Vec<Named<'_>> {
 
 /// A topic id.
 ///
-/// # Errors
-/// `INVALID_REQUEST` where it is not 16 bytes.
+/// # Errors `INVALID_REQUEST` if it is not 16 bytes.
 pub(super) fn topic_id(bytes: &[u8]) -> Result<TopicId, ApiError> {
     TopicId::from_slice(bytes).ok_or_else(|| {
         let length = bytes.len();

@@ -127,7 +127,7 @@ pub(super) fn form(format: i32, accepts_gaps: bool) -> Result<Form, ApiError> {
         }),
         Ok(v1::RecordFormat::Records) => Ok(Form::Records),
         Err(_) => Err(invalid(format!(
-            "`format` is {format}, which is no known value"
+            "`format` is {format}, which is not a known value"
         ))),
     }
 }

@@ -18,7 +18,8 @@ use crate::ops::{
 
 /// The message sent to each connection that shares its member id with another one.
 const SHARED_ID: &str = "another connection uses this member id, so both read the same partitions \
-    and records are processed twice; draw a random UUID as the member id of each process";
+                         and records are processed twice; generate a random UUID as the member id \
+                         of each process";
 
 /// The groups service.
 #[derive(Clone)]

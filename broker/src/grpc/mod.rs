@@ -1,7 +1,7 @@
 //! The gRPC services, one file each.
 //!
-//! A method decodes its request, calls one operation, and encodes the answer. What may be asked,
-//! and by whom, is said there.
+//! A method decodes its request, calls one operation, and encodes the answer. The operation
+//! validates and authorizes the request.
 
 mod access;
 mod admin;

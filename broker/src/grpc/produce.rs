@@ -185,7 +185,7 @@ pub(super) fn acks(acks: i32) -> Result<Acks, ApiError> {
         Ok(v1::Acks::Leader) => Ok(Acks::Leader),
         Ok(v1::Acks::Quorum | v1::Acks::Unspecified) => Ok(Acks::All),
         Err(_) => Err(invalid(format!(
-            "`acks` is {acks}, which is no known value"
+            "`acks` is {acks}, which is not a known value"
         ))),
     }
 }
@@ -221,7 +221,7 @@ pub(super) fn ack(appended: Appended) -> v1::ProduceAck {
     }
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 pub(super) fn encode(outcome: Outcome) -> v1::ProduceOutcome {
     let outcome = match outcome {
         Ok(appended) => Known::Ack(ack(appended)),

@@ -122,7 +122,7 @@ impl ProduceStream {
         self.in_flight.complete(tag, outcome);
     }
 
-    /// Answers what is out of time.
+    /// Answers the batches that have timed out.
     fn expire(&mut self, cx: &mut TaskContext<'_>) {
         while let Some(deadline) = self.in_flight.next_deadline() {
             if self.timer.deadline() != deadline {

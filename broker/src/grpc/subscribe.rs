@@ -132,7 +132,7 @@ impl Subscription {
         }
     }
 
-    /// When a partition that has no leader is given up.
+    /// The deadline for a partition without a leader.
     fn gives_up_at(&self) -> Option<Instant> {
         let reads = self
             .assignment

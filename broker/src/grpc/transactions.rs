@@ -1,4 +1,4 @@
-//! Ending transactions, and looking after them.
+//! Ending and administering transactions.
 
 use std::sync::Arc;
 

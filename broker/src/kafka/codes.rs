@@ -1,7 +1,8 @@
 //! The one table from reasons to Kafka's error codes.
 //!
 //! Most reasons have a code of their name. But clients treat a code that they do not expect from an
-//! API as fatal, so each API has a row: the codes that it may answer, and what stands for the rest.
+//! API as fatal, so each API has a row: the codes that it may answer, and the fallbacks for the
+//! rest.
 
 use highwater_kafka::ApiKey as Api;
 use highwater_kafka::ErrorCode::{self, *};
@@ -11,9 +12,9 @@ use highwater_proto::Reason;
 struct Row {
     /// Codes that its clients know.
     expected: &'static [ErrorCode],
-    /// For any other reason that passes by itself.
+    /// The fallback for transient errors.
     retriable: ErrorCode,
-    /// For any other reason that stays.
+    /// The fallback for permanent errors.
     permanent: ErrorCode,
 }
 

@@ -58,7 +58,7 @@ pub(super) type Answering<'a> = BoxFuture<'a, Result<Response, Disconnect>>;
 
 macro_rules! handlers {
     ($( $api:ident => $module:ident::$handler:ident($($operation:ident),*); )*) => {
-        /// The APIs that are advertised. Records and logins have their own ways.
+        /// The APIs that are advertised. Records and logins take separate paths.
         pub(super) const SERVED: &[ApiKey] = &[
             ApiKey::Produce,
             ApiKey::Fetch,
@@ -160,7 +160,7 @@ pub(super) fn answer(operations: &Operations, request: Request) -> Answering<'_>
     }
 }
 
-/// What the served APIs are called in metrics, in their order.
+/// The metric labels of the served APIs, in order.
 pub(crate) fn method_names() -> impl Iterator<Item = String> {
     SERVED.iter().map(|api| format!("kafka.{}", api.name()))
 }

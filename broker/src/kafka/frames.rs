@@ -1,4 +1,5 @@
-//! Frames on a socket: requests are paid for before they are read, responses are written as slices.
+//! Frames on a socket: requests are charged to the memory budget before they are read, responses
+//! are written as slices.
 
 use std::io::{self, IoSlice};
 use std::time::Duration;
@@ -79,7 +80,7 @@ impl Head {
         };
         let of_produce = within(limits.max_produce_bytes, "requests.max_produce_bytes");
         let of_others = within(limits.max_control_bytes, "requests.max_control_bytes");
-        // What no API allows is refused without waiting for the key.
+        // Refuse a size that no API allows without waiting for the key.
         let (of_produce, of_others) = match (of_produce, of_others) {
             (Err(error), Err(_)) => return Err(error),
             (Ok(0..2), _) => return Err(Disconnect::OtherProtocol("an unknown protocol")),
@@ -142,7 +143,7 @@ pub(super) struct Response {
 }
 
 impl Response {
-    /// Encodes a response and pays for it.
+    /// Encodes a response and charges it to the memory budget.
     pub(super) fn of(
         header: &RequestHeader,
         response: &impl highwater_kafka::Response,
@@ -160,7 +161,7 @@ impl Response {
         Ok(Self::paid(slices, memory))
     }
 
-    /// A response that is paid for already.
+    /// A response whose memory is already charged.
     pub(super) fn paid(slices: Vec<Bytes>, memory: Option<Charge>) -> Self {
         Self {
             slices,

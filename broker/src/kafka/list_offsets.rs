@@ -67,8 +67,8 @@ pub(super) async fn list(
     }
 }
 
-/// Tells consumers where an epoch ended. They find out by it that records which they have read are
-/// gone, which happens only when a partition is recovered after the loss of its majority.
+/// Tells consumers where an epoch ended. They use it to detect log truncation, which happens only
+/// when a partition is recovered after the loss of its majority.
 pub(super) async fn epoch_ends(
     reader: &Reader,
     call: &Call,

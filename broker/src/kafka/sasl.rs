@@ -22,14 +22,14 @@ use crate::net::ConnectionInfo;
 /// OAUTHBEARER sends this before it fails, and waits for the client's reply (RFC 7628, 3.2.2).
 const INVALID_TOKEN: Bytes = Bytes::from_static(br#"{"status":"invalid_token"}"#);
 
-/// Where a connection stands with its login.
+/// The login state of a connection.
 pub(super) struct Sasl<'a> {
     authenticator: &'a Authenticator,
     connection: &'a ConnectionInfo,
     session: Option<Arc<Session>>,
     /// Of the session, if SASL opened it.
     mechanism: Option<Mechanism>,
-    /// Why the certificate was no login. SASL may still follow.
+    /// Why the certificate did not log the client in. SASL may still follow.
     certificate_error: Option<ApiError>,
     state: State,
 }

@@ -1,5 +1,4 @@
-//! What all ways to log in share: opening a session, refusing one, and watching over those that are
-//! open.
+//! The code that all login methods share: opening, refusing and monitoring sessions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -69,7 +68,7 @@ impl Authenticator {
         }
     }
 
-    /// Whether clients are asked who they are.
+    /// Whether clients must authenticate.
     pub(crate) fn is_on(&self) -> bool {
         !self.methods.is_empty()
     }

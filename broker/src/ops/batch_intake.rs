@@ -8,8 +8,8 @@ use super::transactions::Enlistment;
 use crate::config::{Config, ProduceConfig, RequestsConfig};
 use crate::partition::FirstSequence;
 
-/// Bytes of a compressed batch that is looked into where it arrives, and of its records. That takes
-/// ten to a hundred microseconds, about as much as having a thread do it.
+/// The size limit for a compressed batch, and for its records, to be checked inline. That takes ten
+/// to a hundred microseconds, about as long as handing it to a thread.
 const AT_ONCE_BYTES: usize = 8 << 10;
 const AT_ONCE_DECOMPRESSED_BYTES: usize = 64 << 10;
 
@@ -18,8 +18,8 @@ const AT_ONCE_DECOMPRESSED_BYTES: usize = 64 << 10;
 pub(crate) struct CheckedBatch {
     pub(crate) batch: Bytes,
     pub(crate) header: BatchHeader,
-    /// Whether its records surely can be read. Otherwise it is to be [looked
-    /// into](super::screening).
+    /// Whether its records are known to be readable. Otherwise it must be
+    /// [screened](super::screening).
     pub(crate) is_readable: bool,
     /// Whether a wrong max timestamp is corrected when its records are read.
     pub(crate) normalizes: bool,

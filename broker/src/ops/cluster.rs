@@ -1,4 +1,4 @@
-//! The cluster as clients see it: where topics are, and how its brokers fare.
+//! The cluster as clients see it: topic placement and broker health.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ use crate::peer::{Missing, Peers};
 /// thousands of partitions hold elections at once, and each answer lists all of them.
 const GATHER: Duration = Duration::from_millis(50);
 
-/// Tells of the cluster.
+/// Describes the cluster.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub(crate) config: Arc<Config>,
@@ -65,11 +65,10 @@ pub(crate) struct ClusterDescription {
 }
 
 impl Cluster {
-    /// The cluster with the named topics, or with all. What is `linearizable` has every change that
-    /// was acknowledged before.
+    /// The cluster with the named topics, or with all. A `linearizable` read includes every change
+    /// acknowledged before the call.
     ///
-    /// # Errors
-    /// `LIMIT_EXCEEDED`; those of the controller where it is asked.
+    /// # Errors `LIMIT_EXCEEDED`; those of the controller if it is asked.
     pub(crate) async fn metadata(
         &self,
         caller: &Caller,
@@ -85,10 +84,9 @@ impl Cluster {
         }))
     }
 
-    /// The same from now on.
+    /// Watches the same metadata for changes.
     ///
-    /// # Errors
-    /// `LIMIT_EXCEEDED`, `THROTTLED` where as many watch as may.
+    /// # Errors `LIMIT_EXCEEDED`, `THROTTLED` if the limit of watches is reached.
     pub(crate) fn watch(
         &self,
         caller: Caller,
@@ -98,7 +96,8 @@ impl Cluster {
         let place = Arc::clone(&self.watches).try_acquire_owned().map_err(|_| {
             ApiError::new(
                 Reason::Throttled,
-                "as many metadata watches are open as may be (admin.max_watches): try again later",
+                "the broker has reached its limit of metadata watches (admin.max_watches): try \
+                 again later",
             )
             .with("limit", "admin.max_watches")
         })?;
@@ -114,10 +113,10 @@ impl Cluster {
         })
     }
 
-    /// How the cluster stands, and this broker.
+    /// The state of the cluster and of this broker.
     ///
     /// # Errors
-    /// What the caller may not do.
+    /// The caller lacks permission.
     pub(crate) fn describe(&self, caller: &Caller) -> Result<ClusterDescription, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let mut findings = self.health.findings();
@@ -154,7 +153,7 @@ impl Cluster {
     /// The clients that are connected to this broker.
     ///
     /// # Errors
-    /// What the caller may not do.
+    /// The caller lacks permission.
     pub(crate) fn clients(&self, caller: &Caller) -> Result<&Clients, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         Ok(&self.clients)
@@ -163,7 +162,7 @@ impl Cluster {
     /// The operations of this broker that were slow.
     ///
     /// # Errors
-    /// What the caller may not do.
+    /// The caller lacks permission.
     pub(crate) fn slow_log(&self, caller: &Caller) -> Result<&SlowLog, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         Ok(self.health.store().slow_log())
@@ -172,19 +171,15 @@ impl Cluster {
     /// Trusts the clock of this broker although it was in doubt. Answers its time in milliseconds
     /// since the Unix epoch.
     ///
-    /// # Errors
-    /// `POLICY_VIOLATION` where the other brokers show another time.
+    /// # Errors `POLICY_VIOLATION` if the other brokers' clocks disagree.
     pub(crate) fn trust_clock(&self, caller: &Caller) -> Result<i64, ApiError> {
         caller.may(Permission::Alter, Resource::Cluster)?;
         let now = self.peers.clock().trust().ok_or_else(|| {
-            let message = "the clocks of the other brokers show another time: set the wrong clock, \
-                and this one is trusted automatically";
+            let message = "the other brokers' clocks disagree with this one: correct the wrong \
+                           clock, and this one is trusted automatically";
             ApiError::new(Reason::PolicyViolation, message)
         })?;
-        info!(
-            time_ms = now.0,
-            "the clock is trusted because an operator says so"
-        );
+        info!(time_ms = now.0, "an operator declared the clock trusted");
         Ok(now.0)
     }
 
@@ -212,7 +207,7 @@ impl MetadataWatch {
     /// # Errors
     /// `SHUTTING_DOWN` when the broker stops.
     pub(crate) async fn next(&mut self) -> Result<ClusterMetadata, ApiError> {
-        // Subscribed before the look, so that no change falls between.
+        // Subscribe before reading, so that no change is missed.
         let mut reconciled = self.reconciled.clone();
         let mut role = self.partitions.cluster.watch_role();
         let mut leaderships = self.partitions.hosted.leaderships().watch();
@@ -256,8 +251,8 @@ impl MetadataWatch {
     }
 }
 
-/// Whether a watcher that was sent `sent` must hear of `now`. A new version alone, for topics it
-/// did not ask for, is nothing to it.
+/// Whether a watcher that was sent `sent` needs `now`. A new version alone, caused by topics that
+/// it does not watch, does not count.
 fn concerns(sent: &ClusterMetadata, now: &ClusterMetadata) -> bool {
     (&sent.cluster_id, &sent.brokers, &sent.topics) != (&now.cluster_id, &now.brokers, &now.topics)
         || sent.controller != now.controller

@@ -1,4 +1,4 @@
-//! Where groups are coordinated, and asking there.
+//! Finds a group's coordinator and sends it requests.
 
 mod items;
 mod lag;
@@ -31,7 +31,7 @@ const HINT: &str = "coordinator_broker_id";
 const COMMAND_BYTES: usize = 512;
 /// Polling interval while waiting for a local coordinator to start.
 const START_PAUSE: Duration = Duration::from_millis(20);
-/// Advice for who comes before a coordinator is elected.
+/// The retry delay suggested to a client while no coordinator is elected.
 const RETRY_SOON: Duration = Duration::from_millis(50);
 
 /// Asks the coordinators that are led here.
@@ -54,7 +54,7 @@ pub(crate) fn hint_of(error: &ApiError) -> Option<u32> {
     error.metadata.get(HINT)?.parse().ok()
 }
 
-/// The error for an answer to another question.
+/// The error for a response of an unexpected type.
 pub(crate) fn unexpected() -> ApiError {
     ApiError::new(
         Reason::UnknownServerError,
@@ -73,9 +73,8 @@ pub(crate) fn not_available(detail: &str) -> ApiError {
 impl Coordinators {
     /// The coordinator of a group, if it is led here.
     ///
-    /// # Errors
-    /// `NOT_COORDINATOR` with who is, `COORDINATOR_NOT_AVAILABLE`, and what the controller says
-    /// where the coordinators are to be made first.
+    /// # Errors `NOT_COORDINATOR` with the coordinator's id, `COORDINATOR_NOT_AVAILABLE`, and the
+    /// controller's errors if the coordinators must be created first.
     pub(crate) async fn place_of(&self, group: &str) -> Result<LocalCoordinator, ApiError> {
         let topic = self.coordinators().await?;
         let index = coordinator_of(group, topic.partitions.len());
@@ -95,7 +94,7 @@ impl Coordinators {
         Ok(join_all(looked_for).await)
     }
 
-    /// The topic whose partitions are the coordinators. The first who asks has it made.
+    /// The topic whose partitions are the coordinators. The first request creates it.
     async fn coordinators(&self) -> Result<Arc<Topic>, ApiError> {
         if let Some(topic) = self.partitions.cluster.image().coordinators() {
             return Ok(Arc::clone(topic));
@@ -164,9 +163,8 @@ impl Coordinators {
 
     /// Asks a coordinator.
     ///
-    /// # Errors
-    /// What it refuses; `NOT_COORDINATOR` with who is, where that changed; `REQUEST_TIMED_OUT` when
-    /// the outcome is not known.
+    /// # Errors The coordinator's refusals; `NOT_COORDINATOR` with the new coordinator if it
+    /// changed; `REQUEST_TIMED_OUT` when the outcome is not known.
     pub(crate) async fn ask(
         &self,
         place: &LocalCoordinator,
@@ -205,12 +203,12 @@ impl Coordinators {
         })
     }
 
-    /// Until when a coordinator may answer.
+    /// The deadline for a coordinator's response.
     fn answered_by(&self) -> Instant {
         Instant::now() + self.config.requests.timeout()
     }
 
-    /// The error with the coordinator, where it says that this broker is not the one to ask.
+    /// Adds the current coordinator to an error that says that this broker is not the coordinator.
     pub(super) fn with_coordinator(&self, place: &LocalCoordinator, error: ApiError) -> ApiError {
         if error.reason != Reason::NotCoordinator {
             return error;

@@ -15,7 +15,7 @@ pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> 
     findings.into_iter().flatten().collect()
 }
 
-/// That groups have no coordinator, where that is so.
+/// The finding that groups have no coordinator, if it applies.
 fn without_coordinator(partitions: &Partitions) -> Option<HealthFinding> {
     let image = partitions.cluster.image();
     let topic = image.coordinators()?;
@@ -39,18 +39,17 @@ fn without_coordinator(partitions: &Partitions) -> Option<HealthFinding> {
     })
 }
 
-/// That partitions which are led here refuse records, because too few replicas keep up.
+/// The finding that partitions led here refuse records because too few replicas are in sync.
 fn not_enough_in_sync(found: &[UnderReplicated]) -> Option<HealthFinding> {
     let wanted = |one: &UnderReplicated| one.partition.shared.config().min_insync_replicas as usize;
-    // Where none keeps up, not even the leader, it was elected just now and has yet to say who
-    // does.
+    // If not even the leader is in sync, it was just elected and has not published its in-sync set.
     let is_refusing = |one: &&UnderReplicated| one.in_sync > 0 && one.in_sync < wanted(one);
     let mut refusing = found.iter().filter(is_refusing);
     let first = refusing.next()?;
     let message = format!(
-        "{} of the partitions that are led here refuse records as NOT_ENOUGH_REPLICAS, such as \
-         {}-{}: {} of its replicas keep up and min.insync.replicas wants {}. Start the brokers \
-         that are down",
+        "{} of the partitions that this broker leads refuse records as NOT_ENOUGH_REPLICAS, such \
+         as {}-{}: {} of its replicas are in sync and min.insync.replicas requires {}. Start the \
+         brokers that are down",
         1 + refusing.count(),
         first.partition.topic.name,
         first.partition.index,
@@ -61,7 +60,7 @@ fn not_enough_in_sync(found: &[UnderReplicated]) -> Option<HealthFinding> {
     Some(finding(state, "NOT_ENOUGH_REPLICAS", message))
 }
 
-/// That replicas of partitions which are led here do not keep up, where that is so.
+/// The finding that partitions led here have replicas that are not in sync, if it applies.
 fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
     let first = found.first()?;
     let behind: Vec<_> = first.behind.iter().map(ToString::to_string).collect();
@@ -69,8 +68,8 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
         HealthState::Warning,
         "UNDER_REPLICATED",
         format!(
-            "{} of the partitions that are led here have replicas that are not in sync, such as \
-             {}-{} on broker {}. Those on brokers that are up catch up by themselves",
+            "{} of the partitions that this broker leads have replicas that are not in sync, such \
+             as {}-{} on broker {}. Those on brokers that are up catch up by themselves",
             found.len(),
             first.partition.topic.name,
             first.partition.index,
@@ -79,7 +78,7 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
     ))
 }
 
-/// That logs here are due for compaction and do not get it.
+/// The finding that local logs are due for compaction and are not being compacted.
 fn compaction_stuck(partitions: &Partitions) -> Option<HealthFinding> {
     let hosted = partitions.hosted.load();
     let statuses = hosted

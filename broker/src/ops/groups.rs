@@ -86,11 +86,11 @@ pub(crate) struct Heartbeat<'a> {
 pub(crate) struct Membership {
     /// The member's new epoch, or the request's epoch if it left.
     pub(crate) epoch: i64,
-    /// When to send the next heartbeat; 0 where it left.
+    /// When to send the next heartbeat; 0 if it left.
     pub(crate) heartbeat_interval_ms: u32,
     /// The partitions it should own; `None`: unchanged.
     pub(crate) assignment: Option<Vec<TopicIdPartition>>,
-    /// How long the coordinator waits for the next heartbeat; 0 where it left.
+    /// How long the coordinator waits for the next heartbeat; 0 if it left.
     pub(crate) session_timeout_ms: u32,
     /// Whether its assignment equals its target assignment.
     pub(crate) is_settled: bool,
@@ -121,7 +121,7 @@ pub(crate) struct OffsetToCommit<'a> {
 /// A partition and its committed offset.
 pub(crate) type Committed = (TopicIdPartition, Option<CommittedOffset>);
 
-/// The groups that this broker coordinates, and who coordinates the others.
+/// The groups that this broker coordinates, and the coordinators of the others.
 #[derive(Debug, Default)]
 pub(crate) struct GroupList {
     /// By id.
@@ -411,7 +411,7 @@ impl Groups {
         Ok(identified.into_iter().map(result).collect())
     }
 
-    /// The name of a topic; empty where it is gone.
+    /// The name of a topic; empty if it was deleted.
     pub(crate) fn topic_name(&self, id: TopicId) -> String {
         let image = self.coordinators.partitions.cluster.image();
         image

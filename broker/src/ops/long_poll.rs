@@ -47,8 +47,7 @@ impl Reader {
     /// Reads the partitions until they have enough data, one fails, or the deadline passes. Between
     /// reads it sleeps until a partition changes.
     ///
-    /// # Errors
-    /// For the request as a whole: `THROTTLED` where the memory for the answer is not there.
+    /// # Errors For the request as a whole: `THROTTLED` if there is no memory for the response.
     pub(crate) async fn poll(
         &self,
         readers: &[Result<PartitionReader, ApiError>],
@@ -74,7 +73,7 @@ impl Reader {
                 }
                 return Ok(answer);
             }
-            // What changed since the watches began has left a permit: nothing is missed.
+            // Any change since the watches began has left a permit, so none is missed.
             drop(answer);
             tokio::select! {
                 () = changed.notified() => {}

@@ -1,4 +1,4 @@
-//! The cluster as clients see it: the controller's image, and who leads.
+//! The cluster as clients see it: the controller's image, and the partition leaders.
 
 use highwater_proto::{BrokerId, TopicId};
 use uuid::Uuid;
@@ -60,15 +60,14 @@ pub(crate) struct PartitionMetadata {
     pub(crate) in_sync: Vec<BrokerId>,
 }
 
-/// What metadata is made of.
+/// The sources of the metadata.
 pub(crate) struct Sources<'a> {
     pub(crate) image: &'a ClusterImage,
     pub(crate) hosted: &'a HostedPartitions,
-    /// Where this broker stands in the controller group.
+    /// This broker's role in the controller group.
     pub(crate) controller_role: Option<Role>,
     pub(crate) leaders: &'a Leaders,
-    /// Counts the changes of who leads. Read before all else, so that what is answered is at least
-    /// as new.
+    /// Counts leader changes. Read first, so that the response is at least as new.
     pub(crate) leader_changes: u64,
 }
 
@@ -184,8 +183,8 @@ impl Sources<'_> {
     }
 }
 
-/// How clients that came in by the listener `name`, here, reach a broker with these: by the one of
-/// that name there, or else by the first one of that protocol.
+/// The address of a broker for clients of the local listener `name`: its listener of the same name,
+/// or else its first one with the same protocol.
 pub(super) fn reached_by<'a>(listeners: &'a [Listener], name: &str) -> Option<&'a Listener> {
     let find = |name| listeners.iter().find(|one| one.name == name);
     find(name).or_else(|| find(default_listener(name)))

@@ -15,7 +15,7 @@ pub(crate) type Named<'a> = Result<PartitionName<'a>, ApiError>;
 /// A partition that is on this broker.
 ///
 /// # Errors
-/// What the caller may not do; those of [`Partitions::find`].
+/// Missing permission; those of [`Partitions::find`].
 pub(crate) fn partition(
     partitions: &Partitions,
     caller: &Caller,
@@ -35,7 +35,7 @@ pub(crate) fn partition(
 /// The identity of a partition, wherever it is.
 ///
 /// # Errors
-/// What the caller may not do; those of [`Partitions::identify`].
+/// Missing permission; those of [`Partitions::identify`].
 pub(super) fn identity(
     partitions: &Partitions,
     caller: &Caller,

@@ -35,7 +35,7 @@ pub(crate) enum OffsetAt {
     Record(Offset),
     /// That of the first record with the largest timestamp.
     MaxTimestamp,
-    /// The one behind the records of this leader epoch and all earlier ones.
+    /// The one after the records of this leader epoch and all earlier ones.
     EndOfEpoch(u64),
 }
 

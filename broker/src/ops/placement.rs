@@ -43,7 +43,7 @@ pub(crate) struct Move {
     pub(crate) adding: Vec<BrokerId>,
     pub(crate) removing: Vec<BrokerId>,
     pub(crate) is_cancelled: bool,
-    /// How far the new replicas are, where the partition is led here.
+    /// The progress of the new replicas, if this broker leads the partition.
     pub(crate) progress: Option<CopyProgress>,
 }
 
@@ -131,7 +131,7 @@ impl Placement {
         .await
     }
 
-    /// Lets a broker stay that is being decommissioned.
+    /// Cancels the decommissioning of a broker.
     ///
     /// # Errors
     /// What the controller refuses.
@@ -163,7 +163,7 @@ impl Placement {
         self.controller.ask(command).await.map(drop)
     }
 
-    /// The changes of replicas that are under way; of one topic, where `named` is not empty.
+    /// The changes of replicas that are under way; of one topic, if `named` is not empty.
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller unless it is to be `as_known_here`.
@@ -270,8 +270,7 @@ impl Placement {
         let Some(wanted) = wanted else {
             let keeps_up = others.find(|replica| in_sync.contains(&replica.id));
             return keeps_up.map(|replica| replica.id).ok_or_else(|| {
-                let problem =
-                    format!("{name} has no other replica that keeps up and could lead it");
+                let problem = format!("{name} has no other in-sync replica that could lead it");
                 ApiError::new(Reason::NotEnoughReplicas, problem)
             });
         };
@@ -283,13 +282,13 @@ impl Placement {
             return Ok(replica.id);
         }
         let problem = format!(
-            "the replica of {name} on broker {wanted} does not keep up: it can lead when it has \
+            "the replica of {name} on broker {wanted} is not in sync: it can lead when it has \
              caught up"
         );
         Err(ApiError::new(Reason::NotEnoughReplicas, problem))
     }
 
-    /// Hands leadership over, where this broker has it.
+    /// Transfers the leadership, if this broker has it.
     async fn hand_over(
         &self,
         here: &HostedPartition,
@@ -312,8 +311,8 @@ impl Placement {
         handed_over.await.map(drop).ok_or_else(|| {
             ApiError::new(
                 Reason::RequestTimedOut,
-                "the other replica did not take over in time: this broker leads the partition \
-                 still, and it may yet be taken over",
+                "the other replica did not take over in time: this broker still leads the \
+                 partition, but the transfer may yet complete",
             )
         })
     }
@@ -327,7 +326,7 @@ fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::ReplicaAssignment>
     replicas.map(|replica| replica.broker).collect()
 }
 
-/// How far the new replicas of a partition are, where it is led here.
+/// The progress of a partition's new replicas, if this broker leads it.
 async fn progress(here: &HostedPartition, partition: &Partition) -> Option<CopyProgress> {
     let status = here.shards.status(here.group).await.ok()??;
     if !matches!(status.role, Role::Leader { .. }) {

@@ -43,9 +43,9 @@ pub(super) enum Position {
 
 /// The epoch of a leader that serves here.
 ///
-/// # Errors
-/// `NOT_LEADER_OR_FOLLOWER`, also where the reader knows a newer leader; `FENCED_LEADER_EPOCH`
-/// where it knows an older one; `STORAGE_ERROR` where the log failed. `Ok(None)`: about to lead.
+/// # Errors `NOT_LEADER_OR_FOLLOWER`, also if the reader knows a newer leader;
+/// `FENCED_LEADER_EPOCH` if it knows an older one; `STORAGE_ERROR` if the log failed. `Ok(None)`:
+/// about to lead.
 pub(super) fn leader_term(
     partition: &HostedPartition,
     role: PartitionRole,
@@ -136,8 +136,7 @@ pub(super) fn position(
         return Err(ApiError::new(
             Reason::OffsetOutOfRange,
             format!(
-                "offset {offset} is outside of what the partition holds, {log_start} to \
-                {high_watermark}"
+                "offset {offset} is outside the partition's range, {log_start} to {high_watermark}"
             ),
         )
         .with("log_start_offset", log_start)

@@ -33,7 +33,7 @@ impl Cluster {
     /// Asks the active controller for the state of its group.
     ///
     /// # Errors
-    /// What the caller may not do; `NOT_CONTROLLER` if there is no active controller.
+    /// Missing permission; `NOT_CONTROLLER` if there is no active controller.
     pub(crate) async fn quorum(&self, caller: &Caller) -> Result<Quorum, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let quorum = self.controller.quorum().await?;

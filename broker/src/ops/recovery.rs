@@ -23,7 +23,7 @@ use crate::replica::{self, HostedPartition, unknown_topic};
 const MAX_BROKERS: usize = 64;
 /// Consumer groups of one coordinator that are named.
 const MAX_GROUPS: usize = 1_000;
-/// A broker that was silent for less has just not been heard yet.
+/// A shorter silence may only mean that the broker has not been heard yet.
 const SILENT_FROM: Duration = Duration::from_millis(500);
 
 /// Recovers partitions that have lost the majority of their replicas.
@@ -47,8 +47,7 @@ pub(crate) struct LeaderlessPartition {
     pub(crate) replica: Option<RemainingReplica>,
     /// Brokers that may be back with a replica.
     pub(crate) silent: Vec<SilentBroker>,
-    /// The groups that it coordinates, where it is a coordinator: as many as are named in one
-    /// answer.
+    /// The groups that it coordinates, if it is a coordinator, up to the limit of one response.
     pub(crate) groups: Vec<String>,
     pub(crate) group_count: usize,
 }
@@ -260,8 +259,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Looks for what would be given up. The active controller does that, too, unless it is of an
-    /// older version.
+    /// Checks the replicas that would be abandoned. The active controller does so too, unless it
+    /// runs an older version.
     async fn check_lost(&self, command: &RecoverPartition) -> Result<(), ApiError> {
         let traced = self.controller.traced(command.clone()).await;
         let image = self.partitions.cluster.image();

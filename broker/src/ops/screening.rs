@@ -1,5 +1,5 @@
-//! Compressed batches are looked into before their partitions take them: what no consumer could
-//! read would stop every one of them.
+//! Screens compressed batches before they are appended: one unreadable batch would stop every
+//! consumer.
 //!
 //! Small batches are checked inline, in microseconds ([`batch_intake`](super::batch_intake)). This
 //! module handles the others: blocking threads decompress a few at a time. Later batches from the
@@ -9,8 +9,8 @@
 //! The first batches of a transaction in a partition wait in the same way, until the transaction's
 //! coordinator has enlisted the partition.
 //!
-//! Of records like JSON, a MB takes a processor about half a millisecond to a whole one with lz4,
-//! and one and a half to two with zstd.
+//! Screening 1 MB of JSON-like records takes about 0.5 to 1 ms of CPU with lz4, and 1.5 to 2 ms
+//! with zstd.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -45,11 +45,11 @@ pub(crate) struct Sending {
     pub(crate) checked: CheckedBatch,
     pub(crate) acks: Acks,
     pub(crate) reply: Reply<GroupMachine>,
-    /// The memory of its message, which it takes also when its client waits no more.
+    /// The memory of its message, held even if its client has stopped waiting.
     pub(crate) charge: Option<Arc<Charge>>,
 }
 
-/// Looks into batches.
+/// Screens batches.
 pub(crate) struct Screening {
     steps: TransactionSteps,
     /// Of those that decompress.
@@ -59,7 +59,7 @@ pub(crate) struct Screening {
     lanes: TaskTracker,
 }
 
-/// What waits behind batches that are looked into, by partition: of one stream or request.
+/// The batches of one stream or request that wait behind batches being screened, by partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lanes {
     held: Arc<Mutex<Held>>,
@@ -89,7 +89,7 @@ impl Screening {
     }
 
     /// Hands a batch to its partition, after those that were sent to it before by the same `lanes`.
-    /// It is refused where no consumer could read it.
+    /// It is refused if no consumer could read it.
     pub(crate) fn send(self: &Arc<Self>, lanes: &Lanes, sending: Sending) {
         if sending.checked.is_readable
             && let Err(error) = sending.check_keys(self.max_decompressed_bytes)
@@ -249,7 +249,7 @@ impl Sending {
         let Some(&record) = all.first() else {
             return Ok(());
         };
-        // Clients take a record that a list leaves out for a good one.
+        // Clients treat a record that the list omits as valid.
         if all.len() > MAX_LISTED_RECORDS {
             all.clear();
         }
@@ -266,7 +266,7 @@ impl Lanes {
         lock(&self.held)
     }
 
-    /// The next batch that waits for a partition. Where there is none, later ones need not wait any
+    /// The next batch that waits for a partition. If there is none, later ones need not wait any
     /// more.
     fn next(&self, group: GroupId) -> Option<Sending> {
         let held = &mut self.held().waiting;

@@ -1,5 +1,5 @@
-//! Topics: the controller decides about them, and this broker answers once what was decided is in
-//! force here.
+//! Topic operations. The controller decides, and this broker responds once it has applied the
+//! decision.
 
 mod configs;
 mod describe;
@@ -240,7 +240,7 @@ impl Topics {
             {
                 let (index, topic) = (partition.index, &partition.topic.name);
                 let message =
-                    format!("partition {index} of topic {topic} stands twice in the request");
+                    format!("partition {index} of topic {topic} appears twice in the request");
                 return Err(ApiError::new(Reason::InvalidRequest, message));
             }
             found.push((partition, *before));
@@ -329,7 +329,7 @@ impl Topics {
         wait_deadline(Instant::now(), wait, caller.deadline())
     }
 
-    /// Waits until this broker has done what the image says, as far as `is_in` tells.
+    /// Waits until this broker has applied the image, as judged by `is_in`.
     async fn wait_until(&self, deadline: Instant, is_in: impl FnMut(&Arc<ClusterImage>) -> bool) {
         let mut reconciled = self.reconciled.clone();
         let waited = tokio::time::timeout_at(deadline, reconciled.wait_for(is_in)).await;
@@ -338,7 +338,7 @@ impl Topics {
         }
     }
 
-    /// Waits until each partition of a topic that is to be led from here is.
+    /// Waits until this broker leads each partition of a topic that it should lead.
     async fn wait_for_leaders(&self, topic: TopicId, deadline: Instant) {
         let partitions = self.partitions.hosted.load().of_topic(topic);
         let waiting = partitions
@@ -350,8 +350,8 @@ impl Topics {
     }
 }
 
-/// Until when a change that is durable may wait to be in force. Ends well before the call does: its
-/// caller must learn that the change was made.
+/// The deadline for waiting until a durable change is applied. It is well before the call's
+/// deadline, because the caller must learn that the change was made.
 fn wait_deadline(now: Instant, wait: Duration, call: Option<Instant>) -> Instant {
     let left = call.map_or(wait, |call| call.saturating_duration_since(now) / 4 * 3);
     now + wait.min(left)

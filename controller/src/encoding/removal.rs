@@ -1,4 +1,4 @@
-//! The bytes of what becomes of brokers and of replicas that were removed.
+//! Encodes broker states and removed replicas.
 
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::internal::v1 as wire;

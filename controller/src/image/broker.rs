@@ -24,7 +24,7 @@ pub struct Broker {
     pub incarnation_id: Uuid,
     /// Its replica of the controller group, never used again.
     pub controller_replica: ReplicaId,
-    /// Where it is reached.
+    /// Its addresses.
     pub listeners: Vec<Listener>,
     /// Its rack, if configured.
     pub rack: Option<String>,

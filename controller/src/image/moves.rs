@@ -58,8 +58,8 @@ impl ClusterImage {
             .collect()
     }
 
-    /// Whether draining brokers, lost replicas or coordinators with too few call for changes of
-    /// replicas that did not begin yet, or are to be undone.
+    /// Whether draining brokers, lost replicas or under-replicated coordinators require a
+    /// reassignment to start or to be cancelled.
     pub fn wants_moves(&self) -> bool {
         let draining = self.draining();
         let mut partitions = self.topics().flat_map(|topic| {
@@ -277,8 +277,8 @@ impl ClusterImage {
     }
 }
 
-/// Whether a change of replicas that was begun without being asked for cannot end any more. Undone,
-/// it begins again with what is there.
+/// Whether an automatic reassignment can no longer finish. Once cancelled, it restarts with the
+/// available brokers.
 pub(crate) fn is_to_begin_anew(topic: &Topic, partition: &Partition) -> bool {
     partition.leads_to_lost() && (topic.is_internal() || partition.is_rebuilding())
 }

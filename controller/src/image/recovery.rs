@@ -1,4 +1,4 @@
-//! How a partition begins again with one of its replicas.
+//! Recovery of a partition from one of its replicas.
 
 use std::sync::Arc;
 
@@ -9,8 +9,7 @@ use super::{ClusterImage, Topic, after};
 use crate::partition::{Recovery, ReplicaAssignment};
 
 impl ClusterImage {
-    /// Partitions that began again with less than they had, and have not all of their replicas
-    /// again.
+    /// Partitions that had an unclean recovery and are not fully replicated again yet.
     pub fn recovered(&self) -> impl Iterator<Item = (&Arc<Topic>, PartitionIndex, &Recovery)> {
         self.topics().flat_map(|topic| {
             let numbered = topic.numbered();

@@ -109,7 +109,7 @@ impl ControllerMachine {
         if left == 0 {
             return cannot("it is the only one".to_owned());
         }
-        // Those of the brokers themselves have fewer replicas where there are fewer brokers.
+        // Internal topics have fewer replicas if there are fewer brokers.
         for topic in view.client_topics() {
             for partition in &topic.partitions {
                 let replicas = partition.coming();

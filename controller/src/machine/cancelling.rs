@@ -113,9 +113,9 @@ fn would_begin_again(
     })
 }
 
-/// The number of replicas that a topic has where each of its partitions has `count`, and it is not
-/// the one that it should have. Partitions that began again with fewer are still to have as many as
-/// before.
+/// The replication factor to set for a topic if each of its partitions has `count` replicas and
+/// that differs from its current one. `None` during a recovery: the partition must regain its
+/// replicas.
 pub(super) fn settled_factor(
     topic: &Topic,
     count: impl Fn(PartitionIndex, &Partition) -> usize,

@@ -85,7 +85,10 @@ impl ControllerMachine {
                 .insert((topic.id, wanted.partition), wanted.brokers.len())
                 .is_some()
             {
-                return Err(invalid(wanted, "it stands twice in the request".to_owned()));
+                return Err(invalid(
+                    wanted,
+                    "it appears twice in the request".to_owned(),
+                ));
             }
             let target = ids.target(partition, &wanted.brokers, None);
             if target == partition.replicas {

@@ -92,7 +92,9 @@ impl ControllerMachine {
             })
         };
         if partition.epoch != command.epoch {
-            return cannot("its replicas changed since it was looked at: look again".to_owned());
+            return cannot(
+                "its replicas changed since it was inspected: inspect it again".to_owned(),
+            );
         }
         let mut replicas = partition.replicas.iter();
         let Some(survivor) = replicas.find(|at| at.id == command.survivor) else {

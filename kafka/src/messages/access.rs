@@ -135,7 +135,7 @@ responses! {
 }
 
 requests! {
-    /// Asks which users have passwords for SCRAM. The passwords are not told.
+    /// Asks which users have passwords for SCRAM. The passwords are not returned.
     DescribeUserScramCredentialsRequest {
         users: Option<Vec<UserName>>,
     }

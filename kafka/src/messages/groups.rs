@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::ErrorCode;
 
 requests! {
-    /// Asks which broker looks after a group or a transactional id.
+    /// Asks which broker coordinates a group or a transactional id.
     FindCoordinatorRequest {
         key: String [0..=3],
         /// 0: group; 1: transactional id; 2: share group.
@@ -221,8 +221,8 @@ responses! {
 }
 
 requests! {
-    /// Enters, keeps and leaves a group of KIP-848. What is null is as it was in the heartbeat
-    /// before.
+    /// Joins, stays in or leaves a KIP-848 group. A null field is unchanged from the last
+    /// heartbeat.
     ConsumerGroupHeartbeatRequest {
         group_id: String,
         member_id: String,

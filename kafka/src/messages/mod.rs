@@ -1,5 +1,5 @@
 //! All requests and responses, as tables: each struct with its fields and the versions that have
-//! them. What stands in brackets is explained in `schema.rs`; `api.rs` has the APIs with their
+//! them. The notation in brackets is explained in `schema.rs`; `api.rs` has the APIs with their
 //! versions.
 //!
 //! Messages and fields have Kafka's names. Where two of Kafka's schemas use one name for different

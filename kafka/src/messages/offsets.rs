@@ -5,7 +5,7 @@ use uuid::Uuid;
 use crate::ErrorCode;
 
 requests! {
-    /// Stores up to where a group has read.
+    /// Commits a group's offsets.
     OffsetCommitRequest {
         group_id: String,
         /// -1 if the committing client is not a member.
@@ -45,7 +45,7 @@ responses! {
 }
 
 requests! {
-    /// Asks up to where groups have read.
+    /// Fetches the committed offsets of groups.
     OffsetFetchRequest {
         group_id: String [0..=7],
         /// Null means all topics.

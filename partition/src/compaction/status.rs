@@ -5,7 +5,7 @@ use std::fmt;
 use highwater_proto::BrokerId;
 use highwater_storage::Offset;
 
-/// How a replica stood when the cleaner last looked at it.
+/// A replica's status at the cleaner's last check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// What the cleaner does or waits for.

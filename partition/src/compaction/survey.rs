@@ -11,8 +11,9 @@ use super::Activity;
 use crate::retention::{Appended, SegmentAges, older};
 use crate::{PartitionShared, State};
 
-/// A segment leaves when its newest record is too old. So segments are joined only if they were
-/// written in the same such part of `retention.ms`; otherwise old records would never leave.
+/// Retention deletes a segment when its newest record is too old. So segments are merged only if
+/// they were written within the same such fraction of `retention.ms`; otherwise old records would
+/// never be deleted.
 const RETENTION_PARTS: u64 = 4;
 
 /// One look at a compacted log.

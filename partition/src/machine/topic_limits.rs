@@ -19,8 +19,8 @@ pub(super) fn check_size(config: &TopicConfig, bytes: u64) -> Result<(), Error> 
     Ok(())
 }
 
-/// Holds first and greatest timestamp against the topic's bounds. What lies between in a compressed
-/// batch is not seen; nothing but time-based retention and lookup depends on it.
+/// Checks the first and the greatest timestamp against the topic's bounds. Other timestamps in a
+/// compressed batch are not checked; only time-based retention and lookup depend on them.
 pub(super) fn check_timestamps(
     config: &TopicConfig,
     header: &BatchHeader,

@@ -180,13 +180,12 @@ pub enum Error {
         /// What the compressor said.
         source: std::io::Error,
     },
-    /// A batch in a partition cannot be read, or not all of it. Those before and behind it are not
-    /// concerned.
+    /// A batch in a partition is partly or wholly unreadable. Other batches are not affected.
     #[error("{source} (the batch begins at offset {first}, what follows it at offset {next})")]
     Unreadable {
         /// The first offset of the batch.
         first: Offset,
-        /// The offset behind its last.
+        /// The offset after its last one.
         next: Offset,
         /// What is wrong with it.
         source: Box<Error>,
@@ -194,8 +193,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Says of which batch in a partition this is: that with the offsets from `first` to below
-    /// `next`.
+    /// Adds the batch's position in its partition: the offsets from `first` to below `next`.
     #[must_use]
     pub fn unreadable(first: Offset, next: Offset, source: Self) -> Self {
         Self::Unreadable {

@@ -146,7 +146,7 @@ impl Records {
         super::validate::check_length(&header, batch)?;
         super::validate::check_checksum(&header, batch)?;
         let stored = batch.slice(HEADER_BYTES..);
-        // Where all records were taken out, nothing is left that could be decompressed.
+        // If all records were removed, there is nothing to decompress.
         let body = match stored.is_empty() || header.control {
             true => Bytes::new(),
             false => decompress(header.compression, &stored, max_bytes)?,

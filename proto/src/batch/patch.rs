@@ -22,7 +22,7 @@ pub fn set_position(batch: &mut [u8], base_offset: Offset, leader_epoch: i32) ->
 }
 
 /// Stamps a whole batch with the time of its append: sets the timestamp type and max timestamp, and
-/// the checksum anew. Readers then take `timestamp_ms` for every record.
+/// recomputes the checksum. Readers then take `timestamp_ms` for every record.
 ///
 /// # Errors
 /// The header's error; the batch is then unchanged.
@@ -33,8 +33,7 @@ pub fn set_log_append_time(batch: &mut [u8], timestamp_ms: i64) -> Result<(), Er
     })
 }
 
-/// Stamps a whole batch with another producer id, epoch and sequence, and computes the checksum
-/// anew.
+/// Stamps a whole batch with another producer id, epoch and sequence, and recomputes the checksum.
 ///
 /// # Errors
 /// The header's error; the batch is then unchanged.

@@ -84,7 +84,7 @@ fn greatest_timestamp(
     })
 }
 
-/// Whether `bytes` begin with a whole record, or with something that more bytes do not make one.
+/// Whether `bytes` begin with a whole record, or with a malformed one that more bytes cannot fix.
 fn is_whole(bytes: &[u8]) -> bool {
     match varint::read_i32(bytes) {
         Some((length, prefix)) => {

@@ -27,9 +27,9 @@ pub const MIN_RECORD_BYTES: usize = 7;
 /// A header of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Name; several headers of a record may share it. Where a record that was read has bytes in it
-    /// that are not UTF-8, U+FFFD stands in their place, and
-    /// [`Headers::exact`](super::Headers::exact) has them.
+    /// Name; several headers of a record may share it. When a record is read, U+FFFD replaces bytes
+    /// of the name that are not UTF-8; [`Headers::exact`](super::Headers::exact) returns the
+    /// original bytes.
     pub key: String,
     /// Content; `None` and empty are different.
     pub value: Option<Bytes>,
@@ -209,7 +209,7 @@ pub(super) fn body_len(
         + headers
 }
 
-/// Appends the record; `body_len` is what [`body_len`] says of it, and at most [`i32::MAX`].
+/// Appends the record; `body_len` is the result of [`body_len`], and at most [`i32::MAX`].
 pub(super) fn put(
     out: &mut BytesMut,
     record: &NewRecord<'_>,

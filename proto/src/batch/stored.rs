@@ -112,7 +112,7 @@ fn clients_may_send_none_of_them() {
         )
     };
     assert!(expected(&error), "{error}");
-    // Nor may the offsets of its records have holes where the header tells of none.
+    // Nor may its record offsets have gaps that the header does not declare.
     let error = sent(WITH_HOLES, |batch| batch[26] = 1);
     let problem = RecordProblem::OffsetDelta { found: 2 };
     assert!(matches!(error, Error::Record { record: 0, problem: found } if found == problem));
@@ -166,7 +166,7 @@ fn compacted(offsets: &[u64], codec: Compression) -> Bytes {
     };
     let mut batch = BytesMut::new();
     theirs::RecordBatchEncoder::encode(&mut batch, &records, &options).unwrap();
-    // They give a sequence to who has no id.
+    // They set a sequence even without a producer id.
     set_sequence_to_none(&mut batch);
     batch.freeze()
 }

@@ -42,9 +42,9 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "cleanup.policy",
         broker_name: Some("log.cleanup.policy"),
-        documentation: "With `delete`, whole segments leave by `retention.ms` and \
-                        `retention.bytes`. With `compact`, records leave when a later one has \
-                        the same key.",
+        documentation: "With `delete`, whole segments are deleted according to `retention.ms` and \
+                        `retention.bytes`. With `compact`, a record is removed when a later one \
+                        has the same key.",
         kind: Kind::ListOf(&["compact", "delete"]),
         effect: Effect::Honoured {
             get: |config| Value::Text(config.cleanup.to_string()),
@@ -97,8 +97,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "message.timestamp.type",
         broker_name: Some("log.message.timestamp.type"),
-        documentation: "Who dates records: `CreateTime` the producer, `LogAppendTime` the \
-                        partition's leader.",
+        documentation: "The source of record timestamps: the producer (`CreateTime`) or the \
+                        partition's leader (`LogAppendTime`).",
         kind: Kind::OneOf(&["CreateTime", "LogAppendTime"]),
         effect: Effect::Honoured {
             get: |config| match config.timestamp_type {
@@ -130,8 +130,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "retention.bytes",
         broker_name: Some("log.retention.bytes"),
-        documentation: "The oldest segments of a partition leave while the rest holds this many \
-                        bytes; -1: never.",
+        documentation: "The oldest segments of a partition are deleted while the rest holds at \
+                        least this many bytes; -1: never.",
         kind: Kind::Long(i64::MIN),
         effect: Effect::Honoured {
             get: |config| Value::of_optional(config.retention_bytes),
@@ -141,8 +141,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "retention.ms",
         broker_name: Some("log.retention.ms"),
-        documentation: "Segments whose records were all appended longer than this many \
-                        milliseconds ago leave; -1: never.",
+        documentation: "Segments whose records were all appended more than this many milliseconds \
+                        ago are deleted; -1: never.",
         kind: Kind::Long(-1),
         effect: Effect::Honoured {
             get: |config| Value::of_optional(config.retention_ms),
@@ -152,8 +152,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "segment.bytes",
         broker_name: Some("log.segment.bytes"),
-        documentation: "Largest size of a segment in bytes, taken down to whole 4 KiB pages. \
-                        Records leave by whole segments.",
+        documentation: "Largest size of a segment in bytes, rounded down to whole 4 KiB pages. \
+                        Retention deletes whole segments.",
         kind: Kind::Int(64 << 10, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(config.segment_bytes),
@@ -211,8 +211,8 @@ pub(super) static COMPACTION: &[Key] = &[
     Key {
         name: "min.cleanable.dirty.ratio",
         broker_name: Some("log.cleaner.min.cleanable.ratio"),
-        documentation: "A log is compacted when this part of its bytes was written since its last \
-                        compaction.",
+        documentation: "A log is compacted when this fraction of its bytes was written since its \
+                        last compaction.",
         kind: Kind::Ratio,
         effect: Effect::Honoured {
             get: |config| Value::Text(config.compaction.min_dirty_ratio.to_string()),

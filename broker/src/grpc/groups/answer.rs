@@ -1,4 +1,4 @@
-//! What is said of groups, in the messages of the API.
+//! Encodes group responses as API messages.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ fn epoch(epoch: u64) -> i64 {
     i64::try_from(epoch).unwrap_or(i64::MAX)
 }
 
-/// A committed offset, or that there is none.
+/// A committed offset, or its absence.
 pub(super) fn offset(
     partition: v1::TopicPartition,
     found: Option<CommittedOffset>,

@@ -1,15 +1,14 @@
 //! The messages of a produce stream, as its client sent them.
 //!
-//! A stream that is read no further holds its client up by flow control, which counts bytes. HTTP/2
-//! also counts the small frames that wait unread on a connection, and closes it with all of its
-//! streams when there are some 20,000 (with the windows that are the default). The stream would
+//! When the broker stops reading a stream, it slows the client down by flow control, which counts
+//! bytes. HTTP/2 also counts the small frames that wait unread on a connection, and closes it with
+//! all of its streams when there are some 20,000 (with the default windows). The stream would
 //! hardly notice in time: while its client does not read the answers, the transport does not even
-//! poll it. So once a stream has brought many small messages, a task of its own takes them in from
-//! then on, as fast as they come. If too many of them wait, the stream ends with an error, and only
-//! that stream.
+//! poll it. So once a stream has brought many small messages, a separate task reads its messages as
+//! fast as they arrive. If too many of them wait, the stream ends with an error, and only that
+//! stream.
 //!
-//! What this leaves out: a stream of large messages that is held up and turns to small ones only
-//! then.
+//! Not covered: a stream of large messages that switches to small ones after it is blocked.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -154,7 +153,7 @@ async fn pass_on(
 ) -> Option<mpsc::Sender<Result<Arrived, Status>>> {
     let is_small = matches!(&arrived, Ok(arrived) if is_small(&arrived.message));
     if !is_small {
-        // One by one, and flow control holds its client up: these take memory.
+        // One by one, so that flow control slows the client down: these take memory.
         relay
             .reserve_many(MAX_WAITING)
             .await
@@ -174,7 +173,7 @@ async fn pass_on(
 }
 
 fn is_small(message: &v1::ProduceStreamRequest) -> bool {
-    // One of several items is larger, and takes longer to measure.
+    // A message with more items is larger, and takes longer to measure.
     message.items.len() <= 2 && message.encoded_len() < SMALL_BYTES
 }
 

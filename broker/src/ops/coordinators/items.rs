@@ -1,4 +1,4 @@
-//! The offsets that a commit names, while they are looked at.
+//! The offsets of a commit while they are validated.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use highwater_proto::{ApiError, Reason};
 
 use crate::coordinator::CommitItem;
 
-/// The offsets of a commit: each to be kept, or why it is not.
+/// The offsets of a commit: each is accepted, or has an error.
 pub(crate) struct Items(Vec<Result<CommitItem, ApiError>>);
 
 impl Items {
@@ -28,7 +28,7 @@ impl Items {
         Err(invalid("`offsets` names a partition twice"))
     }
 
-    /// Those that are to be kept so far, with their places.
+    /// The offsets accepted so far, with their positions.
     pub(crate) fn each_valid(&self) -> impl Iterator<Item = (usize, &CommitItem)> {
         self.0
             .iter()

@@ -1,4 +1,4 @@
-//! How far the groups are behind whose coordinators are led here, for metrics.
+//! Consumer lag metrics for the groups that this broker coordinates.
 //!
 //! Lag is measured on demand, with no leader-local state, so it stays correct across leader
 //! changes. Partition leaders report their end offset and the age of the first record that the
@@ -30,8 +30,8 @@ pub(crate) struct PartitionLag {
     pub(crate) partition: u32,
     /// Records that are not committed yet.
     pub(crate) records: u64,
-    /// How old the oldest of them is, 0 where there is none; `None`: it has no timestamp, or cannot
-    /// be read.
+    /// The age of the oldest of them, or 0 if there is none. `None` if it has no timestamp or
+    /// cannot be read.
     pub(crate) seconds: Option<f64>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct MeasuredGroups {
     pub(crate) members: BTreeMap<String, usize>,
 }
 
-/// Measures on demand, one time after the other.
+/// Measures lag on demand, one measurement at a time.
 pub(crate) struct GroupLags {
     coordinators: Coordinators,
     turn: Mutex<()>,
@@ -98,8 +98,8 @@ impl Coordinators {
         }
     }
 
-    /// What the groups have committed whose coordinators are led here beyond doubt, and how many
-    /// members each has.
+    /// The committed offsets and member counts of the groups whose coordinators this broker
+    /// certainly leads.
     async fn groups_here(&self) -> (Vec<Committed>, BTreeMap<String, usize>) {
         let (mut all, mut members) = (Vec::new(), BTreeMap::new());
         let hosted = self.partitions.hosted.load();

@@ -18,7 +18,7 @@ use crate::ops::limits::within;
 const MAX_NAME_BYTES: usize = 249;
 /// Bytes of the name of a client and of a rack, which are shown to people.
 const MAX_LABEL_BYTES: usize = 256;
-/// Bytes of a regular expression. What a person writes is shorter.
+/// The maximum size of a regular expression in bytes. Handwritten ones are shorter.
 const MAX_REGEX_BYTES: usize = 1_024;
 /// Protocols of one classic member. Clients offer up to a handful, and votes compare all of them.
 const MAX_PROTOCOLS: usize = 32;
@@ -49,7 +49,7 @@ pub(crate) fn member_id(text: &str) -> Result<Arc<str>, ApiError> {
         return Ok(text.into());
     }
     Err(invalid(format!(
-        "`member_id` must have 1 to {MAX_NAME_BYTES} bytes and no control characters: draw a \
+        "`member_id` must have 1 to {MAX_NAME_BYTES} bytes and no control characters: generate a \
          random UUID"
     )))
 }
@@ -89,8 +89,7 @@ pub(super) fn heartbeat(
         -2 => HeartbeatKind::LeaveForAWhile,
         epoch => HeartbeatKind::Stay(Epoch(u64::try_from(epoch).map_err(|_| {
             invalid(
-                "`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch that was \
-                answered last",
+                "`member_epoch` is 0 to join, -1 or -2 to leave, or the epoch of the last response",
             )
         })?)),
     };
@@ -199,9 +198,7 @@ fn check_subscription(wanted: &Subscription, config: &GroupsConfig) -> Result<()
     let most = config.max_topics;
     within(wanted.names.len(), "topics", "groups.max_topics", most)?;
     if wanted.names.iter().any(|name| !is_name(name)) {
-        return Err(invalid(
-            "a topic of `subscription` has a name that no topic can have",
-        ));
+        return Err(invalid("`subscription` contains an invalid topic name"));
     }
     let unusable = |problem: String| {
         let (key, value) = ABOUT_REGEX;
@@ -222,7 +219,7 @@ pub(crate) fn is_about_regex(error: &ApiError) -> bool {
     error.metadata.get(key).is_some_and(|field| field == value)
 }
 
-/// What a member says to own, or to have paused.
+/// The partitions that a member reports as owned or paused.
 fn partitions(
     field: &str,
     named: &[TopicIdPartition],

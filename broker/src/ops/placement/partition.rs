@@ -75,7 +75,7 @@ impl Placement {
     /// The leader of a partition, if it has one that is up.
     ///
     /// # Errors
-    /// What the caller may not do; an unknown partition.
+    /// Missing permission; an unknown partition.
     pub(crate) fn leader(
         &self,
         caller: &Caller,
@@ -90,7 +90,7 @@ impl Placement {
     /// Makes the first replica of a partition its leader, and waits until this broker knows that.
     ///
     /// # Errors
-    /// What the caller may not do; an unknown partition; `REQUEST_TIMED_OUT`.
+    /// Missing permission; an unknown partition; `REQUEST_TIMED_OUT`.
     pub(crate) async fn elect_preferred(
         &self,
         caller: &Caller,

@@ -1,4 +1,4 @@
-//! A topic as it stands, and the replicas of it that are on this broker.
+//! Describes a topic and its replicas on this broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::topic::config_keys::{self, Setting};
 /// Memory of a question to a partition, for the mailbox.
 const QUESTION_BYTES: usize = 64;
 
-/// A topic with all that can be said of it.
+/// The full description of a topic.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicDescription {
     pub(crate) topic: Arc<Topic>,
@@ -51,7 +51,7 @@ pub(crate) struct PartitionDescription {
     pub(crate) replica: Option<LocalReplica>,
 }
 
-/// Where a replica on this broker stands.
+/// The state of a replica on this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplicaStanding {
     Starting,
@@ -82,7 +82,7 @@ impl Topics {
     /// A topic as this broker knows it, for a caller with this permission on it.
     ///
     /// # Errors
-    /// What the caller may not do; `UNKNOWN_TOPIC_OR_PARTITION`.
+    /// Missing permission; `UNKNOWN_TOPIC_OR_PARTITION`.
     pub(crate) fn find(
         &self,
         caller: &Caller,
@@ -97,7 +97,7 @@ impl Topics {
     /// The size in bytes of each log on this broker, by topic name and partition.
     ///
     /// # Errors
-    /// What the caller may not do.
+    /// The caller lacks permission.
     pub(crate) fn log_sizes(
         &self,
         caller: &Caller,
@@ -209,7 +209,7 @@ fn describe(
     }
 }
 
-/// The replica of this broker, which is to be here.
+/// The replica that is assigned to this broker.
 fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> LocalReplica {
     let finding = health.finding_of(LogId(id.0));
     let Some(here) = here else {

@@ -13,7 +13,7 @@ use crate::ops::coordinators::{LocalCoordinator, hint_of, unexpected};
 /// An owner, and its current or last transaction.
 type Described = (Owner, Arc<Transaction>);
 
-/// The transactions that this broker coordinates, and who coordinates the others.
+/// The transactions that this broker coordinates, and the coordinators of the others.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionList {
     /// By owner.
@@ -32,8 +32,7 @@ pub(crate) struct WrittenTopic {
 impl Transactions {
     /// The transactions that this broker coordinates and that the caller may describe.
     ///
-    /// # Errors
-    /// What the controller says where the coordinators are to be made first.
+    /// # Errors The controller's error, if the coordinators had to be created first.
     pub(crate) async fn list(&self, caller: &Caller) -> Result<TransactionList, ApiError> {
         let mut list = TransactionList::default();
         for (index, place) in self.groups.coordinators.places().await? {
