@@ -46,7 +46,7 @@ func latest() *highwaterv1.OffsetSpec {
 	return &highwaterv1.OffsetSpec{Spec: &highwaterv1.OffsetSpec_Latest{Latest: &highwaterv1.LatestOffset{}}}
 }
 
-// listOffset asks for the first offset that a partition holds, or the one behind its last record.
+// listOffset asks for the first offset that a partition holds, or the one after its last record.
 func (r *topicReader) listOffset(ctx context.Context, partition uint32, spec *highwaterv1.OffsetSpec) (offset uint64, err error) {
 	request := &highwaterv1.ListOffsetsRequest{Items: []*highwaterv1.ListOffsetsItem{{
 		Partition: &highwaterv1.TopicPartition{Topic: r.topic, Partition: partition},
@@ -132,7 +132,7 @@ func (r *topicReader) take(ctx context.Context, partition uint32, fetched *highw
 	if refusal := fetched.GetError(); refusal != nil {
 		switch {
 		case refusal.GetReason() == "OFFSET_OUT_OF_RANGE":
-			// The records there were deleted, as the topic's retention says: go on with the oldest.
+			// The records there were deleted, as the topic's retention says: skip to the oldest.
 			offset, err := r.listOffset(ctx, partition, earliest())
 			r.positions[partition] = offset
 			return nil, err

@@ -15,7 +15,7 @@ import (
 
 const (
 	errorDomain = "highwater.v1"
-	// How long to go on trying where that helps, and the longest wait for one answer.
+	// How long to retry retriable errors, and the longest wait for one answer.
 	patience    = 30 * time.Second
 	callTimeout = 10 * time.Second
 )
@@ -64,7 +64,7 @@ func asAPIError(err error) *apiError {
 	return &apiError{}
 }
 
-// persistently tries again, after a wait, what fails in a way that passes.
+// persistently retries a call, after a wait, while its error is retriable.
 func persistently(ctx context.Context, attempt func() error) error {
 	giveUp := time.Now().Add(patience)
 	for wait := 50 * time.Millisecond; ; wait = min(2*wait, time.Second) {

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater-mq/highwater/examples/go/highwaterv1"
 )
 
-// Epochs that say something.
+// Member epochs with a special meaning.
 const (
 	joining = 0
 	leaving = -1
@@ -54,7 +54,7 @@ func (m *member) runOnce(ctx context.Context) error {
 	err := m.work(ctx)
 	switch asAPIError(err).reason {
 	case "FENCED_MEMBER_EPOCH", "UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND":
-		// It is no member any more, and its partitions may be others' by now.
+		// The member was removed, and its partitions may have new owners.
 		say("not a member any more: joining again")
 		clear(m.reader.positions)
 		clear(m.uncommitted)
@@ -157,7 +157,7 @@ func (m *member) follow(ctx context.Context, assignment *highwaterv1.Assignment)
 	return nil
 }
 
-// begin reads partitions from where the group left off; from the first record where it never was.
+// begin reads partitions from their committed offsets, or from the first record if there is none.
 func (m *member) begin(ctx context.Context, partitions []uint32) error {
 	if len(partitions) == 0 {
 		return nil

@@ -21,10 +21,10 @@ const (
 	chunkBytes   = 500_000
 )
 
-// producer sends batches that carry its id and count their records, so that brokers know one that comes again.
+// producer sends batches that carry its id and count their records, so that brokers recognize duplicates.
 //
-// A batch is sent again, byte for byte the same, until it is acknowledged: also where nobody knows whether the last attempt
-// stored it. The next batch of a partition follows only then, so the order stays.
+// A batch is sent again, byte for byte the same, until it is acknowledged, even if the last attempt
+// may have stored it. The next batch of a partition follows only then, so the order stays.
 type producer struct {
 	cluster   *cluster
 	topic     string

@@ -16,7 +16,7 @@ from highwater.v1.offsets_pb2_grpc import OffsetsServiceStub
 from highwater.v1.produce_pb2_grpc import ProduceServiceStub
 from login import open_channel
 
-# How long to go on trying where that helps, and the longest wait for one answer, both in seconds.
+# How long to retry retriable errors, and the longest wait for one answer, both in seconds.
 PATIENCE = 30
 CALL_TIMEOUT = 10
 ERROR_DOMAIN = "highwater.v1"
@@ -167,7 +167,7 @@ def call(
 
 
 def persistently(attempt: Callable[[], Answer]) -> Answer:
-    """Tries again, after a wait, what fails in a way that passes."""
+    """Retries a call, after a wait, while its error is retriable."""
     give_up_at = time.monotonic() + PATIENCE
     wait = 0.05
     while True:

@@ -23,7 +23,7 @@ class Reader:
         self.stale = False  # whether what is known of leaders may be old
 
     def list_offset(self, partition: int, latest: bool = False) -> int:
-        """The first offset that a partition holds, or the one behind its last record."""
+        """The first offset that a partition holds, or the one after its last record."""
         spec = offsets_pb2.OffsetSpec(earliest=offsets_pb2.EarliestOffset())
         if latest:
             spec = offsets_pb2.OffsetSpec(latest=offsets_pb2.LatestOffset())
@@ -77,7 +77,7 @@ class Reader:
 
     def _failed(self, partition: int, error: ApiError) -> None:
         if error.reason == "OFFSET_OUT_OF_RANGE":
-            # The records there were deleted, as the topic's retention says: go on with the oldest.
+            # Retention deleted those records: continue with the oldest one.
             self.positions[partition] = self.list_offset(partition)
         elif error.retriable:
             self.stale = True

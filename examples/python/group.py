@@ -16,7 +16,7 @@ from highwater.v1 import groups_pb2
 JOIN, LEAVE = 0, -1
 # How long the coordinator may wait for news with its answer to a member that has nothing to read, in milliseconds.
 IDLE_MS = 1000
-# What these say: this member is none any more, and its partitions may be others' by now.
+# These mean that the member was removed, and its partitions may have new owners.
 FENCED = ("FENCED_MEMBER_EPOCH", "UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND")
 
 
@@ -96,7 +96,7 @@ class Member:
             self.next_heartbeat = 0.0  # others wait to hear that these are free
 
     def committed(self, partitions: set[int]) -> dict[int, int]:
-        """Where the group left off: at the first record where it never was."""
+        """The committed offsets, or the first record if there is none."""
         request = groups_pb2.FetchOffsetsRequest(group_id=self.group, member_id=self.id, member_epoch=self.epoch)
         for partition in partitions:
             request.partitions.add(topic_id=self.topic_id, partition=partition)

@@ -15,7 +15,7 @@ CHUNK_BYTES = 500_000
 
 
 class IdempotentProducer:
-    """Sends batches that carry the producer's id and count their records, so that brokers know one that comes again.
+    """Sends batches that carry the producer's id and count their records, so that brokers recognize duplicates.
 
     A batch is sent again, byte for byte the same, until it is acknowledged: also where nobody knows whether the last
     attempt stored it. The next batch of a partition follows only then, so the order stays.

@@ -41,7 +41,7 @@ def encode(records: list[Record], producer: Producer = NOBODY, sequence: int = -
     greatest = max(record.timestamp_ms for record in records)
     body = HEADER.pack(0, len(records) - 1, first, greatest, producer.id, producer.epoch, sequence, len(records))
     body += b"".join(_encode_record(place, record, first) for place, record in enumerate(records))
-    # What counts the bytes that follow itself begins behind itself: 9 of the prefix, then the body.
+    # The length counts the bytes after its own field: 9 of the prefix, then the body.
     return PREFIX.pack(0, 9 + len(body), NO_LEADER_EPOCH, MAGIC, crc32c(body)) + body
 
 

@@ -32,7 +32,7 @@ groups:
           summary: "{{ $value }} logs of {{ $labels.instance }} failed or are damaged"
           description: "Those partitions take no records. `highwater cluster health` says which they are and what to do."
 
-      # Each broker tells of the whole cluster, so that one that is left is enough.
+      # Each broker reports on the whole cluster, so one remaining broker is enough.
       - alert: HighwaterPartitionsWithoutLeader
         expr: max by (job) (highwater_partitions_without_leader) > 0
         for: 30s
@@ -181,7 +181,7 @@ groups:
           description: "It is tried again. While none succeeds the journal grows, and writing stops when it is full. The log says why."
 
       # These three need /metrics/groups. A group is measured by the broker that coordinates it, which another one may be by now.
-      # Groups that nobody uses any more keep their offsets for a while and are behind, too: those have no members.
+      # Unused groups keep their offsets for a while and are behind, too: those have no members.
       - alert: HighwaterGroupIsBehind
         expr: |
           max by (group, topic) (highwater_group_topic_lag_seconds) > 300

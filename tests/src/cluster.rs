@@ -174,7 +174,7 @@ impl Cluster {
         self.broker(number).signal(Signal::STOP)
     }
 
-    /// Lets a frozen process go on.
+    /// Resumes a frozen process.
     ///
     /// # Errors
     /// When there is no such process.
@@ -182,7 +182,7 @@ impl Cluster {
         self.broker(number).signal(Signal::CONT)
     }
 
-    /// Does something to a broker of which the number stands in every error.
+    /// Applies an action to a broker, and adds the broker's number to any error.
     ///
     /// # Errors
     /// Those of what is done.

@@ -1,5 +1,5 @@
-//! What the members of a consumer group and those who do things to them write down, one line each
-//! in the order in which it happened, and what that must show. Pure.
+//! A log of what happens to the members of a consumer group, one line for each event in order, and
+//! the rules that it must satisfy. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,7 +12,7 @@ pub enum Happening {
     Took(u32),
     /// It is about to give the partition away.
     Revoked(u32),
-    /// It heard that the partition may be somebody else's.
+    /// It learned that the partition may have another owner.
     Lost(u32),
     /// It processed the record of the partition at this offset.
     Did(u32, u64),
@@ -22,7 +22,7 @@ pub enum Happening {
     Killed,
     /// Its process is about to be stopped for longer than its session.
     Frozen,
-    /// It was frozen, goes on, and is a member again.
+    /// It was frozen, has resumed, and is a member again.
     Back,
 }
 
@@ -72,20 +72,19 @@ impl FromStr for Line {
     }
 }
 
-/// Who reads what, as far as the diary was read.
+/// The owner of each partition, as far as the diary was read.
 ///
-/// A partition has one owner at a time. A member that was frozen does not know that it lost what it
-/// had: until it hears of it, it may go on with records that others have by then, and what it
-/// commits is refused.
+/// A partition has one owner at a time. A member that was frozen does not know that it lost its
+/// partitions. Until it learns that, it may keep processing records that others own, and its
+/// commits are refused.
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
     owners: BTreeMap<u32, u32>,
-    /// Partitions whose last owner said that it gives them away: it may finish what it has at hand
-    /// until somebody takes them.
+    /// Partitions whose last owner is revoking them. It may finish its current records until
+    /// another member takes over.
     finishing: BTreeMap<u32, u32>,
     frozen: BTreeSet<u32>,
-    /// What members that were frozen had then, or take before they hear that they are members no
-    /// more.
+    /// Partitions that frozen members owned, or took before they learned of their removal.
     unaware: BTreeSet<(u32, u32)>,
     /// Records that were processed.
     pub done: BTreeSet<(u32, u64)>,

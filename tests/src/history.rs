@@ -20,7 +20,7 @@ use crate::stamp::{Forgery, Place, Stamp};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(pub u64);
 
-/// Records of one writer that must stand in the order of their sequences. Records of different
+/// Records of one writer that must be in the order of their sequences. Records of different
 /// sessions need not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Session(pub u64);
@@ -61,7 +61,7 @@ impl SendBatch {
         self.sequences.end - self.sequences.start
     }
 
-    /// Where its first record stands and when the writer knew, if it was acknowledged.
+    /// Its first offset and the moment of the acknowledgement, if it was acknowledged.
     #[must_use]
     pub fn acked(&self) -> Option<(Moment, Offset)> {
         match self.outcome {
@@ -74,7 +74,7 @@ impl SendBatch {
 /// What became of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendOutcome {
-    /// It is stored for good.
+    /// It is stored durably.
     Acked {
         /// Offset of its first record.
         base_offset: Offset,
@@ -100,7 +100,7 @@ pub struct Read {
     pub invoked: Moment,
     /// From which partition.
     pub place: Place,
-    /// Who asked. The answers to one reader are written down in the order in which they came.
+    /// The reader. The answers to one reader are written down in the order in which they came.
     pub reader: u32,
     /// First offset wanted.
     pub from: Offset,
@@ -108,7 +108,7 @@ pub struct Read {
     pub outcome: Option<(Moment, ReadOutcome)>,
 }
 
-/// What a reader was told.
+/// The answer that a reader received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
     /// Records, or none yet.
@@ -135,7 +135,7 @@ pub struct Page {
     pub leader_epoch: u64,
     /// The records from the first one wanted on; what a batch holds below that is left out.
     pub records: Vec<ReadRecord>,
-    /// Where the broker said to go on.
+    /// The next offset to read, according to the broker.
     pub next_offset: Offset,
 }
 
@@ -144,7 +144,7 @@ pub struct Page {
 pub struct ReadRecord {
     /// Where it stands.
     pub offset: Offset,
-    /// Who it says it is.
+    /// The identity that the record claims.
     pub stamp: Result<Stamp, Forgery>,
     /// Producer id, epoch and sequence; absent for plain producers and where the form of the answer
     /// hides them.

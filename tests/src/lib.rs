@@ -7,13 +7,13 @@
 //! Several brokers are a [`cluster`], whose brokers reach each other through a [`network`] that a
 //! test can cut.
 //!
-//! - [`stamp`]: records that say themselves who sent them, in which order and where to.
-//! - [`history`]: what every client asked and was told, in real-time order.
+//! - [`stamp`]: records that carry their own writer, sequence and partition.
+//! - [`history`]: every client's requests and answers, in real-time order.
 //! - [`checker`]: the promises (docs: `Rule`), pure.
 //! - [`topic_model`]: the same for the state of topics.
 //! - [`group_diary`]: the same for who reads what in a consumer group.
 //!
-//! [`ordeal`] is all of it together, for as long as one likes, with an operator who goes by the
+//! [`ordeal`] is all of it together, for as long as one likes, with an operator who follows the
 //! manual.
 //!
 //! [`sim`] is another thing: a whole cluster in one thread, repeated by its seed.

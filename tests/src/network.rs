@@ -1,14 +1,14 @@
 //! The network between the brokers of a cluster: it can be cut, slowed down and broken, in one
 //! direction or in both.
 //!
-//! Each broker has a *door*, an address that the others are told instead of its own; behind the
-//! door the bytes are passed on to the broker. Who knocks at a door is found out by the process
-//! that owns the other end of the connection, so that each pair of brokers can be treated by
-//! itself. That is looked up when a test first touches the network.
+//! Each broker has a *door*, an address that the others use instead of its own. The door forwards
+//! the bytes to the broker. It identifies the caller by the process that owns the other end of the
+//! connection, so that each pair of brokers can be treated separately. That is looked up when a
+//! test first touches the network.
 //!
 //! A *way* leads from one broker to another and carries the bytes of that direction on all
-//! connections between the two, whoever made them. On a way that is cut, bytes wait and arrive when
-//! it is healed, as packets do that TCP sends again; no connection is told of it.
+//! connections between the two, whichever broker opened them. While a way is cut, bytes wait. They
+//! arrive when it is healed, like TCP retransmissions, and no connection gets an error.
 //!
 //! Left out: loss, duplicates and reordering of packets, which TCP hides.
 
@@ -48,7 +48,7 @@ type Way = (u32, u32);
 
 struct Shared {
     ways: BTreeMap<Way, watch::Sender<Condition>>,
-    /// The ways of whoever is none of the brokers: always open.
+    /// The ways of callers that are not brokers: always open.
     elsewhere: watch::Sender<Condition>,
     /// Processes by broker.
     processes: Mutex<BTreeMap<u32, u32>>,
@@ -121,7 +121,7 @@ impl Network {
     }
 
     /// Lets no more bytes through between two groups of brokers. Brokers that are in neither reach
-    /// everybody.
+    /// all.
     pub fn part(&self, some: &[u32], others: &[u32]) {
         let between = |(from, to): Way| {
             some.contains(&from) && others.contains(&to)
@@ -184,7 +184,7 @@ impl fmt::Debug for Network {
 impl Drop for Network {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // A network may be dropped where nobody may block.
+            // A network may be dropped in a context that must not block.
             runtime.shutdown_background();
         }
     }
@@ -200,7 +200,7 @@ impl Shared {
     fn touch(&self) {
         let mut connections = self.connections.lock().expect("nobody panics with it");
         for connection in connections.drain(..).filter_map(|it| it.upgrade()) {
-            // Nobody else looks before the network is touched.
+            // No other task sets this before the network is touched.
             let _ = connection.ways.set(connection.find_ways());
         }
         self.is_touched.send_replace(true);
@@ -269,7 +269,7 @@ impl Connection {
 
     async fn ways(self: &Arc<Self>) -> Result<&Ways> {
         let find = async || {
-            // To look through the files of processes takes a while, in which others go on.
+            // Scanning the files of processes is slow, so it must not block other connections.
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || this.find_ways()).await
         };
@@ -327,8 +327,8 @@ async fn serve_door(shared: Arc<Shared>, listener: TcpListener, broker: u32, add
 /// Carries bytes in both directions until one end closes or the connection is broken.
 async fn carry(near: TcpStream, address: SocketAddr, connection: &Arc<Connection>) -> Result<()> {
     let mut broken = pin!(connection.broken());
-    // Brokers knock all the time where one is down. As long as nothing is cut, they hear that at
-    // once, and nobody looks up who they are.
+    // Brokers keep connecting to one that is down. While nothing is cut, they are refused at once,
+    // and the caller is not looked up.
     if connection.shared.is_cut_anywhere() {
         // To connect takes packets in both directions.
         for direction in [Direction::There, Direction::Back] {
@@ -366,7 +366,7 @@ async fn pass(
         loop {
             let read = from.read(&mut chunk).await.unwrap_or(0);
             let bytes = Bytes::copy_from_slice(&chunk[..read]);
-            // The end takes its way as well, as no bytes.
+            // The end of the stream travels the same way, as an empty chunk.
             if sender.send((Instant::now(), bytes)).await.is_err() || read == 0 {
                 return std::future::pending::<()>().await;
             }

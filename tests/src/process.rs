@@ -442,7 +442,7 @@ fn forward_lines(stdout: ChildStdout, lines: &Sender<String>) {
     }
 }
 
-/// An address that nobody listens at and that no other test of this process gets.
+/// An address without a listener that no other test of this process gets.
 pub(crate) fn free_address() -> Result<SocketAddr> {
     const ATTEMPTS: u32 = 1_000;
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());

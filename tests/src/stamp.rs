@@ -1,7 +1,7 @@
-//! Records that say themselves who sent them, in which order, and to which partition.
+//! Records that carry their own writer, sequence and partition.
 //!
 //! Everything about such a record (key, headers, timestamp, filler) follows from its value, and the
-//! value carries a checksum. Whoever reads it can therefore tell a record that was sent from one
+//! value carries a checksum. A reader can therefore tell a record that was sent from one
 //! that was made up, mixed up, cut or given to the wrong partition, without knowing anything else.
 //!
 //! ```text
@@ -52,7 +52,7 @@ impl fmt::Debug for Place {
 /// The identity of a record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
-    /// Who sent it.
+    /// The writer that sent it.
     pub writer: u32,
     /// Its place among the records of that writer in that partition, from 0.
     pub sequence: u64,

@@ -1,4 +1,4 @@
-//! What state a topic may be in, given what one administrator was told.
+//! What state a topic may be in, given the answers that one administrator received.
 //!
 //! An acknowledged change happened, a refused one did not, and of one whose outcome is unknown both
 //! must be reckoned with: the model follows every state that is possible and drops those that an
@@ -14,7 +14,7 @@ use highwater_proto::{Reason, TopicId};
 /// A topic as it is or may be.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Topic {
-    /// Its id; `None` as long as nobody was told.
+    /// Its id; `None` until an answer has named it.
     pub id: Option<TopicId>,
     /// Number of partitions.
     pub partitions: u32,
@@ -53,7 +53,7 @@ pub enum Change {
     Delete,
 }
 
-/// What the administrator was told of a change.
+/// The answer that the administrator received for a change.
 #[derive(Clone, Debug)]
 pub enum Told {
     /// It is done.
@@ -92,10 +92,10 @@ impl TopicModel {
         &self.possible
     }
 
-    /// Takes note of a change that was asked for and what was told of it.
+    /// Records a requested change and its answer.
     ///
     /// # Errors
-    /// When a broker that keeps its promises cannot have told that; the model then stays as it was.
+    /// When a broker that keeps its promises cannot answer that; the model then stays as it was.
     pub fn note(&mut self, change: &Change, told: &Told) -> Result<(), String> {
         let after: BTreeSet<_> = match told {
             Told::Done { id } => self

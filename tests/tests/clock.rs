@@ -1,4 +1,4 @@
-//! What goes by age, with clocks that are wrong and records that carry old times.
+//! Expiry by age, with clocks that are wrong and records that carry old times.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -122,8 +122,8 @@ async fn wait_for_log_start(broker: &Broker, topic: &str, least: u64) {
     waited.unwrap_or_else(|_| panic!("{topic} keeps records below {least}"));
 }
 
-/// Comes back when retention has looked at all partitions several times: it lets go what is too
-/// much in a topic of its own, for which no clock is needed.
+/// Returns when retention has checked all partitions several times. It watches size-based retention
+/// in a separate topic, which needs no clock.
 async fn looks_pass(broker: &Broker, topic: &str) {
     let client = client_of(broker).await;
     let witness = NewTopic::new(topic)
@@ -148,7 +148,7 @@ async fn looks_pass(broker: &Broker, topic: &str) {
     producer.close().await.expect("it works in this test");
 }
 
-/// Has hours pass, after which the log says when the last records were appended.
+/// Lets hours pass, after which the log says when the last records were appended.
 async fn hours_pass(broker: &Broker, clock: &Clock, topic: &str) {
     clock.pass_ms(4 * HOUR_MS);
     looks_pass(broker, topic).await;
@@ -252,7 +252,7 @@ async fn a_start_a_month_later_deletes_nothing_for_an_hour() {
     clock.pass_ms(50 * MINUTE_MS);
     looks_pass(&second, "later").await;
     assert_eq!(log_start(&client, "t").await, 0);
-    // Nobody has set the clock right: it is right, and the records are old.
+    // The clock was not reset: it is correct, and the records are old.
     clock.pass_ms(10 * MINUTE_MS);
     wait_for_log_start(&second, "t", 100).await;
     second.shutdown().await;

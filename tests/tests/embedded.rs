@@ -1,4 +1,4 @@
-//! The client crate and a broker in one program, as somebody's tests have them.
+//! The client crate and a broker in one program, as in a user's tests.
 
 use highwater_broker::Broker;
 use highwater_client::{Client, Error, Moves, NewTopic, Reason, Reassignment, Record, StartOffset};

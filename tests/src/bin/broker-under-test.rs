@@ -1,7 +1,7 @@
 //! The broker's program, built with the tests so that they always run the present one.
 //!
 //! Its clock can be set wrong: by as many milliseconds as the file says that `CLOCK_FILE` names.
-//! With `ENDS_WITH_PARENT` it is killed when the thread ends that started it, however that happens.
+//! With `ENDS_WITH_PARENT` it is killed when its parent thread ends, however that happens.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -22,7 +22,7 @@ fn main() -> ExitCode {
     let clock = Clock::default();
     if let Some(path) = std::env::var_os("CLOCK_FILE") {
         let path = PathBuf::from(path);
-        // A clock that is wrong from the start is so before anybody reads it.
+        // Apply the initial clock error before the broker reads the clock.
         let set = follow(&clock, &path, 0);
         let clock = clock.clone();
         std::thread::spawn(move || {
@@ -36,8 +36,8 @@ fn main() -> ExitCode {
     highwater_broker::command_line::main_with(std::env::args_os(), clock)
 }
 
-/// Sets the clock as the file says; by how much it is wrong then. What is half written, or not
-/// there, changes nothing.
+/// Sets the clock from the file and returns its error. A missing or half-written file changes
+/// nothing.
 fn follow(clock: &Clock, path: &Path, set_ms: i64) -> i64 {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let Ok(wanted_ms) = text.trim().parse::<i64>() else {

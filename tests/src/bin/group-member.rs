@@ -15,7 +15,7 @@ use highwater_client::{Client, GroupConsumer, Rebalance};
 use highwater_tests::group_diary::{Happening, Line};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// So often members commit: often, so that commits meet everything else that happens.
+/// The commit interval. It is short, so that commits overlap with every other event.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One line at a time, in a file that all members write to.
@@ -48,8 +48,8 @@ impl Diary {
     }
 }
 
-/// On one thread, so that nothing is processed between hearing of a loss and ending what was at
-/// hand.
+/// On one thread, so that nothing is processed between a partition's loss and the end of its
+/// running work.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();

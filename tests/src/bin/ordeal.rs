@@ -54,8 +54,7 @@ fn beside(name: &str) -> Result<PathBuf> {
     Ok(std::env::current_exe()?.with_file_name(name))
 }
 
-/// Where cargo runs this program, it has built this one only: then it builds the others in the same
-/// way.
+/// `cargo run` builds only this program. In that case, builds the others in the same way.
 fn build(options: &Options) -> Result<()> {
     let Some(cargo) = std::env::var_os("CARGO") else {
         return Ok(());

@@ -78,8 +78,7 @@ fn offsets_keep_their_records(evidence: &Evidence<'_>, violations: &mut Vec<Viol
     }
 }
 
-/// Whoever reads an offset that was acknowledged finds what was acknowledged, also where it expired
-/// later.
+/// A read of an acknowledged offset returns the acknowledged record, even if it expired later.
 fn reads_agree_with_acks(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
     let acked = acked_records(evidence);
     for (read, _, page) in evidence.pages() {
@@ -192,8 +191,8 @@ fn batches_are_whole(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
                         ),
                     ));
                 }
-                // What nobody read may have expired; of an acknowledged batch, the check of the
-                // final log says more.
+                // An unread batch may have expired. The check of the final log covers acknowledged
+                // batches.
                 None if evidence.last.is_some()
                     && expected >= log_start.0
                     && send.acked().is_none() =>

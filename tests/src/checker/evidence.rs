@@ -87,7 +87,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// Every record that anybody read, as often as it was read.
+    /// Every record that a client read, once for each read.
     pub(super) fn sighted(&self) -> impl Iterator<Item = &'a ReadRecord> {
         let last = self.last.into_iter().flat_map(|log| &log.records);
         self.pages()
@@ -95,8 +95,8 @@ impl<'a> Evidence<'a> {
             .chain(last)
     }
 
-    /// Where the batch stands, from its acknowledgement or else from whoever read its first record
-    /// that was read.
+    /// The batch's offset: from its acknowledgement, or else from the first of its records that was
+    /// read.
     pub(super) fn position(&self, send: &SendBatch) -> Option<Offset> {
         if let Some((_, base_offset)) = send.acked() {
             return Some(base_offset);
@@ -117,7 +117,7 @@ impl<'a> Evidence<'a> {
             .count() as u64
     }
 
-    /// Acknowledged records below the final log start that nobody read.
+    /// Acknowledged records below the final log start that were never read.
     pub(super) fn expired_unread(&self) -> u64 {
         let Some(last) = self.last else { return 0 };
         let mut unread = 0;

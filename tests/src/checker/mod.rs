@@ -36,7 +36,7 @@ use crate::stamp::Place;
 use evidence::Evidence;
 pub use violation::{Rule, Violation};
 
-/// A partition's whole log, read when no writer was left and the broker was well.
+/// A partition's whole log, read when no writer was left and the broker was healthy.
 #[derive(Clone, Debug)]
 pub struct FinalLog {
     /// Which partition.
@@ -54,9 +54,9 @@ pub struct FinalLog {
 pub struct Circumstances {
     /// Partitions whose records expire, so that the log start rises without a trim.
     pub expiring: BTreeSet<Place>,
-    /// Leaders were frozen or cut off from the others. Such a one does not know that it was
-    /// replaced and may go on to answer readers, with what was committed when it led; nobody is
-    /// promised to be told that there is more by now.
+    /// Leaders were frozen or cut off from the others. Such a leader does not know that it was
+    /// replaced. It may keep answering readers with what was committed while it led, and need not
+    /// report newer records.
     pub lingering_leaders: bool,
 }
 
@@ -71,7 +71,7 @@ pub struct Summary {
     pub unknown: u64,
     /// Of those, records that are in the log all the same.
     pub unknown_found: u64,
-    /// Acknowledged records that expired or were trimmed before anybody read them.
+    /// Acknowledged records that expired or were trimmed before any client read them.
     pub expired_unread: u64,
     /// Answers to readers.
     pub reads: u64,

@@ -12,15 +12,15 @@ use crate::history::{Moment, Page, Read, SendOutcome};
 struct Floor {
     known: Moment,
     value: u64,
-    /// The epoch of the leader that answered a reader so; `None` where another answer told it.
+    /// The epoch of the leader that gave a reader this value; `None` for other kinds of answer.
     epoch: Option<u64>,
 }
 
-/// Somebody who asked at a moment was answered with `value`.
+/// A request made at some moment was answered with `value`.
 struct Sight {
     asked: Moment,
     value: u64,
-    /// Set where a leader answered that may have been replaced without knowing: its epoch.
+    /// The epoch of the answering leader, if it may have been replaced without knowing.
     lingering: Option<u64>,
 }
 
@@ -203,7 +203,7 @@ fn at_the_end(value: u64) -> Sight {
 }
 
 /// The sights that are below what was known when they were asked for, each with that floor. A
-/// leader that may linger needs to know only what it or one before it has told.
+/// leader that may linger needs to know only what it or an earlier one reported.
 fn steps_back(mut floors: Vec<Floor>, mut sights: Vec<Sight>) -> Vec<(u64, u64)> {
     floors.sort_by_key(|floor| floor.known);
     sights.sort_by_key(|sight| sight.asked);

@@ -70,8 +70,8 @@ fn page_is_contiguous(
     }
 }
 
-/// `OFFSET_OUT_OF_RANGE` makes a consumer jump: it must never be said of an offset that is surely
-/// there.
+/// `OFFSET_OUT_OF_RANGE` makes a consumer jump: it must never be returned for an offset that surely
+/// exists.
 fn refusals_are_justified(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
     // Whatever the log start ever was, it was at most this when the answer was given.
     let log_starts = evidence

@@ -29,7 +29,7 @@ pub enum Rule {
     RealTimeOrder,
     /// Nothing at or above the high watermark is given out.
     OnlyCommitted,
-    /// An answer begins where the reader asked and goes on without skip or repeat.
+    /// An answer begins where the reader asked and has no gaps or repeats.
     Contiguous,
     /// What lies below the log start is refused, not skipped.
     ExpiredIsRefused,

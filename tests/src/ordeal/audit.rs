@@ -89,8 +89,8 @@ impl Audit {
         missing
     }
 
-    /// The partition begins again with what it holds below `end`. How many acknowledged records are
-    /// lost by that.
+    /// Notes a recovery that keeps offsets below `end`. Returns how many acknowledged records are
+    /// lost.
     pub(super) fn give_up(&mut self, place: Place, end: Offset) -> u64 {
         let log = self.logs.get_mut(&place).expect("a partition of the topic");
         log.high_watermark = log.high_watermark.min(end);

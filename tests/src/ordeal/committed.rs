@@ -1,4 +1,4 @@
-//! What the group has committed, as an operator is told it: it never goes back.
+//! The group's committed offsets, as an operator sees them. They never go back.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! A disk for each broker: a file system in a file, which can be full, or take no more writes,
-//! without harm to anybody else.
+//! without affecting the others.
 //!
-//! That takes the right to mount. Without it a disk is a folder, and nothing can be wrong with it
-//! but that it is lost.
+//! That takes the right to mount. Without it a disk is a folder, and its only possible fault is to
+//! be lost.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ impl Disk {
             .create(true)
             .append(true)
             .open(self.ballast())?;
-        // What a file takes besides its content makes the last part of it fail: then less is tried.
+        // A file's metadata takes space too, so the last step fails. Then try a smaller one.
         let mut step = BYTES;
         while step >= 4096 {
             let free = self.free_bytes()?;
@@ -77,8 +77,7 @@ impl Disk {
         Ok(std::fs::remove_file(self.ballast())?)
     }
 
-    /// Has every write to the data directory fail, those to open files among them, or none any
-    /// more.
+    /// Makes all writes to the data directory fail, even to open files, or allows them again.
     pub(super) fn refuse_writes(&self, refuses: bool) -> Result<()> {
         let flag = if refuses { "+i" } else { "-i" };
         run(Command::new("chattr")

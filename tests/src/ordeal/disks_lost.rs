@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::crashes::start_all;
 use super::stage::{BROKERS, PATIENCE, Stage, Suffered, TOPIC};
 
-/// Where the brokers keep what groups committed. Its replicas are made anew by themselves.
+/// The topic of committed offsets. Its replicas are recreated automatically.
 const GROUPS_TOPIC: &str = "__consumer_groups";
 /// Seeds that found another cluster do so by then.
 const FOUNDING_TIME: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ fn lose(stage: &mut Stage, broker: u32) -> Result<()> {
     Ok(fs::remove_dir_all(stage.cluster.broker(broker).data_dir())?)
 }
 
-/// Says that its directory is lost for good; refused as long as others take it for alive.
+/// Declares the broker's directory permanently lost. Refused while others consider it alive.
 fn replace(stage: &Stage, broker: u32) -> Result<()> {
     let broker = broker.to_string();
     let replace = ["cluster", "replace", &broker, "--yes"];

@@ -17,9 +17,9 @@ pub(super) const GROUP: &str = "billing";
 pub(super) const MEMBERS: u32 = 3;
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than brokers take to go on without one of them.
+/// Longer than brokers take to fail over.
 const SESSION: Duration = Duration::from_secs(10);
-/// Pause of a member that was told of a failure.
+/// Pause of a member after an error.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// What the members have processed together.
@@ -30,7 +30,7 @@ pub(super) struct Processed {
     pub(super) repeats: u64,
     /// What must not have happened.
     pub(super) violations: Vec<String>,
-    /// What members were told by `recv`.
+    /// The errors that `recv` returned to members.
     pub(super) failures: BTreeMap<String, u64>,
 }
 
@@ -114,8 +114,7 @@ impl Processed {
     }
 }
 
-/// Reads as a member until it is told to stop. What it is told besides records it notes, and goes
-/// on.
+/// Reads as a member until it is stopped. Records errors and keeps reading.
 pub(super) async fn read(
     client: Client,
     topic: String,
@@ -134,7 +133,7 @@ pub(super) async fn read(
         .await?;
     tokio::select! {
         () = process(&mut consumer, &processed) => {}
-        // Who cannot be told to stop any more need not go on either.
+        // Also stop if the sender of the stop signal is gone.
         () = async { drop(stop.wait_for(|stop| *stop).await) } => {}
     }
     consumer.close().await

@@ -10,10 +10,10 @@
 //! - `cluster health` names the cause in time (`stage::NAMED_WITHIN`);
 //! - after the way back of the manual it says `ok`, both producers write to every partition and the
 //!   group reads on;
-//! - nothing acknowledged is lost, doubled or out of order (`audit`), but for what a recovery named
-//!   as given up.
+//! - nothing acknowledged is lost, doubled or out of order (`audit`), except for what a recovery
+//!   reported as lost.
 //!
-//! Left out: certificates that end, and SIGHUP, which ends a broker as a kill does.
+//! Left out: certificates that expire, and SIGHUP, which ends a broker as a kill does.
 
 mod audit;
 mod changes;
@@ -54,11 +54,11 @@ pub struct Options {
     pub highwater: PathBuf,
     /// The program `broker-under-test`.
     pub broker: PathBuf,
-    /// Only faults whose names contain one of these; all where there is none.
+    /// Only faults whose names contain one of these; all if it is empty.
     pub only: Vec<String>,
 }
 
-/// Runs one fault after the other and tells of each. Whether all went well; otherwise the
+/// Runs one fault after the other and reports each. Returns whether all passed; if not, the
 /// directories are kept.
 ///
 /// # Errors

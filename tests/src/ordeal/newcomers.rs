@@ -1,4 +1,4 @@
-//! Brokers that join and leave for good, and partitions that move to them.
+//! Brokers that join and leave permanently, and partitions that move to them.
 
 use std::fs;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Who types what the manual says: runs `highwater`, and keeps what was typed and answered.
+//! The operator: runs `highwater` as the manual says, and logs commands and their output.
 
 use std::fmt;
 use std::fs::File;
@@ -14,7 +14,7 @@ use serde_json::Value;
 
 /// A command without an end by then hangs.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
-/// An operator who is told that something cannot be done yet tries again after this.
+/// The wait before the operator retries a command that cannot succeed yet.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// What mends itself is seen by then, or was over before.
 const GLIMPSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ pub(super) struct Health {
     pub(super) took: Duration,
 }
 
-/// Something that somebody should know.
+/// A finding of `cluster health`.
 #[derive(Clone)]
 pub(super) struct Finding {
     pub(super) broker: Option<u32>,
@@ -138,8 +138,7 @@ impl Operator {
         }
     }
 
-    /// Looks for one of the reasons at a broker, which may have mended itself before anybody sees
-    /// it.
+    /// Looks for one of the reasons at a broker, which may have repaired itself before it is seen.
     pub(super) fn glimpse(
         &self,
         fault_at: Instant,

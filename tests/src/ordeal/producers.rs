@@ -34,14 +34,14 @@ const MAX_ON_THEIR_WAY: usize = 20_000;
 /// Most bytes of filler in a record.
 const MAX_FILLER_BYTES: usize = 100;
 
-/// What the producers have been told so far.
+/// The answers that the producers have received so far.
 #[derive(Debug, Default)]
 pub(super) struct Told {
     /// Acknowledged records by writer and partition.
     pub(super) acked: BTreeMap<(u32, u32), u64>,
     /// When something was acknowledged last, by writer.
     last: BTreeMap<u32, Instant>,
-    /// The longest time without an acknowledgement since somebody asked.
+    /// The longest time without an acknowledgement since the current fault began.
     pub(super) longest_pause: Duration,
     /// What failed, by writer and reason.
     pub(super) failures: BTreeMap<(u32, String), u64>,
@@ -58,8 +58,7 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    /// Sends records one by one until it is told to stop, and waits until the fate of each is
-    /// known.
+    /// Sends records one by one until it is stopped, and waits for the outcome of each.
     pub(super) async fn produce(self, producer: Producer) {
         let room = Arc::new(Semaphore::new(MAX_ON_THEIR_WAY));
         let mut random = StdRng::seed_from_u64(u64::from(IDEMPOTENT));
@@ -93,13 +92,13 @@ impl Writing {
                 drop(room);
             });
         }
-        // Whatever fails is told where the record is waited for.
+        // Failures are reported where each record is awaited.
         let _ = producer.close().await;
         let all = u32::try_from(MAX_ON_THEIR_WAY).expect("a small number");
         drop(room.acquire_many(all).await);
     }
 
-    /// Sends a batch at a time, each once, until it is told to stop.
+    /// Sends a batch at a time, each once, until it is stopped.
     pub(super) async fn send_plainly(self, mut router: Router) {
         let mut random = StdRng::seed_from_u64(u64::from(PLAIN));
         let mut sequences = BTreeMap::new();

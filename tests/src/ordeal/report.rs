@@ -16,13 +16,13 @@ pub(super) struct Line {
     pub(super) named: Option<(String, Duration)>,
     /// From the way back on until health said `ok`.
     pub(super) healthy: Duration,
-    /// The same until both producers and the group went on.
+    /// The same until both producers and the group resumed.
     pub(super) well: Duration,
     /// From the fault until then.
     pub(super) took: Duration,
     /// The longest time without an acknowledgement for one of the producers.
     pub(super) longest_pause: Duration,
-    /// Records that producers were told to have failed, by reason.
+    /// Records whose delivery failed, by reason.
     pub(super) failed: Vec<String>,
 }
 
@@ -97,7 +97,7 @@ impl Report {
         self.slowest_answer = self.slowest_answer.max(took);
     }
 
-    /// How long it goes on, and how busy the machine is.
+    /// The elapsed time, and how busy the machine is.
     fn prefix(&self) -> String {
         let seconds = self.began.elapsed().as_secs();
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();

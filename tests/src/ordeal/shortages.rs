@@ -87,7 +87,7 @@ pub(super) fn no_file_handle(stage: &mut Stage) -> Result<Suffered> {
     };
     let fault_at = Instant::now();
     let before = prlimit(process, Resource::Nofile, few)?;
-    // Who needs no connection notices nothing, and as soon as a file is closed nobody does.
+    // Only new connections are affected, and only until a file is closed.
     let reasons = ["BROKER_UNREACHABLE"];
     let named = stage.operator.glimpse(fault_at, broker, &reasons)?;
     stage.until_written()?;
@@ -101,7 +101,7 @@ pub(super) fn no_file_handle(stage: &mut Stage) -> Result<Suffered> {
     })
 }
 
-/// "When a clock is wrong": somebody sets it, and later sets it right.
+/// "When a clock is wrong": the clock is set wrong, and later set right.
 pub(super) fn clock_set(stage: &mut Stage, wrong_by_hours: i64) -> Result<Suffered> {
     let broker = stage.any_broker();
     let fault_at = Instant::now();

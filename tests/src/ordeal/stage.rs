@@ -1,5 +1,5 @@
-//! The cluster and everybody around it: who begins, who suffers a fault after the other, who judges
-//! in the end.
+//! The cluster and its clients: starts them, injects one fault after another, and checks the
+//! result.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ use crate::workload::places;
 use crate::workload::router::Router;
 
 pub(super) const BROKERS: u32 = 3;
-/// A broker that joins for a while. It is none of the seeds.
+/// A broker that joins for a while. It is not a seed.
 pub(super) const SPARE: u32 = BROKERS + 1;
 /// The topic of the producers.
 pub(super) const TOPIC: &str = "orders";
@@ -172,7 +172,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Has a fault happen, waits until all is well again, and tells of it.
+    /// Injects a fault, waits until the cluster has recovered, and reports it.
     pub(super) fn suffer(&mut self, fault: Fault) -> Result<()> {
         let began = Instant::now();
         self.told().longest_pause = Duration::ZERO;
@@ -241,7 +241,7 @@ impl Stage {
         self.disks.values().all(Disk::is_of_its_own)
     }
 
-    /// Lets the load go on for some seconds.
+    /// Lets the load run for some seconds.
     pub(super) fn let_pass(&mut self, seconds: std::ops::Range<u64>) {
         std::thread::sleep(Duration::from_secs(self.random.random_range(seconds)));
     }
@@ -268,7 +268,7 @@ impl Stage {
         Ok(std::fs::rename(new, path)?)
     }
 
-    /// The partition begins again with what it holds below `end`. How many acknowledged records are
+    /// Notes a recovery that keeps offsets below `end`. Returns how many acknowledged records are
     /// lost.
     pub(super) fn give_up(&mut self, partition: u32, end: Offset) -> u64 {
         let place = self.places[partition as usize];
@@ -277,7 +277,7 @@ impl Stage {
         self.audit.give_up(place, end)
     }
 
-    /// Ends the load, judges everything and tells of it. Whether all went well.
+    /// Ends the load, checks everything and reports it. Returns whether all passed.
     pub(super) fn finish(mut self) -> Result<bool> {
         if !self.report.has_failed()
             && let Err(error) = self.judge()

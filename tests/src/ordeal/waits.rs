@@ -1,5 +1,4 @@
-//! What is waited for: that health names a fault, that it says `ok`, that producers and the group
-//! go on.
+//! Waits until health names a fault or says `ok`, and until producers and the group resume.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,8 +22,8 @@ const UNTIL_THE_NEXT_START: [&str; 3] = [
 ];
 
 impl Stage {
-    /// Waits until health names one of the reasons, of this broker where one is given. What it
-    /// said, and how long after the fault.
+    /// Waits until health names one of the reasons, for this broker if one is given. Returns the
+    /// finding, and the time since the fault.
     pub(super) fn until_named(
         &mut self,
         fault_at: Instant,
@@ -51,8 +50,8 @@ impl Stage {
         }
     }
 
-    /// Waits until health says `ok`. Where only findings are left that stay until the next start,
-    /// that is made.
+    /// Waits until health says `ok`. Restarts a broker if the only findings left last until its
+    /// next start.
     pub(super) fn until_healthy(&mut self) -> Result<Option<String>> {
         let deadline = Instant::now() + PATIENCE;
         let mut restarted = Vec::new();
@@ -132,7 +131,7 @@ impl Stage {
         }
     }
 
-    /// Waits until all is well.
+    /// Waits until the cluster and its clients have recovered.
     pub(super) fn until_well(&mut self) -> Result<()> {
         self.until_healthy()?;
         self.until_written()?;

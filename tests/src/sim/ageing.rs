@@ -1,4 +1,4 @@
-//! Records that go for their age, while the clocks of a minority of the brokers are days off.
+//! Records that expire by age, while the clocks of a minority of the brokers are days off.
 //!
 //! What the product's upkeep and timekeeping do is done here at its virtual times, with the
 //! product's rules: which clock is trusted, when a log notes the time, and which segments may
@@ -40,15 +40,15 @@ pub(super) const MOST_RIGHT_SKEW_MS: i64 = 10_000;
 const DAYS_OFF: [i64; 6] = [-400, -3, -1, 1, 3, 400];
 const DAY_MS: i64 = 24 * 3_600_000;
 
-/// Time between two signs of life, in microseconds: three seconds by the clocks.
+/// Time between two heartbeats, in microseconds: three seconds by the clocks.
 const BEAT: u64 = 30 * MS;
 /// Longest time between two looks at what is too old, in microseconds: a minute by the clocks.
 const LOOK: u64 = 600 * MS;
-/// Looks in a hundred at which silent producers are forgotten as well.
+/// The percentage of retention checks that also expire silent producers.
 const EXPIRY_PERCENT: u64 = 10;
 /// Memory of a command, for the shard.
 const COMMAND_BYTES: usize = 64;
-/// Who waits for the answer to what upkeep asks for.
+/// The attempt id of upkeep's requests, for which no client waits.
 const NOBODY: AttemptId = 0;
 
 /// What a run knows of records that grow old.
@@ -176,8 +176,7 @@ impl World {
         }
     }
 
-    /// A broker has its logs note the time, and what is too old by its clock leave, if it can trust
-    /// that.
+    /// A broker writes the time to its logs and, if it trusts its clock, deletes expired records.
     pub(super) fn keep_up(&mut self, id: NodeId) {
         let pause = self.ageing.chance.within(LOOK / 2..=LOOK);
         let expires = self.ageing.chance.percent(EXPIRY_PERCENT);
@@ -198,8 +197,7 @@ impl World {
         }
     }
 
-    /// What the replicas of a broker do not hold any more was old enough, or a client wanted it
-    /// gone.
+    /// Checks that all records which a broker's replicas deleted had expired or were trimmed.
     pub(super) fn check_ages(&mut self, id: NodeId) -> Checked {
         let (Some(retention_ms), Some(process)) =
             (self.plan.retention_ms, &self.nodes[id.0].process)

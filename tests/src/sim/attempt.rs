@@ -13,7 +13,7 @@ use super::committer;
 use super::ledger::BatchNumber;
 use super::transactions::Step;
 
-/// One request on its way to a broker, and who hears of it.
+/// One request on its way to a broker, and the client that gets the answer.
 #[derive(Clone, Debug)]
 pub(super) enum Attempt {
     /// Of a producer.
@@ -26,12 +26,12 @@ pub(super) enum Attempt {
         header: BatchHeader,
         /// No offset below this is possible.
         floor: u64,
-        /// Whether nobody waits any more. What is acknowledged counts nevertheless.
+        /// Whether the client stopped waiting. An acknowledgement still counts.
         is_given_up: bool,
     },
-    /// Of somebody who wants records gone.
+    /// From a client that trims a partition.
     Trim { group: GroupId, to: Offset },
-    /// Of somebody who commits what a consumer group has read.
+    /// From a client that commits a consumer group's offset.
     Commit { group: GroupId, offset: u64 },
     /// The same, to see what is committed.
     Committed { group: GroupId },
@@ -50,7 +50,7 @@ impl Attempt {
         }
     }
 
-    /// Whether nobody waits for it any more.
+    /// Whether the client stopped waiting for it.
     pub(super) fn is_given_up(&self) -> bool {
         matches!(
             self,

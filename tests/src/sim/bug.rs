@@ -23,9 +23,9 @@ pub enum Bug {
     TransactionsNotInSnapshot,
     /// Damaged batches pass for whole: what is read is not what was written.
     DamageUnnoticed,
-    /// A broker that finds damage at its start goes on with what is left.
+    /// A broker that finds damage at its start continues with what is left.
     DamageAccepted,
-    /// A broker removes by its clock what is too old, whatever others say of that clock.
+    /// A broker expires records by its own clock, even if the others disagree with it.
     ClockBelieved,
 }
 

@@ -13,7 +13,7 @@ use super::process::Process;
 /// How far the checkpoint is.
 #[derive(Debug)]
 pub(super) enum Checkpointing {
-    /// There is none.
+    /// No checkpoint is running.
     Idle,
     /// The journal is rolled; the segments are being synced.
     Begun(Checkpoint),

@@ -1,5 +1,5 @@
-//! Somebody who commits offsets of a consumer group, each higher than the one before, and looks at
-//! the end what is left.
+//! A client that commits increasing offsets of a consumer group, and checks at the end which one is
+//! stored.
 //!
 //! An offset that was acknowledged stays until a higher one takes its place: whatever is committed
 //! at the end is no lower than the last that was acknowledged.
@@ -106,7 +106,7 @@ impl Committer {
         (!is_done).then(|| format!("offset {} of the consumer group is not found", self.sent))
     }
 
-    /// A coordinator answered. What it acknowledges counts, whether or not anybody waits for it.
+    /// A coordinator answered. An acknowledgement counts even if the client stopped waiting.
     pub(super) fn answered(&mut self, asked: &Attempt, outcome: &Outcome<GroupMachine>) -> Checked {
         let Ok(replica::Response::Coordinator(response)) = outcome else {
             return Ok(());

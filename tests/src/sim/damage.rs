@@ -1,7 +1,7 @@
 //! Damage: what was durable in the files of a broker is there no more, or is something else.
 //!
 //! A disk shows it when it reads, not when it happens: so a broker goes down, and what it finds
-//! when it comes back is damaged. Some is met by that start, the rest when a reader, a follower
+//! when it comes back is damaged. That start finds some damage, the rest when a reader, a follower
 //! that is behind, or a new replica needs it.
 //!
 //! Of each group a minority is damaged at a time. A replica counts from the damage on until another
@@ -143,8 +143,8 @@ impl World {
         }
     }
 
-    /// Flips a bit in the journal, if somebody can tell. What stands in its last group may as well
-    /// be the torn end of a write that nobody waited for.
+    /// Flips a bit in the journal, if that is detectable. Damage in its last group looks like the
+    /// torn end of an unacknowledged write.
     fn damage_journal(&mut self, id: NodeId) {
         let files = self.nodes[id.0].disk.files_in("journal");
         if files.is_empty() {
@@ -195,8 +195,7 @@ impl World {
         }
     }
 
-    /// Whether such a file of a broker can be damaged and a minority of each group has trouble all
-    /// the same.
+    /// Whether damaging such a file of a broker still leaves only a minority of each group faulty.
     fn may_damage_at(&self, id: NodeId, target: Target) -> bool {
         let node = &self.nodes[id.0];
         let mut placed = self.placed.iter().filter(|placed| placed.node == id);
@@ -204,7 +203,7 @@ impl World {
         !node.is_excused && !node.is_full && (target == Target::Checkpoint || may_lose)
     }
 
-    /// Whether a replica can be damaged and a minority of its group has trouble all the same.
+    /// Whether damaging a replica still leaves only a minority of its group faulty.
     fn may_damage(&self, victim: &Placed) -> bool {
         let node = &self.nodes[victim.node.0];
         let is_moving = |placed: &Placed| {
@@ -231,7 +230,7 @@ impl World {
         others.count() < most_damaged(self.voters_of(victim.group))
     }
 
-    /// Voters of a group. What moves takes the place of another, so that they stay as many.
+    /// Voters of a group. A move replaces one voter with another, so their number is constant.
     pub(super) fn voters_of(&self, group: GroupId) -> usize {
         let mut groups = self.plan.all_groups();
         let plan = groups.find(|plan| plan.group == group);

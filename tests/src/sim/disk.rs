@@ -1,7 +1,7 @@
 //! The disk below a simulated broker: `SimFs`, with a gate that holds a sync of the journal until
 //! its virtual time is over.
 //!
-//! A journal sync blocks, and the shard goes on with its turns meanwhile. To have both without
+//! A journal sync blocks, and the shard keeps running turns meanwhile. To have both without
 //! leaving the order of events to chance, the sync runs on a thread of its own that stops right
 //! before the disk makes the bytes durable; from then on until the gate opens only the simulator
 //! runs, and while that thread runs the simulator waits for it. So one thread runs at a time, and a
@@ -84,7 +84,7 @@ impl SimDisk {
         self.image_after(CrashMode::PowerDropped)
     }
 
-    /// The same disk for somebody who only looks, and may write as he likes.
+    /// A copy of the disk for inspection. Writes to it do not affect the original.
     pub(super) fn image(&self) -> SimFs {
         self.image_after(CrashMode::Process)
     }
@@ -104,7 +104,7 @@ impl SimDisk {
             .collect()
     }
 
-    /// Gives a file other bytes, or takes it away, behind everybody's back.
+    /// Replaces a file's bytes or removes the file, without the broker's knowledge.
     pub(super) fn damage(&self, path: &str, bytes: Option<&[u8]>) -> Result<()> {
         let path = Path::new(path);
         if let Some(bytes) = bytes
@@ -163,7 +163,7 @@ impl SimDisk {
         let (store, gate) = (Arc::clone(store), Arc::clone(&self.gate));
         let thread = std::thread::spawn(move || {
             let synced = store.sync();
-            // Nobody was held: who waits for that hears it by this end of the channel going away.
+            // No sync was held at the gate. Dropping this end of the channel tells the waiter.
             gate.hold().take();
             synced
         });

@@ -13,9 +13,9 @@ use super::schedule::{MS, SECOND};
 use super::violation::{Check, Checked, broken};
 use super::world::{Event, World};
 
-/// How often it is looked whether all is well again, in microseconds.
+/// The interval between checks whether the cluster has recovered, in microseconds.
 const LOOK: u64 = 250 * MS;
-/// How long it may take until all is well again, in microseconds.
+/// How long the cluster may take to recover, in microseconds.
 const PATIENCE: u64 = 60 * SECOND;
 
 impl World {
@@ -57,7 +57,7 @@ impl World {
         Ok(())
     }
 
-    /// Looks whether all is well again, and then at everything.
+    /// Checks whether the cluster has recovered, and then runs all final checks.
     pub(super) fn judge(&mut self) -> Checked {
         match self.what_is_missing() {
             None => {
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Producers that send a batch once send another: an unstarted group of one voter wakes up only
-    /// for somebody.
+    /// on a request.
     fn nudge(&mut self) {
         for number in 0..self.producers.len() {
             let producer = &self.producers[number];

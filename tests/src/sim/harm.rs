@@ -47,7 +47,7 @@ impl Harm {
         Self::Gone,
     ];
 
-    /// What it makes of a file that holds frames; `None` when that is gone.
+    /// Applies the harm to a file of frames; `None` if it removes the file.
     pub(super) fn done_to(self, mut bytes: Vec<u8>, chance: &mut Chance) -> Option<Vec<u8>> {
         let written = written(&bytes);
         let pages = written.div_ceil(PAGE_BYTES);
@@ -88,7 +88,7 @@ fn flip(bytes: &mut [u8], chance: &mut Chance) {
     bytes[at] ^= 1 << chance.place(8);
 }
 
-/// Flips one bit of what was written into a file of any kind; `None` where that is nothing.
+/// Flips one bit of what was written into a file of any kind; `None` if nothing was written.
 pub(super) fn flip_written(mut bytes: Vec<u8>, chance: &mut Chance) -> Option<Vec<u8>> {
     let written = written(&bytes);
     flip(

@@ -13,7 +13,7 @@ use super::ageing::seconds_since;
 use super::schedule::Time;
 use super::violation::{Check, Checked, broken};
 
-/// From here on a batch is what its producer sent; before it stands what the log writes itself.
+/// From here on a batch is what its producer sent; the log itself writes the bytes before.
 pub(super) const SENT_FROM: usize = 21;
 
 /// Names a batch. It stands in the batch as its timestamp.
@@ -272,7 +272,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The batches that end within `gone` went for their age: none of them was sent less than
+    /// The batches that end within `gone` expired by age: none of them was sent less than
     /// `least` microseconds ago. Answers how many there are.
     pub(super) fn check_ages(
         &self,

@@ -33,7 +33,7 @@ pub(super) struct Pulling {
 /// What a pull waits for.
 #[derive(Debug)]
 enum Stage {
-    /// Somebody to ask.
+    /// A source to pull from.
     Idle,
     /// What the source says.
     Asked(Giver, oneshot::Receiver<Result<Source, SourceRefusal>>),
@@ -50,7 +50,7 @@ struct Giver {
     life: u64,
 }
 
-/// When a pull goes on.
+/// When a pull continues.
 enum Next {
     After(u64, Box<Pulling>),
     Over,

@@ -57,7 +57,7 @@ impl World {
         let new = Placed {
             replica: ReplicaId(old.group.0 * 100 + FIRST_NEW + self.moved),
             node,
-            // Who the members were when the group began, nobody remembers.
+            // The group's initial members are no longer known.
             first_members: Members::default(),
             ..old.clone()
         };
@@ -118,8 +118,8 @@ impl World {
         }
     }
 
-    /// Has a group be led whose only voter waits for somebody to ask, as brokers do with what
-    /// moves.
+    /// Starts an election in a group whose only voter waits for a request, as brokers do for a
+    /// move.
     fn elect_if_needed(&mut self, moving: &Move) {
         let group = moving.group;
         for replica in [moving.old, moving.new] {

@@ -54,7 +54,7 @@ pub(super) struct Node {
     /// Microseconds between two ticks, by its own idea of a tick.
     pub(super) tick_interval: u64,
     skew_ms: i64,
-    /// How much its clock is ahead beside that, since somebody set it wrong.
+    /// How much further its clock is ahead because it was set wrong.
     pub(super) clock_off_ms: i64,
     /// How many times as fast as everything else it goes.
     clock_pace: u64,
@@ -68,14 +68,14 @@ pub(super) struct Placed {
     pub(super) group: GroupId,
     pub(super) replica: ReplicaId,
     pub(super) node: NodeId,
-    /// The members with which its log begins; nobody, where it joins later.
+    /// The members with which its log begins; empty if it joins later.
     pub(super) first_members: Members,
     pub(super) segment_bytes: u64,
     /// Whether it coordinates consumer groups, instead of holding records.
     pub(super) is_coordinator: bool,
     /// Whether another replica on the same broker is taking its place: it does not run.
     pub(super) is_aside: bool,
-    /// Whether its group went on without it: it is to be deleted.
+    /// Whether it was removed from its group and must be deleted.
     pub(super) is_removed: bool,
 }
 
@@ -126,7 +126,7 @@ impl Node {
         Timestamp(self.reading(now).day_ms)
     }
 
-    /// Its wall clock, and the steady time that nobody can set.
+    /// Its wall clock, and its monotonic time.
     pub(super) fn reading(&self, now: Time) -> Reading {
         let steady_ms = now.0 * self.clock_pace / MS;
         let at_first_ms = EPOCH_MS + self.skew_ms + self.clock_off_ms;

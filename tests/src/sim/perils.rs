@@ -88,7 +88,7 @@ impl World {
         let clock = node.clock(now);
         if let Some(process) = &mut node.process {
             node.disk.die_after(steps);
-            // Nobody hears what comes out of it any more.
+            // Its output is discarded from now on.
             match in_the_middle {
                 0 => drop(process.turn(clock)),
                 1 if process.sync.is_none() => drop(process.store.sync()),
@@ -181,8 +181,8 @@ impl World {
         node.is_excused = true;
     }
 
-    /// Room, file handles or memory run out. That is nobody's fault: all replicas go on when there
-    /// is some again.
+    /// Room, file handles or memory run out. This is not damage: all replicas resume when the
+    /// shortage ends.
     fn fill_disk(&mut self, id: NodeId) {
         let free = self.fate.within(0..=128 << 10);
         // With a generator of its own, so that what comes next is the same whatever runs out.
@@ -223,7 +223,7 @@ impl World {
         self.plan_turn(node);
     }
 
-    /// Asks whoever leads a group to hand over to some replica of it.
+    /// Asks a group's leader to hand over to a random replica.
     fn transfer_leader(&mut self) {
         let to = self.fate.pick(&self.placed).clone();
         for at in 0..self.plan.nodes {

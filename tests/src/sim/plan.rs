@@ -35,7 +35,7 @@ pub(super) struct GroupPlan {
     pub(super) segment_bytes: u64,
 }
 
-/// What may happen. Each is on or off for a whole run, so that some runs see much of little.
+/// What may happen. Each is on or off for a whole run, so that some runs focus on a few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Peril {
     ProcessCrash,
@@ -159,8 +159,8 @@ impl Plan {
         plan
     }
 
-    /// What only some runs have. Each is drawn with a generator of its own, so that runs without it
-    /// are what they were before there was any.
+    /// What only some runs have. Each is drawn with a generator of its own, so that it does not
+    /// change the runs without it.
     fn draw_apart(&mut self, mut chance: Chance) {
         let mut damage = chance.split();
         if damage.clone().percent(40) {
@@ -230,7 +230,7 @@ impl Plan {
             inflight_messages: *chance.pick(&[2, 8, 64]),
             uncommitted_bytes: append_message_bytes.max(*chance.pick(&[8 << 10, 1 << 20])),
             apply_bytes: *chance.pick(&[256, 16 << 20]),
-            // Groups sleep only where somebody watches over the brokers, and nobody does here.
+            // Quiescence needs broker liveness tracking, which the simulator lacks.
             quiesce_ticks: 0,
             log_copy_ticks: 20,
             log_copy_bytes: *chance.pick(&[16 << 10, 256 << 20]),

@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// Ends the part of replicas in whose logs a reader met damage, where others go on.
+    /// Stops replicas in whose logs a reader found damage, if the others can continue.
     fn stop_damaged(&mut self, id: NodeId) {
         let Some(process) = &mut self.nodes[id.0].process else {
             return;
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    /// Whether its group is not being changed, and goes on with a majority without it.
+    /// Whether its group is not being changed, and has a working majority without it.
     fn can_rebuild(&self, patient: &Placed) -> bool {
         let group = patient.group;
         let is_moving = self.moves.iter().any(|moving| moving.group == group);
@@ -137,8 +137,8 @@ impl World {
         }
     }
 
-    /// Reads what damaged replicas hold, so that damage is met that nobody met before. Answers
-    /// which one is to be repaired.
+    /// Reads what damaged replicas hold, to find damage that is still undetected. Returns the
+    /// replica to repair.
     pub(super) fn find_damage(&self) -> Option<String> {
         let mut placed = self.placed.iter().filter(|placed| !placed.is_removed);
         placed.find_map(|placed| {
@@ -159,7 +159,7 @@ impl World {
     }
 }
 
-/// The offset behind some frames; that of the end, where there are none.
+/// The offset after some frames, or the end offset if there are none.
 fn after(frames: &[Frame], end: Offset) -> Offset {
     frames.last().map_or(end, Frame::next_offset)
 }

@@ -14,7 +14,7 @@ use super::world::{Event, World};
 
 /// A sync that is over sooner than this, in microseconds, is over at once.
 const INSTANT: u64 = 200;
-/// How long after a sync an idle journal is told so.
+/// How long after a sync an idle journal gets its heartbeat.
 const HEARTBEAT: u64 = 5 * MS;
 /// How long after a failure for want of room the next attempt is made.
 const RETRY: u64 = 100 * MS;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::schedule::Time;
 
-/// Lines that are told with a violation.
+/// The number of lines printed with a violation.
 const KEPT_LINES: usize = 300;
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;

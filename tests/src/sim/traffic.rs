@@ -23,7 +23,7 @@ use super::world::{Event, World};
 pub(super) const PATIENCE: u64 = 1_500 * MS;
 /// How long a client waits before it tries again, in microseconds.
 const BACK_OFF: u64 = 60 * MS;
-/// Of so many acknowledgements in a hundred the disks are asked whether they hold the batch.
+/// The percentage of acknowledgements for which the disks are checked for the batch.
 const DISKS_ASKED_PERCENT: u64 = 4;
 /// What a read fetches at most, in bytes.
 const FETCH_BYTES: u64 = 8 << 10;
@@ -37,7 +37,7 @@ pub(super) enum Told {
     NotLeader(Option<ReplicaId>),
     /// It certainly was not done, for now.
     Refused,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Unknown,
 }
 
@@ -147,7 +147,7 @@ impl World {
                 process.command(group, command, bytes, attempt);
                 self.plan_turn(id);
             }
-            // Nobody listens: that is heard soon.
+            // The broker is down: the client soon gets an error.
             None => self.schedule.after(MS, Event::Hear(attempt, Told::Unknown)),
         }
     }
@@ -216,7 +216,7 @@ impl World {
             return Ok(());
         };
         let members = status.members;
-        // What was committed in one go with a change of the members was so by those before it.
+        // Entries committed together with a membership change were committed by the old members.
         let before = process.and_then(|process| process.members_before(group));
         let before = before.unwrap_or(&members).clone();
         let is_durable = |holders: &[ReplicaId]| {
@@ -395,7 +395,7 @@ impl World {
         }
     }
 
-    /// Somebody trims a group, mostly no further than every replica has applied; where it is
+    /// A client trims a group, mostly no further than every replica has applied; where it is
     /// further, replicas that are behind copy the log.
     pub(super) fn trim(&mut self) {
         if self.calm_since.is_some() {
@@ -446,8 +446,7 @@ fn told_of(error: &replica::Error, asked: &Attempt) -> Checked<Told> {
             partition::Error::OutOfOrderSequence { .. }
             | partition::Error::UnknownProducerId { .. },
         ) => return Ok(Told::Refused),
-        // One that was under way for long: its producer has gone on, after this batch was
-        // acknowledged to it.
+        // A long-delayed request: the batch was acknowledged, and its producer has moved on.
         replica::Error::Partition(partition::Error::DuplicateSequence { .. })
             if asked.is_given_up() =>
         {

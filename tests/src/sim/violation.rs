@@ -33,17 +33,17 @@ pub enum Check {
     StoredOnce,
     /// What was definitely refused is not found.
     FailedMeansFailed,
-    /// A transaction is visible in all of its partitions or in none, as its producer was told.
+    /// A transaction is visible in all of its partitions or in none, as reported to its producer.
     Atomicity,
     /// The last stable offset reaches the high watermark.
     NoHangingTransaction,
     /// Compaction keeps the last record of each key, unchanged, and brings no deleted key back.
     LastValueKept,
-    /// A replica whose disk did not fail goes on.
+    /// A replica whose disk did not fail keeps running.
     HealthyReplicasGoOn,
     /// A producer meets only errors that it can expect.
     ExpectedErrors,
-    /// Nothing goes for its age before its topic's `retention.ms` has passed by the true time.
+    /// No record expires before its topic's `retention.ms` has passed by the true time.
     KeptForItsTime,
     /// A log that was durable is there after any restart, and its directory opens.
     LogsComeBack,

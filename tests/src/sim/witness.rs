@@ -31,7 +31,7 @@ impl Witness {
     pub(super) fn said(&mut self, message: &PeerMessage) -> Checked {
         let raft = &message.message;
         let kind = raft.get_msg_type();
-        // A pre-vote speaks of a term that nobody is in.
+        // A pre-vote names a term that no replica is in yet.
         if is_of_pre_vote(kind) {
             return Ok(());
         }

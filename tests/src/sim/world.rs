@@ -28,7 +28,7 @@ use super::transactions::Transactions;
 use super::violation::{Check, Checked, broken};
 use super::witness::Witness;
 
-/// Events that happen at one time in a run that goes on.
+/// The most events at one instant in a run that makes progress.
 const MOST_AT_ONCE: u32 = 10_000;
 
 /// Something that happens at a time. What happens to a broker's process names its life.
@@ -80,12 +80,11 @@ pub(super) struct World {
     pub(super) moves: Vec<Move>,
     /// Moves that began.
     pub(super) moved: u64,
-    /// The replicas that do not hold any more all that was durable there, whether anybody noticed
-    /// or not.
+    /// The replicas that have lost durable data, whether or not that was detected.
     pub(super) damaged: BTreeSet<ReplicaId>,
     pub(super) network: Network,
     pub(super) producers: Vec<Producer>,
-    /// Who commits offsets, where there is a coordinator.
+    /// The client that commits offsets, if there is a coordinator.
     pub(super) committer: Option<Committer>,
     pub(super) transactions: Transactions,
     pub(super) attempts: BTreeMap<AttemptId, Attempt>,

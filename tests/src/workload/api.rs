@@ -80,7 +80,7 @@ pub struct Api {
 }
 
 impl Api {
-    /// Connects to nobody yet. Must be called within a tokio runtime.
+    /// Does not connect yet. Must be called within a tokio runtime.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
@@ -359,7 +359,7 @@ impl Api {
         self.get_metadata(false).await
     }
 
-    /// The same with every change of brokers and topics that anybody was told of before.
+    /// The same with every change of brokers and topics that was acknowledged before the call.
     ///
     /// # Errors
     /// The broker's or the connection's.

@@ -101,8 +101,8 @@ impl<'a> ClientRun<'a> {
             })
     }
 
-    /// Ends the producer, reads every partition, and compares with what the consumer got, which
-    /// went on all the time. Blocks.
+    /// Ends the producer, reads every partition, and compares with what the consumer got, which ran
+    /// throughout. Blocks.
     ///
     /// # Errors
     /// When a delivery failed, or the consumer got anything but exactly the logs.
@@ -162,7 +162,7 @@ struct Writing {
 }
 
 impl Writing {
-    /// Sends stamped records until it is told to stop, and waits until each is delivered.
+    /// Sends stamped records until it is stopped, and waits until each is delivered.
     async fn produce(self, producer: Producer) -> Result<(), highwater_client::Error> {
         let room = Arc::new(Semaphore::new(MAX_ON_THEIR_WAY));
         let mut random = StdRng::seed_from_u64(4);

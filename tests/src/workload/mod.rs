@@ -1,5 +1,5 @@
-//! Load: writers and readers that go on whatever happens to the broker, and write down what they
-//! see.
+//! Load: writers and readers that keep going whatever happens to the broker, and write down what
+//! they see.
 //!
 //! Writers are of four kinds, unary or streaming, plain or idempotent. A plain writer sends each
 //! batch once and takes any failure as final; an idempotent one sends the same batch, with the same
@@ -50,7 +50,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const PACE: Duration = Duration::from_millis(500);
 /// How long writers hurry on when a test has what it waited for.
 const SWING: Duration = Duration::from_millis(200);
-/// How long writers go on, after they were told to stop, to learn what became of what they sent.
+/// How long stopped writers keep trying to learn the outcome of their batches.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a test waits for something that a healthy broker does at once.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -187,7 +187,7 @@ impl Load {
         Self::with_history(runtime, addresses, places, sizes, Arc::default())
     }
 
-    /// A load that goes on with the history of another one.
+    /// A load that continues the history of another one.
     #[must_use]
     pub fn with_history(
         runtime: &Handle,
@@ -357,10 +357,10 @@ pub fn places(topic: TopicId, partitions: u32) -> Vec<Place> {
         .collect()
 }
 
-/// Makes a call again as long as it fails for a reason that may pass.
+/// Makes a call again as long as it fails with a retriable error.
 ///
 /// # Errors
-/// The call's, when it may not pass or has not within [`PATIENCE`].
+/// The call's, if it is not retriable or lasts longer than [`PATIENCE`].
 pub async fn patiently<T, F>(mut call: impl FnMut() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
@@ -379,7 +379,7 @@ where
 /// Reads a partition from its first to its last record.
 ///
 /// # Errors
-/// When an answer stays out for longer than [`PATIENCE`], or says that something is wrong.
+/// When no answer arrives within [`PATIENCE`], or says that something is wrong.
 pub async fn read_all(router: &mut Router, place: Place, history: &History) -> Result<FinalLog> {
     let from = earliest(router, place).await?;
     read_from(router, place, from, history).await
@@ -439,10 +439,10 @@ pub async fn read_once(router: &mut Router, place: Place, from: Offset) -> ReadO
     read_page(router, place, from, v1::RecordFormat::Batches, 0).await
 }
 
-/// Asks for the offset behind the last record of a partition until there is an answer.
+/// Asks for the offset after the last record of a partition until there is an answer.
 ///
 /// # Errors
-/// The broker's, when it may not pass or has not within [`PATIENCE`].
+/// The broker's, if it is not retriable or lasts longer than [`PATIENCE`].
 pub async fn latest(router: &mut Router, place: Place) -> Result<Offset, Failure> {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -37,7 +37,7 @@ pub(super) enum Flaw {
     RotsBits,
 }
 
-/// One share in how many things goes wrong: of calls always, by the flaw where there is one.
+/// One in this many calls fails. A flaw, if there is one, strikes at the same rate.
 const ODDS: u32 = 20;
 
 #[derive(Default)]
@@ -63,9 +63,9 @@ pub(super) struct ModelBroker {
 /// What becomes of a call.
 enum Luck {
     Good,
-    /// It has its effect, and nobody is told.
+    /// The call takes effect, and its answer is lost.
     AnswerLost,
-    /// It has no effect, and nobody is told.
+    /// The call has no effect and gets no answer.
     RequestLost,
     /// It is refused.
     Refused,

@@ -60,7 +60,7 @@ pub(super) fn fetch_partition(
     }
 }
 
-/// What one partition's part of an answer says to somebody who wants everything from `from` on.
+/// Interprets one partition's part of an answer for a reader that starts at `from`.
 pub(super) fn outcome_of(fetched: v1::FetchedPartition, from: Offset) -> ReadOutcome {
     use v1::fetched_partition::Data;
     if let Some(error) = fetched.error {

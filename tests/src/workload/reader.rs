@@ -62,7 +62,7 @@ struct Reader {
     shared: Arc<Shared>,
     router: Router,
     number: u32,
-    /// Where to go on.
+    /// The next offset to read in each partition.
     positions: BTreeMap<Place, Offset>,
 }
 
@@ -173,7 +173,7 @@ impl Reader {
         }
     }
 
-    /// Takes note of a pushed message. Whether the subscription can go on.
+    /// Records a pushed message. Returns whether the subscription can continue.
     async fn take(&mut self, began: Moment, message: v1::SubscribeResponse) -> bool {
         let mut all_well = true;
         for fetched in message.partitions {

@@ -24,8 +24,7 @@ struct Led {
 /// Finds the leader of each partition, and another one when that one fails.
 ///
 /// With one broker there is nothing to find: it is asked for everything. With several, any of them
-/// is asked for the metadata, one after the other; an epoch that was seen once is never gone back
-/// behind.
+/// is asked for the metadata, one after the other; the router never returns to an older epoch.
 #[derive(Clone, Debug)]
 pub struct Router {
     brokers: Vec<(SocketAddr, Api)>,
@@ -36,7 +35,7 @@ pub struct Router {
 }
 
 impl Router {
-    /// Knows nobody's leader yet. Must be called within a tokio runtime.
+    /// Knows no leaders yet. Must be called within a tokio runtime.
     ///
     /// # Panics
     /// When there is no address.
@@ -88,13 +87,13 @@ impl Router {
         }
         match self.leaders.get(&place) {
             Some(led) => led.by,
-            // Whoever is asked says why not.
+            // No leader is known: any broker can report why.
             None => self.turn % self.brokers.len(),
         }
     }
 
-    /// The newest epoch of a partition's leader, to be named in requests: who leads in an older one
-    /// then refuses.
+    /// The newest epoch of a partition's leader, to be named in requests: a leader of an older
+    /// epoch then refuses.
     #[must_use]
     pub fn epoch(&self, place: Place) -> Option<u64> {
         self.epochs.get(&place).copied()
@@ -159,7 +158,7 @@ impl Router {
         found
     }
 
-    /// The offset behind the last record of a partition.
+    /// The offset after the last record of a partition.
     ///
     /// # Errors
     /// The broker's or the connection's.
@@ -171,8 +170,7 @@ impl Router {
         found
     }
 
-    /// Asks every broker who leads, so that nobody is believed who was replaced and does not know
-    /// it yet.
+    /// Asks every broker who leads, so that a deposed leader's stale answer does not count.
     pub async fn ask_everybody(&mut self) {
         if self.brokers.len() > 1 {
             for _ in 0..self.brokers.len() {

@@ -21,7 +21,7 @@ use super::{RESOLVE_TIMEOUT, RETRY_PAUSE, Shared, batch};
 use crate::history::{SendId, SendOutcome, Session};
 use crate::stamp::Place;
 
-/// Batches of one partition in flight: as many as a broker remembers of an idempotent producer.
+/// Batches of one partition in flight: five, as in Kafka's clients.
 const WINDOW: usize = 5;
 
 /// Writes until the load stops.

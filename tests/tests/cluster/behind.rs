@@ -1,5 +1,5 @@
-//! A broker that was away for so long that the others do not keep what it needs to go on from where
-//! it was.
+//! A broker that was down for so long that the others have deleted the entries it needs to catch
+//! up.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -174,7 +174,7 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     let committing = commit(&addresses, GROUP, PARTITIONS, 1, "back");
     scene.runtime.block_on(committing);
     scene.cluster.start(other).unwrap();
-    // And with what it has it can go on when the first is gone.
+    // With that state it can take over when the first is gone.
     scene.cluster.kill(leads).unwrap();
     coordinator(&scene);
     let offsets = scene.wait_for("the offsets", || {

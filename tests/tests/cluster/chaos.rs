@@ -12,9 +12,9 @@ enum Fault {
     Stopped,
     Frozen,
     CutOff,
-    /// It hears nobody.
+    /// It receives nothing from the others.
     Deaf,
-    /// Nobody hears it.
+    /// The others receive nothing from it.
     Mute,
 }
 

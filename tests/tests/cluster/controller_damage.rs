@@ -1,5 +1,5 @@
-//! The controller's own replicas whose files are damaged, gone or old: the others go on, and give
-//! the broker another one.
+//! The controller's own replicas whose files are damaged, gone or old: the others continue, and
+//! give the broker another one.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -14,7 +14,7 @@ use crate::damage::{assert_equal_replicas, replicas};
 use crate::recover::{lost_with, recover};
 use crate::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
 
-/// What a broker says that somebody should know.
+/// The reasons of a broker's health findings.
 pub(crate) fn reasons(scene: &Scene, broker: u32) -> BTreeSet<String> {
     let _context = scene.runtime.enter();
     let api = Api::new(scene.cluster.broker(broker).address());
@@ -258,7 +258,7 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     }
     wait_for_acks_in(&load, &places, 50);
 
-    // One of the old cluster reaches nobody, though it comes back with a vote of the old majority.
+    // An old broker reaches no other, though it returns with a vote of the old majority.
     scene.cluster.spawn(2).unwrap();
     scene.wait_for("a broker that is refused", || {
         let log = scene.cluster.broker(2).log();
@@ -270,7 +270,7 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     offline_recover(&scene, 2, &["--follow", &cluster, "--yes"]).unwrap();
     scene.cluster.start(2).unwrap();
     create(&scene, 2, "together", 2);
-    // It began again once: later starts only go on.
+    // The recovery happens once: later starts do not repeat it.
     scene.cluster.kill(1).unwrap();
     scene.cluster.start(1).unwrap();
     wait_for_acks_in(&load, &places, 50);

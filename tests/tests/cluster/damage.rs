@@ -1,4 +1,4 @@
-//! Replicas whose files are damaged, gone or old: the others go on, and rebuild them.
+//! Replicas whose files are damaged, gone or old: the others continue, and rebuild them.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -233,7 +233,7 @@ fn a_replica_with_flipped_bits_is_rebuilt_once_they_are_read() {
         flip_bit(&segments[0], 0.5).unwrap();
     });
     let (victim, place) = (hurt.victim, hurt.places[0]);
-    // The damaged batch is never served, and who asks for it is sent elsewhere.
+    // The damaged batch is never served, and its readers are sent elsewhere.
     hurt.scene.wait_for("damage", || {
         let refusal = served(&hurt.scene, victim, place, Offset(200)).err()?;
         assert!(!refusal.is(Reason::DataLoss), "{}", refusal.message);

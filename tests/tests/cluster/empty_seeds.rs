@@ -110,7 +110,7 @@ fn seeds_that_come_back_empty_found_nothing_beside_the_cluster_and_find_back_int
         assert!(!this_run.contains("cluster founded"), "{this_run}");
     }
 
-    // The way back that the documentation names: the controllers are gone for good, and so are
+    // The documented recovery: the controllers are permanently lost, and so are
     // three of four disks.
     for broker in scene.cluster.numbers() {
         scene.cluster.kill(broker).unwrap();
@@ -138,7 +138,7 @@ fn seeds_that_come_back_empty_found_nothing_beside_the_cluster_and_find_back_int
 #[test]
 fn two_clusters_where_there_should_be_one_are_told_by_both() {
     let mut scene = with_a_fourth();
-    // Nobody can hear broker 4.
+    // No other broker can hear broker 4.
     scene.cluster.network().isolate(4);
     lose_seeds(&mut scene);
     scene.cluster.wait_ready().unwrap();

@@ -22,7 +22,7 @@ const GROUP: &str = "billing";
 const PARTITIONS: u32 = 12;
 const MEMBERS: u32 = 10;
 const RECORDS: u32 = 600;
-/// Longer than brokers take to go on without one of them, so that nobody is removed who is alive.
+/// Longer than brokers take to fail over, so that no live member is removed.
 const SESSION: Duration = Duration::from_secs(8);
 
 /// A member's process. Dropping it ends it, frozen or not.
@@ -127,7 +127,7 @@ impl Play {
         assert!(ended.success(), "member {number} left with {ended}");
     }
 
-    /// Freezes a member until the group goes on without it, and lets it come back.
+    /// Freezes a member until the group continues without it, and lets it come back.
     fn freeze(&mut self, number: u32) {
         self.note(number, Happening::Frozen);
         self.members[&number].signal(Signal::STOP);
@@ -208,7 +208,7 @@ impl Play {
             let waits = std::time::Instant::now() < deadline;
             assert!(waits, "{done} of {} records were processed", self.produced);
             self.look_at_commits();
-            // Nobody tells of a commit: they are looked at often, and not all the time.
+            // Commits cannot be watched, so poll them with a short pause.
             std::thread::sleep(Duration::from_millis(50));
         }
         self.look_at_commits();
@@ -295,7 +295,7 @@ fn ten_processes_share_a_topic_whoever_dies_or_freezes() {
     }
     play.scene.cluster.wait_ready().unwrap();
     play.all_is_committed();
-    // And whoever comes next begins exactly there.
+    // The next member begins exactly there.
     play.read();
     let before = play.diary.seek(SeekFrom::End(0)).unwrap();
     let last = play.join();

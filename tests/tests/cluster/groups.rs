@@ -15,7 +15,7 @@ use crate::scene::{BROKERS, Scene, rounds};
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
 const PARTITIONS: u32 = 6;
-/// Longer than brokers take to go on without one of them, so that nobody is removed who is alive.
+/// Longer than brokers take to fail over, so that no live member is removed.
 const SESSION: Duration = Duration::from_secs(10);
 /// What is waited for takes less than this, or never comes.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 struct Seen {
     /// Partitions and offsets that were received.
     received: BTreeSet<(u32, u64)>,
-    /// Who reads what.
+    /// The member that reads each partition.
     readers: BTreeMap<u32, usize>,
     violations: Vec<String>,
 }

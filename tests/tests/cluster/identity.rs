@@ -1,5 +1,4 @@
-//! Who may be a broker of the cluster: one that lost its disk, or another process, is not who it
-//! says.
+//! Broker identity: a broker that lost its disk, or another process, cannot claim an existing id.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ fn nothing_acknowledged_is_lost_or_doubled_when_brokers_are_killed() {
         load.wait_for_acks(random.random_range(100..800)).unwrap();
         let victim = random.random_range(1..=BROKERS);
         scene.cluster.kill(victim).unwrap();
-        // The others go on with all partitions.
+        // The others keep serving all partitions.
         wait_for_acks_in(&load, &places, 10);
         scene.cluster.start(victim).unwrap();
     }
@@ -50,7 +50,7 @@ fn all_brokers_killed_at_once_come_back_with_everything() {
     Scene::judge(load, &calm());
 }
 
-/// Whether the only broker left acknowledges a record; every failure must be one that passes.
+/// Whether the only broker left acknowledges a record; every failure must be retriable.
 fn is_acknowledged(scene: &Scene, place: Place) -> bool {
     let records = vec![v1::Record {
         value: Some(Bytes::from_static(b"to nobody")),
@@ -74,7 +74,7 @@ fn is_acknowledged(scene: &Scene, place: Place) -> bool {
 #[test]
 fn without_a_majority_nothing_is_acknowledged_until_one_is_back() {
     let mut scene = Scene::new();
-    // Nobody else writes to it, so that the records made here do not puzzle the checker.
+    // The load does not write to it, so that the records made here do not puzzle the checker.
     let probe = scene.topic("probe", 1);
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
@@ -85,7 +85,7 @@ fn without_a_majority_nothing_is_acknowledged_until_one_is_back() {
     for _ in 0..rounds() {
         assert!(!is_acknowledged(&scene, probe[0]));
     }
-    // What was sent before may have been stored, and is told late. Writers that do not repeat a
+    // What was sent before may have been stored, and is reported late. Writers that do not repeat a
     // batch give it up and send the next.
     let has_ended = |send: &&SendBatch| send.invoked > alone && send.outcome.is_some();
     load.wait_for("batches sent to one of three brokers to fail", |ledger| {

@@ -71,7 +71,7 @@ fn moves_end_whoever_is_killed_meanwhile() {
         }
         scene.begin_moves(&admin, &moves);
         load.hurry();
-        // A leader, a target or somebody else.
+        // A leader, a target or another broker.
         let victim = if round % 2 == 0 {
             scene.leader(places[0])
         } else {
@@ -104,8 +104,7 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
         scene.begin_moves(&admin, &moving);
         load.hurry();
         let victim = scene.leader(places[0]);
-        // It may be over already. Of what was not answered in time nobody knows whether it was
-        // done.
+        // It may be over already. The outcome of a request that timed out is unknown.
         let cancelling = admin.cancel_reassignments(Some(TOPIC), Some(0));
         let cancelled = match scene.runtime.block_on(cancelling) {
             Ok(_) => true,

@@ -1,5 +1,5 @@
-//! Partitions whose majority of replicas is gone for good: what is left of them begins again, and
-//! what comes back too late takes no part.
+//! Partitions whose majority of replicas is permanently lost. They are recovered from the rest, and
+//! replicas that return too late take no part.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -16,8 +16,8 @@ use highwater_tests::workload::api::Api;
 use crate::damage::held;
 use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
-/// Replicas of each partition: one of them is no majority, and two of three brokers are one of the
-/// controller.
+/// Replicas of each partition: one is not a majority, while two of three brokers are a majority of
+/// the controller.
 const REPLICAS: u32 = 2;
 
 pub(crate) fn client(scene: &Scene) -> Client {
@@ -46,7 +46,7 @@ pub(crate) fn lost(scene: &Scene, admin: &Admin) -> Vec<OfflinePartition> {
     })
 }
 
-/// The partitions that can begin again without these brokers, which are not to be waited for. On a
+/// The partitions that can be recovered without these brokers, which are not to be waited for. On a
 /// busy machine another broker may not be heard for a moment: it is waited for.
 pub(crate) fn lost_with(
     scene: &Scene,
@@ -77,7 +77,7 @@ pub(crate) fn name_as_lost(scene: &Scene, admin: &Admin, broker: u32) {
     });
 }
 
-/// Lets a partition begin again. Who has just been elected controller has missed the lost brokers
+/// Recovers a partition. A newly elected controller has missed the lost brokers
 /// for less time than others.
 pub(crate) fn recover(scene: &Scene, admin: &Admin, partition: &OfflinePartition) {
     scene.wait_for("a partition to begin again", || {
@@ -136,7 +136,7 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
         );
     }
 
-    // Its replicas are of groups that are no more: they are kept, shown, and elect nobody.
+    // Its replicas belong to abandoned groups: they are kept and shown, and elect no leader.
     scene.cluster.start(3).unwrap();
     scene.wait_for("replicas that nothing places there", || {
         (!findings(&scene, "UNKNOWN_REPLICA").is_empty()).then_some(())
@@ -249,7 +249,7 @@ fn one_of_two_replicas_that_is_damaged_is_given_up_by_the_command_that_health_na
             "{finding:?}"
         );
     }
-    // The broker is there and says that its replicas are of no use: nobody has to name it.
+    // The broker is up and reports its replicas as unusable, so no operator has to name it.
     let doomed = scene.wait_for("partitions that have lost broker 3 alone", || {
         let doomed = lost(&scene, &admin);
         let is_so = doomed.len() == damaged && doomed.iter().all(|at| at.lost == [3]);
@@ -342,7 +342,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     }
     scene.cluster.start(survivor).unwrap();
 
-    // Who is asked first may not know yet that the survivor is back.
+    // The first broker asked may not know yet that the survivor is back.
     let lost = lost_with(&scene, &admin, &doomed, 1).remove(0);
     let left = lost.survivor.as_ref().unwrap();
     assert_eq!((left.broker, left.log_end_offset), (survivor, 30));
@@ -351,7 +351,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     assert!(log.contains("log_end_offset=30"), "{log}");
 
     // The producer hears of the loss once: what it sends comes after records that are not there.
-    // Then it goes on, and gets the offsets again that the lost records had.
+    // Then it continues, and reuses the offsets of the lost records.
     let told = scene.runtime.block_on(async {
         let record = Record::to("events").value("not stored");
         producer.send(record).await.unwrap().await.unwrap_err()

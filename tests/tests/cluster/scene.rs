@@ -179,7 +179,7 @@ impl Scene {
     }
 }
 
-/// Nobody was frozen or cut off.
+/// No broker was frozen or cut off.
 pub(crate) fn calm() -> Circumstances {
     Circumstances::default()
 }

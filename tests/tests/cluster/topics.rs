@@ -157,7 +157,7 @@ fn a_controller_that_is_cut_off_says_so_instead_of_telling_what_was_true() {
     let refused = refused.unwrap_err();
     assert!(refused.is(Reason::NotController), "{refused:?}");
     assert!(refused.retriable && refused.definite, "{refused:?}");
-    // Those who look for their way are answered all the same.
+    // Plain metadata requests are still answered.
     let known = scene.runtime.block_on(api.metadata()).unwrap();
     assert_eq!(names(known), ["before".to_owned()].into());
     scene.cluster.network().heal();

@@ -1,4 +1,4 @@
-//! The page of the documentation about brokers that are gone for good, played to its end: records,
+//! Runs the documented steps for permanently lost brokers to their end: records,
 //! consumer groups and all replicas are there again afterwards.
 
 use std::fs;
@@ -95,8 +95,7 @@ fn records_and_groups_go_on_after_two_of_three_disks_are_gone() {
     let before = client(&scene);
     send(&scene, &before, "first", 20);
     read(&scene, &before, GROUP, "first", 60);
-    // The logs hold changes of members that no replica may make again which joins after the
-    // recovery.
+    // The logs hold changes of members that a replica joining after the recovery must not replay.
     for replicas in [BROKERS - 1, BROKERS] {
         set_replicas(&scene, &before.admin(), replicas);
     }
@@ -117,7 +116,7 @@ fn records_and_groups_go_on_after_two_of_three_disks_are_gone() {
         recover(&scene, &admin, partition);
     }
 
-    // With the one broker that is left the group goes on, and another one begins.
+    // With the one broker that is left the group continues, and another one begins.
     send(&scene, &client, "second", 20);
     read(&scene, &client, GROUP, "second", 60);
     read(&scene, &client, "audit", "first", 60);

@@ -1,7 +1,7 @@
 //! Files whose bytes changed while the broker was stopped.
 //!
-//! Whatever changed: what the broker serves is right, what it cannot serve it says, and other
-//! partitions go on.
+//! Whatever changed: the broker serves only correct data, reports what it cannot serve, and keeps
+//! serving other partitions.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -277,8 +277,7 @@ fn append_one(scene: &Scene, place: Place) -> Offset {
     }
 }
 
-/// Records for a damaged partition are refused, and whoever asks for its health hears the same and
-/// what to do.
+/// Records for a damaged partition are refused, and the health report says so, with advice.
 fn assert_refused(scene: &Scene, place: Place, data_dir: &str) {
     match try_append(scene, place) {
         Some(v1::produce_outcome::Outcome::Error(error)) => {
@@ -337,7 +336,7 @@ fn repair_gives_up_what_is_lost_and_nothing_else() {
     );
     let again = read_around(&scene, &original.victim);
     assert_eq!(again.records, before.records, "reads go on");
-    // The next start knows, before anybody reads.
+    // The next start knows, before any read.
     scene.broker.terminate().unwrap();
     scene.broker.start().unwrap();
     let mut scene = Scene::around(scene.broker);

@@ -35,7 +35,7 @@ impl Topics {
     }
 }
 
-/// Trims half of what a partition holds. The broker is well.
+/// Trims half of what a partition holds. The broker must be healthy.
 fn trim(scene: &Scene, load: &Load, place: Place) {
     let earliest = scene.call(|| scene.api.earliest(place)).unwrap();
     let latest = scene.call(|| scene.api.latest(place)).unwrap();

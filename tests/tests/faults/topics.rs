@@ -21,7 +21,7 @@ const NAMES: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 const CONFIG: &str = "retention.ms";
 const MAX_PARTITIONS: u32 = 6;
 
-/// Changes topics at random until it is told to stop, and follows what they must be.
+/// Changes topics at random until it is stopped, and tracks their expected state.
 struct Administrator {
     api: Api,
     random: StdRng,
@@ -230,7 +230,7 @@ fn the_files_of_deleted_topics_go_also_when_the_broker_is_killed() {
         load.hurry();
         doomed.concat().iter().all(has_records)
     });
-    // The load goes on over the deletion: its clients meet topics that are gone.
+    // The load continues during the deletion: its clients meet topics that are gone.
     for at in 0..4 {
         load.hurry();
         let name = format!("doomed-{at}");

@@ -56,7 +56,7 @@ async fn a_partition_is_drained_before_it_is_given_away() {
     assert!(finished < assigned, "{diary:?}");
     assert_eq!(diary.place(&format!("begun {given}/1")), None, "{diary:?}");
 
-    // The other partition went on all the time.
+    // The other partition was never blocked.
     gate.add_permits(2);
     until("the kept partition to be done", async || {
         diary.place(&format!("finished {}/2", 1 - given)).is_some()
@@ -179,8 +179,8 @@ const MANY: usize = 2_000;
 /// it.
 const BUFFER: u32 = 1 << 10;
 
-/// A broker whose topic has many records in two of four partitions, of a key that is stuck for
-/// whoever handles it with [`handle`], behind one of another key.
+/// A broker whose topic has many records in two of four partitions, with a key on which [`handle`]
+/// blocks, after one record of another key.
 async fn stage_with_stuck_keys() -> Stage {
     let stage = Stage::new(4).await;
     for partition in 0..2 {
@@ -206,7 +206,7 @@ async fn handle(record: ConsumedRecord, gate: Arc<Semaphore>) -> Result<(), Acqu
     Ok(())
 }
 
-/// Goes on from where the partitions are until they are as far as that.
+/// Processes records until the partitions reach the given offsets.
 async fn until_processed(
     mut next: impl AsyncFnMut() -> Processed,
     mut processed: [u64; 4],

@@ -171,7 +171,7 @@ async fn a_named_producer_continues_where_its_predecessor_committed() {
     let line = |text| Record::to(TOPIC).value::<str>(text);
     let mut old = builder().named("tailer").await.unwrap();
     assert_eq!(old.last_stored().await.unwrap(), None);
-    // An open transaction of somebody else lies before the position.
+    // Another producer's open transaction lies before the position.
     let other = builder().transactional("other").await.unwrap();
     let open = other.transaction().await.unwrap();
     let record = Record::to("producer-positions").key("position/other");

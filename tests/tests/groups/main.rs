@@ -1,5 +1,4 @@
-//! What a program sees that reads as a member of a consumer group, from the client crate and a
-//! broker in one process.
+//! Consumer groups as a program sees them, with the client crate and a broker in one process.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
 

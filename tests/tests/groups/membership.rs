@@ -52,7 +52,7 @@ async fn who_stays_away_while_others_wait_is_removed() {
     );
     // Its task has heard of it too, and joined again.
     until("the next heartbeat", async || stage.members().await == 2).await;
-    // It is a member again, and was told what it lost.
+    // It is a member again, and has learned which partitions it lost.
     tokio::select! {
         () = until("the return", async || {
             diary.pages().iter().filter(|page| page.starts_with("away assigned")).count() == 3
@@ -81,7 +81,7 @@ async fn what_was_received_is_committed_before_it_is_given_away() {
         tokio::join!(receive(&mut first, 1), receive(&mut second, 1))
     })
     .await;
-    // Each record once: the second went on where the first was.
+    // Each record once: the second continued where the first stopped.
     let mut received = places(&[of_first, of_second].concat());
     received.sort_unstable();
     assert_eq!(received, [(0, 2), (1, 2)]);

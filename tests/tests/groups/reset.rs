@@ -1,4 +1,4 @@
-//! Where a member begins in a partition of which nothing is committed, or not what is there.
+//! Where a member begins in a partition whose committed offset is missing or out of range.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -96,7 +96,7 @@ async fn add_partitions(stage: &Stage, total: u32) {
     assert_eq!(added.unwrap().offset, Offset(0));
 }
 
-/// How the group begins in the next tests: one that was told to begin at the end of a topic with an
+/// How the group begins in the next tests: one configured to begin at the end of a topic with an
 /// old record, with a first member that is gone again.
 async fn begun_at_the_end() -> Stage {
     let stage = Stage::new(1).await;

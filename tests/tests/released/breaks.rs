@@ -1,5 +1,5 @@
-//! Which differences between two sets of protos break somebody: a program made with the older ones,
-//! in binary or JSON, a broker that still runs with them while its cluster is upgraded, or a
+//! Which differences between two sets of protos are breaking: for a program made with the older
+//! ones, in binary or JSON, a broker that still runs with them while its cluster is upgraded, or a
 //! message that was stored with them.
 //!
 //! The rules are those of `buf breaking` for `WIRE_JSON`, and what generated code needs besides:
@@ -80,7 +80,7 @@ fn compare<T>(
             found.push(format!("{name} is gone."));
             continue;
         };
-        // In Python and others, programs name the file. Those between brokers are none of theirs.
+        // In Python and others, programs name the file. They do not use the peer protos.
         if file != released_file && !name.contains(".internal.") {
             found.push(format!(
                 "{name} has moved from {released_file} to {file}: programs import it from the \
@@ -126,7 +126,7 @@ fn traits(message: &DescriptorProto, field: &FieldDescriptorProto) -> [(&'static
         _ if field.proto3_optional() => "optional",
         _ => "singular",
     };
-    // The compiler puts each optional field into a oneof of its own, of which nobody sees the name.
+    // The compiler puts each optional field into a oneof of its own, whose name is never visible.
     let oneof = field.oneof_index.filter(|_| !field.proto3_optional());
     let oneof = oneof.and_then(|index| message.oneof_decl.get(usize::try_from(index).ok()?));
     [

@@ -1,5 +1,5 @@
 //! Data directories that released brokers wrote, opened by today's: every record, committed offset
-//! and setting is there, and the broker goes on with them.
+//! and setting is there, and the broker keeps working with them.
 //!
 //! `data/` has two of format 1, written by release `a34dbf8` with journal files of 1 MiB: one whose
 //! broker was stopped in good order, and the same one later, after `kill -9`. In a third, that

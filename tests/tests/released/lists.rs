@@ -1,5 +1,5 @@
 //! What each release offered by name, as lists: the reasons of errors, the keys of the
-//! configuration with their defaults, the metrics. Every line of a release stands in every later
+//! configuration with their defaults, the metrics. Every line of a release appears in every later
 //! one.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! What was released goes on: programs, settings and data. Each release adds what it brought;
+//! What was released keeps working: programs, settings and data. Each release adds what it brought;
 //! nothing is ever taken away or changed here to make a test pass.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]

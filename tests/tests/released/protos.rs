@@ -1,5 +1,5 @@
-//! The protos of each release, compiled: programs, brokers and stored messages of every release go
-//! on with the protos of today.
+//! The protos of each release, compiled: programs, brokers and stored messages of every release
+//! work with the current protos.
 
 use highwater_proto::FILE_DESCRIPTOR_SET;
 use prost::Message as _;

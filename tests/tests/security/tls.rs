@@ -1,4 +1,4 @@
-//! The client crate and a broker with TLS: who is let in, and what the others are told.
+//! The client crate and a broker with TLS: which clients it accepts, and the errors of the others.
 
 use std::path::{Path, PathBuf};
 

@@ -55,7 +55,7 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
             scene.start(number, version);
             readers.catch_up(run.history().note(|ledger| ledger.acked_records()));
             wanderer.move_to(number);
-            // Whoever leads the controller by now writes what the others must understand.
+            // The controller's current leader writes what the others must understand.
             scene.topic(&format!("{version:?}-{number}"), 1);
             assert_eq!(scene.feature_level(), level, "it rises by itself");
         }

@@ -23,8 +23,7 @@ const RELEASED: &str = "released";
 const MEMBERS: u32 = 2;
 /// What the command line ends with after SIGTERM.
 const TERMINATED: i32 = 143;
-/// What members have by default: longer than brokers take to go on without one of them, so that
-/// nobody is removed who is alive.
+/// The members' default: longer than brokers take to fail over, so that no live member is removed.
 const SESSION: Duration = Duration::from_secs(30);
 /// Between two looks at what members wrote down.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
@@ -108,7 +107,7 @@ impl Readers {
                 .entry(partition.parse().unwrap())
                 .or_default();
             let offset: u64 = offset.parse().unwrap();
-            // Some may come again, where the group went on without it.
+            // Some may come again, if the group continued without it.
             assert!(offset <= *position, "{position} of {partition} is left out");
             *position = (*position).max(offset + 1);
         }

@@ -1,5 +1,5 @@
-//! A partition with one replica, which moves to each broker that got another program: versions copy
-//! what is there from each other.
+//! A partition with one replica, which moves to each broker that got another program: the two
+//! versions copy its log from each other.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
