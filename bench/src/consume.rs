@@ -185,7 +185,7 @@ async fn shares(
     }
 }
 
-/// Deals partitions that hold records out to consumers; no consumer is left without.
+/// Distributes the non-empty partitions among consumers. Idle consumers are left out.
 fn deal(records: &[u64], consumers: usize) -> Vec<Share> {
     let mut shares = vec![Share::default(); consumers];
     let partitions = (0_u32..).zip(records).filter(|(_, records)| **records > 0);

@@ -15,7 +15,7 @@ use crate::tally::Tally;
 use crate::timer::Timer;
 use crate::window::Window;
 
-/// Records that are sent at a stretch: acknowledgements are looked at between.
+/// The maximum records sent in a row before acknowledgements are checked.
 const MAX_GROUP_RECORDS: u64 = 256;
 
 /// Groups that are sent and not yet watched; more make the generator wait.
@@ -49,15 +49,15 @@ pub(crate) struct Generator {
     pub(crate) timer: Timer,
 }
 
-/// Records that were sent at a stretch, and the acknowledgement of the last of them: those before
-/// have theirs by then, or a moment later where the group fell into two batches for two partitions.
+/// Records that were sent in a row, and the last one's acknowledgement. Earlier records are
+/// acknowledged by then, or a moment later if the group spans batches of two partitions.
 struct Group {
     begin: Begin,
     records: u64,
     delivery: Delivery,
 }
 
-/// From when on the latency of a group counts.
+/// The start of a group's latency.
 #[derive(Debug, Clone, Copy)]
 enum Begin {
     /// Since it was sent.

@@ -123,7 +123,7 @@ impl<P> Report<P> {
         Answer::new(text, self, self.check())
     }
 
-    /// The failure that errors are.
+    /// Fails if the run had errors.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match &self.first_error {
             None => Ok(()),

@@ -1,8 +1,8 @@
 //! When each record of an open loop is due.
 //!
 //! An open loop sends by the clock, whether or not earlier records were acknowledged, and counts
-//! the latency of a record from when it was due. A slow broker thus cannot slow down the questions
-//! it is asked (coordinated omission).
+//! the latency of a record from when it was due. A slow broker thus cannot slow down the load that
+//! it receives (coordinated omission).
 
 use std::time::Duration;
 

@@ -96,7 +96,7 @@ async fn read_metrics(address: &str) -> io::Result<f64> {
         .ok_or_else(|| invalid("the metrics have no highwater_process_cpu_seconds_total"))
 }
 
-/// A page is all that is ever asked for: HTTP/1.0 does, whose answer ends with the connection.
+/// Fetches the page with HTTP/1.0, whose response ends when the connection closes.
 async fn get_metrics(address: &str) -> io::Result<String> {
     let mut connection = TcpStream::connect(address).await?;
     let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n");

@@ -29,7 +29,7 @@ impl Window {
         self.from <= moment && moment < self.to
     }
 
-    /// How long is measured.
+    /// The length of the window.
     pub(crate) fn duration(&self) -> Duration {
         self.to - self.from
     }

@@ -210,7 +210,7 @@ impl Command {
         Err(Failure::misuse("cannot use this form", why).remedy("for programs: --format json"))
     }
 
-    /// Whether it asks the cluster something and ends, so that a person expects an answer at once.
+    /// Whether the command is a short query, whose user expects an immediate answer.
     pub(crate) fn is_brief(&self) -> bool {
         let runs_on = matches!(
             self,
@@ -224,7 +224,7 @@ impl Command {
         self.needs_brokers() && !runs_on
     }
 
-    /// Whether it talks to brokers that are there already.
+    /// Whether the command connects to running brokers.
     pub(crate) fn needs_brokers(&self) -> bool {
         !matches!(
             self,

@@ -11,10 +11,10 @@ use highwater_terminal::Progress;
 
 use crate::context::{CommandContext, PATIENCE};
 
-/// Between two looks at the work.
+/// The interval between two activity samples.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a broker has to answer when it is asked whether it is there.
+/// The timeout of a liveness probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the work looks like at one moment.
@@ -29,7 +29,7 @@ pub(crate) struct Activity {
     pub(crate) message: String,
 }
 
-/// Watches the work that `activity` looks at; never ends by itself.
+/// Monitors the work that `activity` samples. Never returns.
 pub(crate) async fn keep(
     context: &CommandContext,
     client: &Client,
@@ -145,7 +145,7 @@ impl Broker {
 struct Judge {
     done: u64,
     is_owed: bool,
-    /// When all was well last: something was done, nothing was owed yet, or a broker answered.
+    /// The last time that work progressed, no request was pending, or a broker answered.
     well_at: Instant,
     asked_at: Option<Instant>,
     /// When the problem began, if the user was notified of it.
@@ -180,7 +180,7 @@ impl Judge {
         None
     }
 
-    /// Whether it is time to ask a broker: all was well a while ago, and none was asked since.
+    /// Whether a probe is due: there was neither progress nor a probe for a while.
     fn wants_to_know(&self, now: Instant) -> bool {
         let last = self.asked_at.unwrap_or(self.well_at).max(self.well_at);
         now.saturating_duration_since(last) >= PATIENCE

@@ -170,7 +170,7 @@ impl Content {
     }
 }
 
-/// Writes all files, or none where one is there already.
+/// Writes all files, or none if one of them exists.
 pub(crate) fn write_all(contents: &[Content]) -> Result<(), Failure> {
     let failed = |path: &Path, error: &dyn std::fmt::Display| {
         Failure::new(CANNOT_MAKE, format!("{}: {error}", path.display()))

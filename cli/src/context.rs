@@ -118,7 +118,7 @@ impl CommandContext {
         }
     }
 
-    /// Tells a person whom the command waits for, if it takes long and shows no progress.
+    /// Tells the user which brokers the command waits for, if it takes long and shows no progress.
     pub(crate) async fn note_long_silence(&self) -> Infallible {
         // In steps, because a question to the user blocks this thread, which must not count.
         const STEPS: u32 = 10;
@@ -192,7 +192,7 @@ impl CommandContext {
     ) -> Result<Option<T>, Error> {
         let why = match timeout(CONTROLLER_PATIENCE, question).await {
             Ok(Ok(answer)) => return Ok(Some(answer)),
-            // That there is no such topic is an answer, though there may be one soon.
+            // A missing topic is a valid answer, even if the topic may exist soon.
             Ok(Err(error))
                 if !error.is_retriable() || error.reason() == Reason::UnknownTopicOrPartition =>
             {
@@ -270,7 +270,7 @@ pub(crate) fn tell(text: &str) {
     let _nobody_reads = io::stderr().lock().write_all(text.as_bytes());
 }
 
-/// Writes to stdout. A reader that has gone away is no failure: it has what it wanted.
+/// Writes to stdout. A closed pipe is not a failure: the reader has what it wanted.
 pub(crate) fn print(output: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     let escaped = stdout.is_terminal().then(|| visible(output.as_bytes()));

@@ -1,4 +1,4 @@
-//! How the process ends, for scripts to tell from; docs/cli.md lists the numbers.
+//! Exit statuses for scripts; docs/cli.md lists the numbers.
 
 use std::process::ExitCode;
 
@@ -13,9 +13,9 @@ pub(crate) enum ExitStatus {
     Failure,
     /// The command line was wrong, and nothing was done.
     Misuse,
-    /// Ctrl-C ended it before its end.
+    /// Ctrl-C interrupted the command.
     Interrupted,
-    /// SIGTERM ended it before its end.
+    /// SIGTERM interrupted the command.
     Terminated,
 }
 

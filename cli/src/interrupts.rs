@@ -5,8 +5,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::exit_status::ExitStatus;
 use crate::failure::Failure;
 
-/// The signals that ask the process to end. From the making of this on, they no longer end it by
-/// themselves.
+/// Listens for termination signals. Once this is created, they no longer end the process.
 #[derive(Debug)]
 pub(crate) struct Interrupts {
     interrupt: Signal,

@@ -45,7 +45,7 @@ pub(crate) struct Line {
     pub(crate) bytes: Bytes,
 }
 
-/// Why the input could not be read on.
+/// Why reading the input failed.
 #[derive(Debug)]
 pub(crate) enum Error {
     /// Reading failed.

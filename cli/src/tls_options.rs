@@ -35,7 +35,7 @@ pub(crate) struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// Whether they say by which authorities brokers are known.
+    /// Whether they specify the trusted certificate authorities.
     pub(crate) fn says_whom_to_trust(&self) -> bool {
         self.tls || self.tls_ca.is_some()
     }

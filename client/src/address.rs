@@ -16,8 +16,8 @@ pub(crate) fn split(list: &str) -> Result<Vec<String>, Error> {
     Ok(addresses)
 }
 
-/// Refuses what is not `HOST:PORT`. This explains a failure to connect and does not prevent the
-/// attempt: a proxy on HTTP's default port, or a connector, can serve other forms.
+/// Refuses an address that is not `HOST:PORT`. This explains a failure to connect and does not
+/// prevent the attempt: a proxy on HTTP's default port, or a connector, can serve other forms.
 pub(crate) fn check(address: &str) -> Result<(), Error> {
     let host_and_port = address.rsplit_once(':').filter(|_| !address.ends_with(']'));
     let problem = match (address.split_once("://"), host_and_port) {

@@ -119,7 +119,8 @@ impl Admin {
         }
     }
 
-    /// An admin that also alters, extends, trims and deletes topics with the config `owner`.
+    /// Returns an admin that may also alter, extend, trim and delete topics that have the config
+    /// `owner`.
     #[must_use]
     pub fn override_owner(&self) -> Self {
         Self {

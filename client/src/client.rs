@@ -1,4 +1,4 @@
-//! The entry: a connection to a cluster, from which producers, consumers and admins are made.
+//! The entry point: a connection to a cluster, which creates producers, consumers and admins.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -71,8 +71,8 @@ impl Client {
         Admin::new(Arc::clone(&self.cluster))
     }
 
-    /// What holds up this client's producers and consumers at the moment, for a health probe. It
-    /// makes no request, so a client that has nothing to do does not notice a lost broker.
+    /// The problems that currently stall this client's producers and consumers, for a health probe.
+    /// This makes no request, so an idle client does not notice a lost broker.
     #[must_use]
     pub fn health(&self) -> Health {
         self.cluster.monitor.health()
@@ -114,8 +114,7 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// How long establishing a connection may take, from the look-up of the name to the handshake
-    /// of TLS; 5 s unless set.
+    /// The timeout for connecting, from the DNS lookup through the TLS handshake; 5 s unless set.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.settings.connect_timeout = timeout;
         self
@@ -129,7 +128,7 @@ impl ClientBuilder {
         self
     }
 
-    /// How long a request may take, with connecting and its repetitions; 30 s unless set.
+    /// How long a request may take, including connecting and retries; 30 s unless set.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = timeout;
         self

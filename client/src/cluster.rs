@@ -33,7 +33,7 @@ use crate::monitor::Monitor;
 use crate::retry::Backoff;
 use crate::tls::{Tls, TlsProblem};
 
-/// How connections are made, and times of theirs.
+/// Connection settings and timeouts.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) connect_timeout: Duration,
@@ -73,20 +73,19 @@ const FRAME_BYTES: u32 = 256 << 10;
 /// A broker that is frozen or cut off is noticed after the interval and the timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A broker that has not answered by then is not waited for alone: the next one is asked as well.
+/// If a broker has not answered after this time, the next broker is asked as well.
 const PATIENCE_WITH_ONE: Duration = Duration::from_millis(200);
 /// The timeout for details that only one broker knows. A slower broker is left out.
 const PATIENCE_WITH_DETAILS: Duration = Duration::from_secs(2);
 /// If other clusters answer at all known addresses for this long, the known cluster is gone: a
 /// restarting broker would be back by then.
 const REPLACED_AFTER: Duration = Duration::from_secs(10);
-/// How often a request is made whose connection ends each time before it is sent: on a busy machine
-/// that happens some times in a row.
+/// The maximum attempts of a request whose connection closes before it is sent. On a busy machine
+/// that can happen several times in a row.
 const UNSENT_ATTEMPTS: u32 = 24;
-/// How long the first of them is waited after; with each it grows by as much.
+/// The wait after the first such attempt. Each further wait is longer by this much.
 const UNSENT_WAIT: Duration = Duration::from_millis(1);
-/// How long a topic that a broker does not know is looked for: metadata reaches brokers one after
-/// the other.
+/// How long to retry the lookup of an unknown topic: metadata reaches brokers at different times.
 const UNKNOWN_TOPIC_PATIENCE: Duration = Duration::from_secs(1);
 
 /// See the module.
@@ -135,7 +134,7 @@ impl Cluster {
         Arc::clone(&self.metadata.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A connection of the caller's own, established.
+    /// Opens a dedicated connection for the caller.
     pub(crate) fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Line, Error>> {
         // Boxed, so that the transport is compiled once instead of in each crate that connects.
         Box::pin(async move {
@@ -155,7 +154,7 @@ impl Cluster {
         self.channel_for(address, &Slot::default())
     }
 
-    /// The same for a call that lasts. The caller keeps the slot until the call has ended.
+    /// The same for a long-lived call. The caller keeps the slot until the call has ended.
     pub(crate) fn channel_for(&self, address: &str, slot: &Slot) -> Result<Line, Error> {
         self.connections().line(address, slot, || {
             let endpoint = self.endpoint(address)?;
@@ -427,7 +426,7 @@ impl Cluster {
         self.check_cluster(line.address(), &self.metadata(), answer)
     }
 
-    /// A request with the deadline that applies to all.
+    /// A request with the client's request timeout.
     pub(crate) fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         request.set_timeout(self.settings.request_timeout);
@@ -441,7 +440,7 @@ impl Cluster {
         request
     }
 
-    /// The addresses of all brokers known, those given at the start last.
+    /// The addresses of all known brokers, with the bootstrap addresses last.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let mut addresses: Vec<String> =
             self.metadata().addresses().map(ToOwned::to_owned).collect();
@@ -455,7 +454,7 @@ impl Cluster {
     }
 }
 
-/// Why a broker cannot be talked to.
+/// Why a connection to a broker failed.
 enum Cause {
     Tls(TlsProblem),
     /// A message from the operating system or an intermediary.
@@ -600,14 +599,14 @@ mod tests {
         let broker = Broker::start().await;
         let (one, topics) = (broker.client(), ["a".to_owned(), "b".to_owned()]);
         let many: Vec<_> = (0..CLIENTS).map(|_| broker.client()).collect();
-        // All of them are in doubt time and again, and want nothing older than the doubt.
+        // All consumers repeatedly need metadata that is newer than their suspicion.
         for _ in 0..3 {
             let doubted_at = Instant::now();
             let together = (0..CLIENTS).map(|_| one.refresh_unless_since(&topics, doubted_at));
             for metadata in join_all(together).await {
                 assert!(metadata.unwrap().topic("b").is_some());
             }
-            // And one that comes when the others have their answer.
+            // One more asks after the others have their answer.
             one.refresh_unless_since(&topics[1..], doubted_at)
                 .await
                 .unwrap();

@@ -1,4 +1,4 @@
-//! How connections are made: over TCP, or by something that the user brings.
+//! How connections are made: over TCP, or by a custom connector.
 
 use std::fmt;
 use std::future::Future;
@@ -40,7 +40,7 @@ impl Tcp {
         let mut connector = HttpConnector::new();
         connector.enforce_http(false);
         connector.set_nodelay(endpoint.get_tcp_nodelay());
-        // Where a name has several addresses, they share it.
+        // If a name resolves to several addresses, they share the timeout.
         connector.set_connect_timeout(endpoint.get_connect_timeout());
         connector
     }
@@ -56,7 +56,7 @@ impl Connect for Tcp {
     }
 }
 
-/// Connects by a service of the user's.
+/// Connects through a service that the user supplies.
 pub(crate) struct Custom<C>(pub(crate) C);
 
 impl<C> Connect for Custom<C>

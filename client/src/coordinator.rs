@@ -12,7 +12,7 @@ use crate::Error;
 use crate::cluster::{Cluster, Repeat, Slot, within};
 use crate::line::Line;
 
-/// The fact of a refusal that names the broker to ask.
+/// The key of the error detail that names the coordinator's broker.
 const HINT: &str = "coordinator_broker_id";
 /// How many consecutive hints are followed without backoff; brokers may point at each other.
 const HINTS_AT_ONCE: u32 = 2;

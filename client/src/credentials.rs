@@ -44,7 +44,7 @@ pub(crate) struct ScramPassword {
     pub(crate) hash: Hash,
     pub(crate) user: String,
     password: Secret,
-    /// Salting is slow, and all brokers ask for the same.
+    /// Cached, because salting is slow and all brokers use the same salt.
     last_salted: Mutex<Option<Salted>>,
 }
 

@@ -11,9 +11,8 @@ use crate::TlsProblem;
 
 /// Why an operation failed, and whether to try it again.
 ///
-/// The client itself repeats what can be repeated safely until a timeout, so an error that reaches
-/// the program has lasted. Three methods answer what a program asks of any error, whatever its
-/// variant:
+/// The client retries until a timeout whenever that is safe, so the program does not see brief
+/// failures. Three methods apply to every variant:
 ///
 /// - [`Error::is_retriable`]: Can the same call succeed later?
 /// - [`Error::is_definite`]: Did the call certainly have no effect, so that a second one does
@@ -248,7 +247,7 @@ impl Error {
         }
     }
 
-    /// The reason by its stable name. Errors that arise in the client have one too: the one a
+    /// The stable name of the cause. An error that arises in the client has the reason that a
     /// broker would give.
     #[must_use]
     pub fn reason(&self) -> Reason {

@@ -13,7 +13,7 @@ pub(crate) fn client(channel: Line) -> GroupsServiceClient<Line> {
     GroupsServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
-/// An error of one partition, if it is one.
+/// Converts one partition's result to an error if it failed.
 pub(crate) fn of_partition(
     partition: Option<&v1::TopicPartition>,
     error: Option<v1::Error>,

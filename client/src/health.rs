@@ -39,7 +39,7 @@ pub struct Problem {
     pub subject: String,
     /// The cause, by its stable name.
     pub reason: Reason,
-    /// The cause, and what follows from it, for a person.
+    /// The cause and its consequences, as human-readable text.
     pub message: String,
     /// When the client noticed it.
     pub since: Instant,
@@ -84,7 +84,7 @@ pub enum Event {
 pub struct Health {
     /// The addresses of the brokers that answered the client's latest call to them.
     pub connected_brokers: Vec<String>,
-    /// The problems that last. A broker is listed until the client has not tried to reach it for a
+    /// The ongoing problems. A broker is listed until the client has not tried to reach it for a
     /// minute.
     pub problems: Vec<Problem>,
 }

@@ -25,8 +25,8 @@ impl Producer {
 }
 
 impl ConsumedRecord {
-    /// Reads the value as JSON. A record without a value reads as `null`, so that an `Option` takes
-    /// it. Needs the feature `serde`.
+    /// Reads the value as JSON. A record without a value reads as `null`, which an `Option`
+    /// accepts. Needs the feature `serde`.
     ///
     /// # Errors
     /// [`Error::Decode`], which names the record.

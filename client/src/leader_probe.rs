@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-/// How long an answer to a produce request may take before its broker is doubted.
+/// How long a produce request may be unanswered before the leader is checked.
 pub(crate) const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a subscription may be silent before the leader is checked. There may be no new records,
 /// so an idle consumer costs one small request per interval.
@@ -20,7 +20,7 @@ pub(crate) struct LeaderProbe {
 }
 
 impl LeaderProbe {
-    /// Doubts after a silence of `patience`, and again each time that has passed once more.
+    /// Probes after a silence of `patience`, and then at that interval.
     pub(crate) fn new(patience: Duration) -> Self {
         Self {
             patience,

@@ -29,7 +29,7 @@ use crate::monitor::{Monitor, if_slow};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Where gRPC writes the limit of a call.
+/// The gRPC header with the timeout of a call.
 const LIMIT: &str = "grpc-timeout";
 /// Longer timeouts are effectively infinite, and the longest would overflow the clock.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -41,7 +41,7 @@ pub(crate) struct Line {
     channel: Channel,
     login: Option<Arc<Login>>,
     client_id: Option<HeaderValue>,
-    /// How long opening a stream may take. Other calls name their limit.
+    /// The timeout for opening a stream. Other calls carry their own timeout.
     opening_limit: Duration,
     monitor: Arc<Monitor>,
 }
@@ -85,7 +85,7 @@ impl Service<Request<Body>> for Line {
     type Error = BoxError;
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, BoxError>> + Send>>;
 
-    /// To wait for the channel is a part of the call.
+    /// Waiting for the channel counts as part of the call.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         Poll::Ready(Ok(()))
     }
@@ -125,7 +125,7 @@ impl Service<Request<Body>> for Line {
                 }
             };
             monitor.broker_answered(&address);
-            // A stream lasts as long as it lasts.
+            // An open stream has no timeout.
             if own_limit.is_none() {
                 return Ok(answer);
             }
@@ -148,7 +148,7 @@ fn stream_is_not_opened() -> String {
     )
 }
 
-/// An answer that must have ended in time.
+/// A response that must be complete by a deadline.
 struct Limited {
     body: Body,
     over: Pin<Box<Sleep>>,
@@ -190,14 +190,13 @@ pub(crate) fn over(address: &str, limit: Duration) -> ApiError {
     ApiError::new(Reason::RequestTimedOut, problem)
 }
 
-/// Whether the transport, which counts the same time from later on, was first to notice that it is
-/// over.
+/// Whether the transport's own timeout, which has the same length but starts later, fired first.
 fn is_over(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut chain = std::iter::successors(Some(error), |error| error.source());
     chain.any(<dyn std::error::Error>::is::<TimeoutExpired>)
 }
 
-/// The limit that a call names: up to eight digits and a unit.
+/// The timeout in a call's headers: up to eight digits and a unit.
 fn limit_of(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(LIMIT)?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

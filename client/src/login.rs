@@ -27,7 +27,7 @@ use crate::credentials::{Kind, ScramPassword};
 
 /// A session is renewed after this part of its lifetime.
 const RENEW_AFTER: f64 = 0.8;
-/// Renewals with a token that is not replaced come ever faster, down to this.
+/// The minimum wait between renewals. The wait shrinks as an unchanged token nears its expiry.
 const MIN_RENEWAL_WAIT: Duration = Duration::from_millis(100);
 
 /// Logs a connection in, and adds the session token to its calls.

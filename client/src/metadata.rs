@@ -14,7 +14,7 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    /// The leader that a broker names which refuses to act as one.
+    /// The leader hint in the error of a broker that is not the leader.
     fn hinted(error: &ApiError) -> Option<Self> {
         let fact = |name| error.metadata.get(name);
         Some(Self {
@@ -60,7 +60,7 @@ pub(crate) struct Metadata {
 
 /// How many deleted topics are remembered. Brokers learn of a deletion within milliseconds.
 const REMEMBERED_DELETIONS: usize = 1_000;
-/// More partitions than any cluster allows: a number above it is not believed.
+/// More partitions than any cluster allows. A higher number is invalid.
 const MAX_PARTITIONS: u32 = 1 << 20;
 
 impl Metadata {
@@ -165,7 +165,7 @@ impl Metadata {
         Err(ApiError::new(Reason::InconsistentClusterId, problem).with("address", address))
     }
 
-    /// The cluster is no more: the next answer may be of another one.
+    /// Forgets the cluster, so that the next response may come from another one.
     pub(crate) fn forget_cluster(&mut self) {
         let gone = std::mem::take(&mut self.cluster_id);
         self.former_clusters
@@ -176,9 +176,8 @@ impl Metadata {
     /// Merges the response to a request for `topics`; empty means all. Requested topics that are
     /// missing from it were deleted, and are forgotten.
     ///
-    /// Brokers learn at different times: an answer older than the one that named a topic neither
-    /// makes that vanish nor takes partitions from it, and a leader older than the one known is not
-    /// believed.
+    /// Brokers learn at different times: a response older than a topic's cached metadata removes
+    /// neither the topic nor its partitions. A leader older than the cached one is ignored.
     pub(crate) fn update(&mut self, topics: &[String], answer: v1::ClusterMetadata) {
         if answer.cluster_id != self.cluster_id && !answer.cluster_id.is_empty() {
             self.topics.clear();
@@ -202,7 +201,8 @@ impl Metadata {
             self.unauthorized.remove(name);
         }
         self.unauthorized.extend(answer.unauthorized_topics);
-        // A topic that was revoked is not deleted: requests for it get the broker's refusal.
+        // A topic whose access was revoked stays cached, so that its requests get the broker's
+        // refusal.
         let stays = |name: &String, known: &Topic| {
             named.contains(name) || self.unauthorized.contains(name) || known.version > version
         };
@@ -241,7 +241,7 @@ impl Metadata {
     }
 }
 
-/// A cluster as people write it.
+/// A cluster id as text.
 fn name_of(cluster_id: &[u8]) -> String {
     Uuid::from_slice(cluster_id).map_or_else(|_| format!("{cluster_id:?}"), |id| id.to_string())
 }

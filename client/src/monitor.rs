@@ -183,7 +183,7 @@ impl Monitor {
 pub(crate) struct Alarm {
     monitor: Arc<Monitor>,
     id: u64,
-    /// Since when there is a problem without interruption.
+    /// When the current, uninterrupted problem began.
     since: Option<Instant>,
 }
 

@@ -38,8 +38,8 @@ impl Cluster {
             .await
     }
 
-    /// Commits all offsets of a request. Those of a partition that has no leader at the moment are
-    /// asked for again, until the request timeout has passed.
+    /// Commits all offsets of a request. Retries those of partitions without a leader until the
+    /// request timeout has passed.
     pub(crate) async fn commit_offsets(
         &self,
         mut request: v1::CommitOffsetsRequest,

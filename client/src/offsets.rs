@@ -63,7 +63,7 @@ pub(crate) async fn find(
             });
         }
     };
-    // Of a time that no record is as late as, the end.
+    // If no record is at or after the timestamp, the result is the end offset.
     for spec in [spec, Spec::Latest(v1::LatestOffset {})] {
         if let Some(found) = list(cluster, topic, partition, spec, isolation).await? {
             return Ok(found);
@@ -108,8 +108,8 @@ async fn list(
     .await
 }
 
-/// Makes a request to the partition's leader that may be made twice, following the leader if it
-/// moves, until the request timeout has passed.
+/// Sends an idempotent request to the partition's leader, following the leader if it moves, until
+/// the request timeout has passed.
 pub(crate) async fn at_leader<T, F>(
     cluster: &Cluster,
     topic: &str,

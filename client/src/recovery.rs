@@ -64,8 +64,8 @@ pub struct SilentBroker {
 /// A broker's id and its response.
 pub(crate) type Answer = (u32, v1::DescribeLeaderlessResponse);
 
-/// The partitions that need a decision. Those that a majority of their replicas can still lead are
-/// left out: they elect. So are those that a broker which holds a replica of them knows to be led.
+/// The partitions that need recovery. A partition is left out if a majority of its replicas can
+/// still elect a leader, or if a broker with one of its replicas knows a leader.
 pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
     let mut partitions: BTreeMap<TopicPartition, Vec<(u32, &v1::LeaderlessPartition)>> =
         BTreeMap::new();
@@ -119,7 +119,7 @@ fn of_partition(
     if well.len() * 2 > replicas.len() {
         return None;
     }
-    // Of equal ones the broker that was preferred.
+    // Among equal replicas, the preferred broker wins.
     well.sort_by_key(|(broker, _)| replicas.iter().position(|placed| placed == broker));
     let best = well
         .iter()

@@ -23,14 +23,14 @@ impl Default for Backoff {
     }
 }
 
-/// Attempts that fit at least into the time that something has; see [`Backoff::within`].
+/// The minimum number of attempts that must fit into a timeout; see [`Backoff::within`].
 const ATTEMPTS: u32 = 10;
 /// No wait is made shorter than this.
 const SHORTEST: Duration = Duration::from_millis(10);
 
 impl Backoff {
-    /// The same, with waits short enough for what must be done within `time`: a broker that is back
-    /// is noticed long before the time is over.
+    /// The same backoff, with waits short enough for an operation that times out after `time`. The
+    /// client then notices a recovered broker long before the timeout.
     pub(crate) fn within(self, time: Duration) -> Self {
         let max = self.max.min((time / ATTEMPTS).max(SHORTEST));
         Self {

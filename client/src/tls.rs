@@ -84,7 +84,7 @@ impl Tls {
         Ok(self.identity_pem(read(certificate.as_ref())?, read(key.as_ref())?))
     }
 
-    /// In the words of tonic.
+    /// Converts the settings to tonic's type.
     pub(crate) fn config(&self) -> ClientTlsConfig {
         let mut config = ClientTlsConfig::new();
         if self.authorities.is_empty() {

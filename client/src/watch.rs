@@ -1,7 +1,7 @@
 //! The metadata watch: one request, on which a broker streams each change.
 //!
-//! Without it everything would work as well, later: a moved leader or a deleted topic would be
-//! noticed when a request fails. So a watch that cannot be had is not an error.
+//! The watch only saves time: without it, the client notices a moved leader or a deleted topic when
+//! a request fails. So an unavailable watch is not an error.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Watches `topics` and calls `on_news` when something else is known of them. Must be called
-    /// inside a Tokio runtime. `None` when there is no topic to watch.
+    /// Watches `topics` and calls `on_news` when their metadata changes. Must be called inside a
+    /// Tokio runtime. `None` when there is no topic to watch.
     pub(crate) fn start(
         cluster: Arc<Cluster>,
         topics: Vec<String>,
@@ -34,7 +34,7 @@ impl Watch {
     }
 }
 
-/// Keeps a watch open, at one broker after the other, until they say that there cannot be one.
+/// Keeps a watch open, trying the brokers in turn, until an error is not retriable.
 async fn follow(cluster: Arc<Cluster>, topics: Vec<String>, on_news: impl Fn()) {
     let mut failures = 0;
     for turn in 0_usize.. {

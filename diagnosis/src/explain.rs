@@ -19,7 +19,7 @@ use crate::{classic, partition};
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(8);
 
 impl Brokers {
-    /// Why the partitions of a topic do or do not move; `None` where no broker knows the topic.
+    /// Why the partitions of a topic do or do not move; `None` if no broker knows the topic.
     pub async fn explain_topic(&self, admin: &Admin, name: &str) -> Option<Vec<Line>> {
         let partitions = self.topic(admin, name).await?;
         let lines = partitions.iter().map(|facts| {

@@ -50,7 +50,7 @@ pub(crate) struct Moving {
     pub(crate) is_cancelled: bool,
 }
 
-/// That a replica knows no leader.
+/// A replica that knows no leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leaderless {
     /// The broker that holds the replica.
@@ -120,7 +120,7 @@ pub(crate) struct MemberFacts {
     pub(crate) revoke_ends_in_ms: Option<u64>,
 }
 
-/// A member that was removed against its will.
+/// A member that the coordinator fenced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FencedFacts {
     pub(crate) id: String,
@@ -146,8 +146,8 @@ pub(crate) struct CommittedFacts {
 pub(crate) struct GroupFacts {
     pub(crate) group: String,
     pub(crate) now_ms: i64,
-    /// Records that wait for longer, while nothing was committed for longer either, are not about
-    /// to be committed. In milliseconds.
+    /// A member counts as not committing if both the oldest waiting record and the last commit are
+    /// older than this, in milliseconds.
     pub(crate) commits_within_ms: u64,
     /// Present if it uses Kafka's classic protocol.
     pub(crate) classic_protocol_type: Option<String>,

@@ -70,7 +70,7 @@ impl Brokers {
         })
     }
 
-    /// The partitions of a topic; `None` where no broker knows the topic.
+    /// The partitions of a topic; `None` if no broker knows the topic.
     pub(crate) async fn topic(&self, admin: &Admin, name: &str) -> Option<Vec<PartitionFacts>> {
         let answering = self.brokers.iter().filter(|(_, said)| said.is_ok());
         let asked = answering.map(|(broker, _)| async move {
@@ -152,8 +152,8 @@ impl Brokers {
             let leads = seen.leader_broker_id == Some(*broker);
             (seen.leader_epoch, leads, seen.leader_broker_id.is_some())
         });
-        // Wherever a topic is known, so are the replicas of each of its partitions, of which there
-        // is one at least.
+        // A broker that knows a topic knows the replicas of each partition, and there is at least
+        // one.
         let newest = newest.map_or(any, |(_, newest)| *newest);
         let view_of = |broker| {
             let mut views = views.iter();
@@ -297,9 +297,9 @@ impl From<&HealthFinding> for Finding {
 }
 
 impl GroupFacts {
-    /// What the coordinator says, at `now_ms`. Members that have something to read are taken to
-    /// commit within this many milliseconds. Second, the number of partitions with offsets whose
-    /// topic is gone.
+    /// Converts the coordinator's response at `now_ms`. A member with records to read is expected
+    /// to commit within the given milliseconds. Also returns the number of partitions with offsets
+    /// whose topic was deleted.
     pub(crate) fn new(
         described: DescribedGroup,
         offsets: Vec<CommittedOffset>,

@@ -1,4 +1,4 @@
-//! Why a group does or does not move on in a partition.
+//! Why a group does or does not make progress in a partition.
 
 use std::collections::BTreeSet;
 
@@ -116,7 +116,7 @@ impl MemberFacts {
         named(&self.id, self.instance.as_deref(), &self.client)
     }
 
-    /// Whether its expression means a topic.
+    /// Whether its regular expression matches a topic.
     fn matches(&self, topic: &str) -> bool {
         let regex = self.regex.as_ref();
         let regex = regex.and_then(|text| regex::Regex::new(&format!("^(?:{text})$")).ok());
@@ -195,8 +195,8 @@ impl<'a> Case<'a> {
         let since_when = group.empty_since_ms.map_or(String::new(), |then_ms| {
             format!(" since {} ago", span(since(then_ms, group.now_ms)))
         });
-        // What a member had that was removed earlier, others took over, and left by themselves
-        // since.
+        // Ignore a member that was removed earlier: others took over its partitions, and have left
+        // voluntarily since.
         let emptied = |fenced: &&FencedFacts| {
             group
                 .empty_since_ms
@@ -378,7 +378,7 @@ impl<'a> Case<'a> {
             return self.explain_end(owner, of_partition);
         }
         let committed_ago = since(committed.at_ms, now_ms);
-        // Without its time, a record is as old as the newest: it is not younger.
+        // If the record's time is unknown, use that of the newest record. It is at least that old.
         let waiting_since_ms = committed.next_record_ms.or(self.partition.newest_ms);
         let waits = waiting_since_ms.map_or(committed_ago, |then_ms| since(then_ms, now_ms));
         let (name, lag) = (owner.name(), self.lag_text());

@@ -15,7 +15,7 @@ pub struct Line {
     pub member: Option<String>,
     /// Whether it moves.
     pub progress: Progress,
-    /// Why, as a name that stays.
+    /// The cause, by its stable name.
     pub cause: &'static str,
     /// The same as a sentence, with what can be done.
     pub explanation: String,

@@ -17,7 +17,7 @@ use crate::age::span;
 
 /// The total timeout for one broker.
 pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(2);
-/// Of one that has not answered by then it is found out whether it takes connections at least.
+/// If a broker has not answered after this time, a probe checks whether it accepts connections.
 const LOOK_AFTER: Duration = Duration::from_secs(1);
 
 /// Why a broker did not answer.
@@ -173,7 +173,7 @@ pub fn join_address(host: &str, port: u32) -> String {
     }
 }
 
-/// The words of the operating system without its number for them, which says nothing more.
+/// An operating system's error message without the redundant error number.
 pub fn without_error_number(problem: &str) -> &str {
     problem
         .rsplit_once(" (os error ")

@@ -311,7 +311,7 @@ impl Options {
     }
 }
 
-/// Tells the user when an offset is asked for by its number and the partition does not hold it.
+/// Tells the user if a numeric offset is outside the partition's range.
 fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Position) {
     let Position {
         partition,
@@ -342,12 +342,12 @@ pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> 
     }
 }
 
-/// Tells the user of a batch that was stepped over.
+/// Reports a skipped batch to the user.
 pub(super) fn tell_of_skipped(error: &highwater_client::Error) {
     tell(&format!("skipped: {error}\n"));
 }
 
-/// Why printing ended before its end.
+/// Why printing failed.
 enum Error {
     Read(highwater_client::Error),
     Write(io::Error),

@@ -37,7 +37,7 @@ use crate::printer::{Form, Printer};
 pub(super) struct Job<'a> {
     pub(super) group: &'a str,
     pub(super) topic: &'a str,
-    /// Where to begin in partitions of which nothing is committed.
+    /// Where to start in partitions without a committed offset.
     pub(super) offset: OffsetSpec,
     /// Stop after this many records.
     pub(super) count: Option<u64>,
@@ -54,8 +54,8 @@ pub(super) struct Job<'a> {
 const BATCH_BYTES: usize = 64 * 1024;
 /// How often to check the pipe reader's progress while records are outstanding.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a reader may take to fetch the last of the records that were asked for, before it is
-/// not waited for. Most take them at once; one that goes without them is noticed so.
+/// How long to wait for the reader to take the last requested records. Most readers take them at
+/// once; the wait detects a reader that exits without them.
 const FETCH_TIME: Duration = Duration::from_secs(1);
 /// How long an interrupted command waits for its current write. Only a stalled reader needs longer.
 const FINISH_TIME: Duration = Duration::from_secs(1);
@@ -70,7 +70,7 @@ enum End {
     Interrupted,
 }
 
-/// Why printing ended before its end.
+/// Why printing failed.
 enum Error {
     Read(Box<highwater_client::Error>),
     Write(io::Error),
@@ -119,7 +119,7 @@ pub(super) async fn run(
     }
     // Do not report the revocations caused by the command's own exit.
     is_leaving.store(true, Ordering::Relaxed);
-    // What is done is committed, and the others need not wait for this member's session to end.
+    // Closing commits the processed records, and spares other members the session timeout.
     let closed = consumer.close().await.map_err(Error::from);
     match ended.and(closed) {
         Ok(()) => Ok(()),
@@ -128,7 +128,7 @@ pub(super) async fn run(
     }
 }
 
-/// A reader that has gone is no failure: it has what it wanted.
+/// A closed pipe is not a failure: the reader has what it wanted.
 fn end_of_writing(error: io::Error) -> Result<End, Error> {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Ok(End::ReaderGone),

@@ -47,8 +47,9 @@ impl NewUser {
     }
 }
 
-/// Changes return once every broker that is up applies them. Beside the errors named, each call
-/// fails with `CLUSTER_AUTHORIZATION_FAILED` for a caller without the permission on the cluster.
+/// A change returns once every broker that is up has applied it. Besides the errors listed, each
+/// call fails with `CLUSTER_AUTHORIZATION_FAILED` if the caller lacks the permission on the
+/// cluster.
 impl Admin {
     /// All stored users, or the one with this name. Their verifiers have no keys.
     pub async fn users(&self, name: Option<&str>) -> Result<Vec<User>, Error> {

@@ -1,4 +1,4 @@
-//! The cluster as programs see it, whatever the messages of the protocol look like.
+//! Descriptions of the cluster, independent of the protocol's messages.
 
 use highwater_proto::v1;
 
@@ -55,7 +55,7 @@ pub struct BrokerStatus {
     pub cluster: ClusterDescription,
 }
 
-/// Something that needs attention.
+/// A health problem that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {

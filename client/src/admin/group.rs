@@ -1,4 +1,4 @@
-//! Consumer groups as programs see them, whatever the messages of the protocol look like.
+//! Descriptions of consumer groups, independent of the protocol's messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

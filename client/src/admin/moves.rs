@@ -1,4 +1,4 @@
-//! Which brokers hold the replicas of partitions, and which brokers there are.
+//! Replica placement, leadership transfer and broker replacement.
 
 use highwater_proto::v1;
 use v1::placement_service_client::PlacementServiceClient;

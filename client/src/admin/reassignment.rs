@@ -96,7 +96,7 @@ pub struct OngoingMove {
     pub removing: Vec<u32>,
     /// Whether the move is being undone.
     pub is_cancelled: bool,
-    /// How far the new replicas are. `None` if the partition's leader did not answer.
+    /// The progress of the new replicas. `None` if the partition's leader did not answer.
     pub progress: Option<CopyProgress>,
 }
 

@@ -25,7 +25,7 @@ pub struct SlowOperation {
 }
 
 impl Admin {
-    /// Lists the slow operations that one broker remembers, of those with an id above `after_id`.
+    /// Lists the operations in one broker's slow log whose id is above `after_id`.
     ///
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.

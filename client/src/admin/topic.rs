@@ -1,4 +1,4 @@
-//! Topics as programs see them, whatever the messages of the protocol look like.
+//! Descriptions of topics, independent of the protocol's messages.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::Error;
 pub struct TopicSummary {
     /// Name.
     pub name: String,
-    /// Identity, which a topic of the same name that is created later does not share.
+    /// Id of the topic. A topic that is recreated under the same name gets a new id.
     pub id: TopicId,
     /// Number of partitions.
     pub partitions: u32,
@@ -25,11 +25,11 @@ pub struct TopicSummary {
 pub struct TopicDescription {
     /// Name.
     pub name: String,
-    /// Identity, which a topic of the same name that is created later does not share.
+    /// Id of the topic. A topic that is recreated under the same name gets a new id.
     pub id: TopicId,
     /// Number of replicas that each partition should have.
     pub replication_factor: u32,
-    /// The values in force, by Kafka's names of the configs.
+    /// The effective configs, by their Kafka names.
     pub configs: BTreeMap<String, String>,
     /// The partitions by number.
     pub partitions: Vec<PartitionDescription>,

@@ -33,7 +33,7 @@ pub struct Topology {
 pub struct TopicPlacement {
     /// Name.
     pub name: String,
-    /// Identity, which a topic of the same name that is created later does not share.
+    /// Id of the topic. A topic that is recreated under the same name gets a new id.
     pub id: TopicId,
     /// The partitions by number.
     pub partitions: Vec<PartitionPlacement>,

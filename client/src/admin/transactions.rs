@@ -46,7 +46,7 @@ impl std::fmt::Display for TransactionState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionDescription {
-    /// Whose it is.
+    /// The owner of the transaction.
     pub owner: TransactionOwner,
     /// The owner's producer id.
     pub producer_id: i64,
@@ -58,7 +58,7 @@ pub struct TransactionDescription {
     pub timeout: Duration,
     /// The time since it began; `None` if it is empty or complete.
     pub age: Option<Duration>,
-    /// The partitions that it holds back.
+    /// The partitions whose readers it holds back.
     pub partitions: Vec<TopicPartition>,
     /// The broker that coordinates it.
     pub coordinator: u32,

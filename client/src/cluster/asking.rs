@@ -20,7 +20,7 @@ pub(crate) enum Repeat {
     Unsafe,
 }
 
-/// No attempt has less time than this.
+/// The minimum timeout of an attempt.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(10);
 
 impl Repeat {
@@ -33,9 +33,8 @@ impl Repeat {
         }
     }
 
-    /// The same for a request that the broker may keep for `wait` until it has news: how long it
-    /// may in this attempt, and how long that may take. One that answers at the end of its wait
-    /// still has time to.
+    /// The same for a long poll of up to `wait`. Returns the wait and the timeout of this attempt.
+    /// The timeout leaves time for a response that is sent at the end of the wait.
     pub(crate) fn share_with_wait(self, left: Duration, wait: Duration) -> (Duration, Duration) {
         let wait = wait.min(left / 2);
         (wait, wait + self.share(left - wait))
@@ -73,7 +72,7 @@ impl Cluster {
         self.ask_with(self.settings.backoff, repeat, call).await
     }
 
-    /// The same, with other waits.
+    /// The same with a custom backoff.
     pub(crate) async fn ask_with<T, F>(
         &self,
         backoff: Backoff,
@@ -132,8 +131,8 @@ impl Cluster {
         addresses
     }
 
-    /// The same, at least one. If other clusters answer everywhere, this asks once more, and
-    /// says so if that is still the case.
+    /// The same, but never empty. If other clusters answer at all addresses, this asks once more,
+    /// and fails if they still do.
     pub(crate) async fn own_addresses(&self) -> Result<Vec<String>, Error> {
         let addresses = self.addresses_to_ask();
         if !addresses.is_empty() || self.addresses().is_empty() {

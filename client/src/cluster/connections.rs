@@ -1,8 +1,8 @@
 //! The shared connections to brokers.
 //!
 //! A connection is driven by the runtime that made it, and stalls or ends with that. So each
-//! runtime has its own. A broker also limits the concurrent calls on a connection, so calls that
-//! last are spread over several: each holds a [`Slot`].
+//! runtime has its own. A broker also limits the concurrent calls on a connection, so long-lived
+//! calls are spread over several: each holds a [`Slot`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::Error;
 use crate::line::Line;
 
-/// Lasting calls on one connection. Brokers allow 256 calls by default; the rest is for short ones.
+/// Long-lived calls per connection. Brokers allow 256 calls by default; short calls use the rest.
 pub(crate) const LASTING_CALLS: usize = 100;
 
-/// A place for a lasting call on one of the connections to a broker. The default one is for short
-/// calls, which use the first connection.
+/// Reserves room for a long-lived call on one of the connections to a broker. The default one is
+/// for short calls, which use the first connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Slot(Arc<usize>);
 

@@ -25,8 +25,9 @@ pub enum BatchEvent {
         /// A Kafka record batch v2. Its checksum is not verified yet.
         bytes: Bytes,
     },
-    /// The broker had nothing more to read after the batches received so far. Comes each time
-    /// reading reaches the end, starts there, or a transaction opens there. May be repeated.
+    /// The broker had nothing more to read after the batches received so far. This event occurs
+    /// whenever reading reaches the end, reading starts at the end, or a transaction opens at the
+    /// end. May be repeated.
     AtEnd {
         /// Topic.
         topic: Arc<str>,

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use highwater_proto::BrokerId;
 
-/// A subscription; a later one to the same broker is another.
+/// Identifies a subscription. A later subscription to the same broker has a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct SubscriptionId(pub(crate) u64);
 
@@ -39,7 +39,7 @@ impl BrokerSubscription {
         }
     }
 
-    /// The set of partitions read here has changed, or where one of them is read.
+    /// Records that the set of partitions, or the position in one of them, has changed.
     pub(super) fn set_stale(&mut self) {
         self.is_stale = true;
     }

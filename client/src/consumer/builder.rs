@@ -35,7 +35,7 @@ pub struct ConsumerBuilder {
     rules: Rules,
     /// Topics that are read whole, and where to start in the partitions that they have.
     topics: Vec<(String, StartOffset)>,
-    /// Topics of which partitions are read that are not assigned.
+    /// Topics whose unassigned partitions are read too.
     followed: Vec<String>,
     rack: Option<Arc<str>>,
     max_decompressed_bytes: usize,

@@ -12,7 +12,7 @@ pub(crate) use self::running::RunningHandlers;
 use super::{ConsumedRecord, Consumer};
 use crate::{Error, StartOffset};
 
-/// How far a partition is processed, from [`ByKey::next`].
+/// The progress of a partition, from [`ByKey::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Processed {
     /// Topic.

@@ -101,14 +101,14 @@ pub(crate) struct Core {
     rules: Rules,
     partitions: Vec<Partition>,
     places: HashMap<(TopicId, u32), usize>,
-    /// Topics whose partitions are read as they are made.
+    /// Topics whose new partitions are read automatically.
     followed: Vec<(Arc<str>, TopicId)>,
     next_generation: u64,
     subscriptions: Vec<BrokerSubscription>,
     next_subscription: u64,
     prefetched: Prefetched,
     metadata_is_stale: bool,
-    /// Of the brokers that send nothing.
+    /// Decides when to look up the leaders again if a broker is silent.
     leader_probe: LeaderProbe,
     /// The set of topics has changed since it was last reported.
     topics_changed: bool,
@@ -245,12 +245,12 @@ impl Core {
         }
     }
 
-    /// Takes the next batch or failure out, of the places that are wanted.
+    /// Takes the next batch or failure of a partition that `wants` accepts.
     pub(crate) fn take(&mut self, wants: impl Fn(usize) -> bool) -> Option<Item> {
         self.prefetched.take(wants)
     }
 
-    /// The consumer wants something of which nothing is here.
+    /// Records that the consumer waits for partitions that have no buffered data.
     pub(crate) fn want(&mut self) {
         self.prefetched.want();
     }
@@ -281,7 +281,7 @@ impl Core {
         topics
     }
 
-    /// The metadata is fresh. A partition that it does not name any more was deleted.
+    /// Applies fresh metadata. A partition that it no longer lists was deleted.
     pub(crate) fn refreshed(&mut self, metadata: &Metadata) {
         self.metadata_is_stale = false;
         for place in 0..self.partitions.len() {
@@ -462,7 +462,7 @@ mod tests {
         metadata_led_by([1, 1, 1], 4)
     }
 
-    /// A topic of three partitions, and who leads them.
+    /// A topic of three partitions with these leaders.
     pub(super) fn metadata_led_by(leaders: [u32; 3], leader_epoch: u64) -> Metadata {
         let broker = |broker_id, host: &str| v1::Broker {
             broker_id,
@@ -649,8 +649,8 @@ mod tests {
         // The broker does not know yet, nor has the shell even asked what to do.
         push(&mut core, now, 1, 0, fetched(vec![batch(2, 2, 10)]));
         let plan = core.poll(now, &metadata());
-        // It will be told, but was not: what comes is still of the old position. The other
-        // partition is not concerned.
+        // The broker has not received the new assignment, so its data is from the old position. The
+        // other partition is unaffected.
         push(&mut core, now, 1, 0, fetched(vec![batch(4, 2, 10)]));
         push(&mut core, now, 1, 1, fetched(vec![batch(0, 3, 10)]));
         assert_eq!(core.take(|_| true).unwrap().cursor.place, 1);
@@ -661,7 +661,7 @@ mod tests {
         let mut offsets: Vec<_> = reads.iter().map(|r| (r.partition, r.offset.0)).collect();
         offsets.sort_unstable();
         assert_eq!((id, offsets), (2, vec![(0, 100), (1, 3)]));
-        // Now it was told, and these were on their way.
+        // The new assignment was sent, but these batches were already in flight.
         push(&mut core, now, 1, 0, fetched(vec![batch(6, 2, 10)]));
         push(&mut core, now, 1, 1, fetched(vec![batch(3, 2, 10)]));
         assert!(core.take(|_| true).is_none());
@@ -840,7 +840,7 @@ mod tests {
             )
         };
         assert!(allowed(core.ask(plan.opens[0].subscription)));
-        // It lies to nobody: whether the offset is there, the leader says.
+        // Only the leader decides whether the offset exists.
         push(&mut core, now, 1, 0, Err(error(Reason::OffsetOutOfRange)));
         assert!(core.take(|_| true).is_none());
         let plan = core.poll(now, &led_elsewhere);

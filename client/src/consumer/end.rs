@@ -10,7 +10,7 @@ use highwater_proto::{Offset, TopicPartition};
 use super::{Consumer, Received};
 use crate::{ConsumedRecord, Error, StartOffset, offsets};
 
-/// Partitions whose offsets are asked for at a time.
+/// The maximum number of concurrent offset lookups.
 const LOOKUPS_AT_ONCE: usize = 32;
 
 /// The end offsets of partitions.
@@ -141,7 +141,7 @@ impl Consumer {
         Poll::Ready(Ok(None))
     }
 
-    /// Notes in the batch that is being received of a partition whether it ends before `end`.
+    /// Records whether the partition's open batch ends before `end`.
     fn note_end(&mut self, of: &TopicPartition, end: Offset) {
         for batch in &mut self.begun {
             if batch.partition == of.partition && batch.topic == of.topic {
@@ -150,7 +150,7 @@ impl Consumer {
         }
     }
 
-    /// The partitions of which nothing more will be fetched below their ends.
+    /// The partitions that have nothing left to fetch below their end offsets.
     fn finished(&self, ends: &Ends) -> Vec<TopicPartition> {
         let partitions = self.partitions().into_iter();
         let core = self.shared.core();

@@ -70,7 +70,7 @@ pub struct Assignment {
 struct Shared {
     core: Mutex<Core>,
     isolation: Isolation,
-    /// Whether the end of a partition is passed on.
+    /// Whether the consumer reports reaching the end of a partition.
     reports_end: bool,
     /// There may be something new to do for the task.
     wake: Notify,
@@ -147,7 +147,7 @@ pub struct Consumer {
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
     assigned: Vec<Assigned>,
-    /// At most one of a partition. There are several where some are not wanted at the moment.
+    /// At most one open batch per partition. Several are open if the caller skips some partitions.
     begun: Vec<Begun>,
     max_decompressed_bytes: usize,
     /// If set, unreadable batches are skipped and reported to this callback.
@@ -159,7 +159,7 @@ pub struct Consumer {
     _task: AbortOnDropHandle<()>,
 }
 
-/// A record, or `None` where offsets without one were passed.
+/// A record, or `None` after skipping offsets without records.
 type Received = Result<Option<ConsumedRecord>, Error>;
 
 /// The callback for a skipped batch.
@@ -286,8 +286,7 @@ impl Consumer {
         }
     }
 
-    /// Whether the reading of a partition has gone on since its start: by a record, or over offsets
-    /// without one.
+    /// Whether the partition's position has advanced since its start, past a record or a gap.
     pub(crate) fn has_received(&self, topic: &str, partition: u32) -> bool {
         let place = self.place(topic, partition);
         place.is_some_and(|place| self.assigned[place].position.is_some())

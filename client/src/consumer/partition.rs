@@ -9,7 +9,7 @@ use super::broker_subscription::SubscriptionId;
 use crate::StartOffset;
 use crate::metadata::Leader;
 
-/// How far the reading of a partition is.
+/// The read state of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// Its offset must be looked up.
@@ -48,19 +48,19 @@ pub(super) struct Partition {
     pub(super) offset: Offset,
     /// Where reading began, once that is known.
     pub(super) started_at: Option<Offset>,
-    /// In a row.
+    /// Consecutive failures.
     pub(super) failures: u32,
     /// How many of the last failures in a row said that it does not exist.
     pub(super) not_found: u32,
     /// The newest epoch of a leader that was asked.
     pub(super) epoch: u64,
-    /// A follower nearby could not serve it in this epoch: the leader is asked.
+    /// A nearby follower failed to serve it in this epoch, so it is read from the leader.
     pub(super) avoids_near: bool,
     pub(super) retry_at: Option<Instant>,
 }
 
 impl Partition {
-    /// One of which nothing is read yet.
+    /// A partition that has not been read yet.
     pub(super) fn new(topic: Arc<str>, topic_id: TopicId, partition: u32) -> Self {
         Self {
             topic,

@@ -28,12 +28,12 @@ impl PartitionQuota {
         self.bytes.saturating_sub(bytes)
     }
 
-    /// Whether a partition with this much can do without being pushed, for the sake of others.
+    /// Whether a partition with `bytes` buffered should yield to other partitions.
     pub(super) fn is_full(self, bytes: u64) -> bool {
         bytes > self.bytes / 2
     }
 
-    /// Whether a partition with this much should be pushed.
+    /// Whether a partition with `bytes` buffered needs more data.
     pub(super) fn is_low(self, bytes: u64) -> bool {
         bytes <= self.bytes / 4
     }

@@ -9,10 +9,10 @@ use highwater_proto::{ApiError, Offset, TopicId};
 use super::broker_subscription::SubscriptionId;
 use crate::StartOffset;
 
-/// A partition as of one assignment or seek: results that name another are too late.
+/// A partition as of one assignment or seek. Results with an older cursor are stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cursor {
-    /// Place among the assigned partitions.
+    /// Index among the assigned partitions.
     pub(crate) place: usize,
     pub(super) generation: u64,
 }
@@ -61,9 +61,9 @@ pub(crate) struct Locate {
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) opens: Vec<Open>,
-    /// Feeds that nothing is read through any more.
+    /// Subscriptions that no partition uses any more.
     pub(crate) closes: Vec<SubscriptionId>,
-    /// Feeds for whose broker there is something: see [`super::core::Core::ask`].
+    /// Subscriptions with a message to send; see [`super::core::Core::ask`].
     pub(crate) asks: Vec<SubscriptionId>,
     pub(crate) locates: Vec<Locate>,
     pub(crate) wants_metadata: bool,

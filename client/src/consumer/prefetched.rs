@@ -64,7 +64,7 @@ pub(crate) struct Batch {
 /// once; `is_held_back` and `is_wanting` are false if the buffer is empty.
 #[derive(Debug, Default)]
 pub(super) struct Prefetched {
-    /// By place among the assigned partitions.
+    /// Indexed like the assigned partitions.
     queues: Vec<Queue>,
     /// Round-robin order: each partition yields one batch a turn, so that a busy one does not delay
     /// the others.
@@ -106,7 +106,7 @@ impl Prefetched {
         self.is_wanting
     }
 
-    /// Something is wanted of which nothing is here.
+    /// Records that the consumer waits for partitions that have no buffered data.
     pub(super) fn want(&mut self) {
         self.is_wanting = !self.turns.is_empty();
         self.is_held_back |= self.is_wanting;
@@ -169,7 +169,7 @@ impl Prefetched {
         self.is_wanting &= !is_empty;
     }
 
-    /// Takes an item out of the sums.
+    /// Subtracts an item from the byte counts.
     fn forget(&mut self, item: &Item) {
         if let Content::Batch(batch) = &item.content {
             let bytes = batch.bytes.len() as u64;

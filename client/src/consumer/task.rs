@@ -112,7 +112,7 @@ impl Task {
                 shared.wake.notify_one();
             });
         }
-        // Those that have ended by themselves are gone from the core.
+        // The core has already removed the subscriptions that ended by themselves.
         self.subscriptions
             .retain(|_, subscription| !subscription.task.is_finished());
         for subscription in plan.closes {

@@ -1,5 +1,5 @@
-//! Offsets that a rebalance listener wants committed: taken down while it runs, and committed
-//! before anything is given away.
+//! Offsets that a rebalance listener commits. They are collected while it runs, and committed
+//! before any partition is released.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -98,7 +98,7 @@ impl Future for Committed {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let ended = Pin::new(&mut self.0).poll(context);
-        // The consumer is gone, and its commits with it.
+        // The consumer was dropped, which cancelled its commits.
         ended.map(|ended| ended.unwrap_or(Err(Error::Closed)))
     }
 }

@@ -27,7 +27,7 @@ pub struct Stage {
     pub keeps_state: bool,
 }
 
-/// A stage at one partition number.
+/// A task: one partition number of a stage.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TaskId {
     /// The name of the stage.

@@ -16,9 +16,9 @@ use super::TaskId;
 
 /// The epoch of a consumer that has not joined yet.
 const JOINING: i64 = 0;
-/// The epoch that says: I leave.
+/// The epoch with which a member leaves.
 const LEAVING: i64 = -1;
-/// The epoch that says: I leave, and will be back under my instance id.
+/// The epoch with which a static member leaves temporarily.
 const LEAVING_FOR_A_WHILE: i64 = -2;
 
 /// The settings that a member sends to the coordinator.
@@ -78,11 +78,11 @@ pub(crate) struct News {
 /// The effect of a failed heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Setback {
-    /// It passes: the next heartbeat is tried after a wait.
+    /// The failure is transient: the heartbeat is retried after a wait.
     Passing,
     /// The member was removed: it has lost these partitions and joins again.
     Fenced { lost: Vec<Owned> },
-    /// It does not pass.
+    /// The failure is permanent.
     Final,
 }
 
@@ -167,7 +167,8 @@ impl Membership {
         self.interval
     }
 
-    /// How long a member may be without an answer before it must take itself for removed.
+    /// The session timeout. After this time without a response, the member must assume that it was
+    /// removed.
     pub(crate) fn session(&self) -> Duration {
         self.session
     }
@@ -295,7 +296,7 @@ impl Membership {
         news
     }
 
-    /// The consumer reads these no longer.
+    /// Records that the consumer has released these partitions.
     pub(crate) fn let_go(&mut self, partitions: &[Owned]) {
         for partition in partitions {
             self.owned.remove(&partition.key());

@@ -108,7 +108,7 @@ struct Progress {
 ///
 /// Choose `commit_done` for a program that handles several records at a time, or that may abandon a
 /// record and call `recv` again: because of a timeout, a `select!`, or an error that it only logs.
-/// Plain `recv` would take the abandoned record for processed.
+/// Plain `recv` would count the abandoned record as processed.
 ///
 /// The consumer is also a [`Stream`], where each poll counts as a call of `recv`. Adapters that
 /// read ahead, such as `buffered`, need `commit_done` too.
@@ -200,7 +200,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Returns the next record if it was fetched already, which allows to write or store many
+    /// Returns the next record if it was fetched already, so that a program can write or store many
     /// records together. Build the consumer with [`GroupConsumerBuilder::commit_done`] for that:
     /// otherwise each call marks the previous record as processed.
     ///
@@ -229,8 +229,8 @@ impl GroupConsumer {
     }
 
     /// Marks a record as processed. The next commit includes it: at the interval, before its
-    /// partition is given away, or in [`GroupConsumer::close`]. This only takes a note and is
-    /// cheap.
+    /// partition is given away, or in [`GroupConsumer::close`]. The call is cheap: it sends no
+    /// request.
     ///
     /// With [`GroupConsumerBuilder::commit_done`], records may be marked in any order; each
     /// partition is committed up to its first record that is not marked. Without it, only the
@@ -258,8 +258,8 @@ impl GroupConsumer {
     }
 
     /// Commits the given offsets, each that of the next record to read, and returns once they are
-    /// durable. Reading does not move. Use it with [`GroupConsumerBuilder::no_auto_commit`], or the
-    /// next automatic commit replaces them.
+    /// durable. The read position does not change. Use it with
+    /// [`GroupConsumerBuilder::no_auto_commit`], or the next automatic commit replaces them.
     ///
     /// # Errors
     /// As [`GroupConsumer::commit`]; [`Error::NotAssigned`], and then nothing is committed.
@@ -373,7 +373,7 @@ impl GroupConsumer {
         committed
     }
 
-    /// Whether the partition is this member's, or still is.
+    /// Whether this member currently owns the partition.
     fn owns(&self, topic: &str, partition: u32) -> bool {
         let mut owned = self.owned.values();
         owned.any(|progress| progress.owned.is(topic, partition))

@@ -15,7 +15,7 @@ use crate::ConsumedRecord;
 /// See the module.
 #[derive(Debug)]
 pub(super) enum Processed {
-    /// All that was given out but the last one.
+    /// All delivered records are processed, except the last one.
     InTurn {
         /// The last one, until the next is asked for.
         in_hand: Option<(GroupPartition, Offset)>,
@@ -33,7 +33,7 @@ impl Processed {
         }
     }
 
-    /// The caller is given a record.
+    /// Records that a record was delivered to the caller.
     pub(super) fn give(&mut self, record: &ConsumedRecord) {
         let (place, offset) = (place(record), Offset(record.offset));
         match self {
@@ -72,7 +72,7 @@ impl Processed {
         }
     }
 
-    /// The first record of a partition that was given out and is not processed, if any is not.
+    /// The first delivered but unprocessed record of a partition, if any.
     pub(super) fn first_unprocessed(&self, topic: &Arc<str>, partition: u32) -> Option<Offset> {
         match self {
             Self::InTurn { in_hand } => {
@@ -133,7 +133,7 @@ impl Given {
         if offset < self.next {
             *self = Self::from(offset);
         }
-        // Between two records of a partition that follow each other there is nothing to finish.
+        // Offsets between two consecutive records hold no record, so they count as finished.
         self.finish_run(self.next, offset);
         self.next = offset + 1;
     }

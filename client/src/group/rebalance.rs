@@ -6,7 +6,7 @@ use highwater_proto::TopicPartition;
 
 use super::membership::Owned;
 
-/// A partition of a topic, by the name that it had first.
+/// A partition of a topic: another name for [`TopicPartition`].
 pub type GroupPartition = TopicPartition;
 
 impl From<&Owned> for TopicPartition {

@@ -72,7 +72,7 @@ async fn watch_topics(shared: &Shared, cluster: &Cluster, subject: &str) -> Infa
     }
 }
 
-/// Only brokers evaluate an expression, so all that shows here is that no partitions come.
+/// Only brokers evaluate the regular expression. The client sees only that it gets no partitions.
 async fn check_expression(shared: &Shared, cluster: &Cluster, subject: &str) {
     let expression = shared.membership().settings().topic_regex.clone();
     if expression.is_empty() {

@@ -50,7 +50,7 @@ impl StartLookup {
         }
     }
 
-    /// The starts of all partitions that wait. After an error they wait on.
+    /// Polls for the start offsets of all waiting partitions. After an error they keep waiting.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Found> {
         let running = self.running.get_or_insert_with(|| {
             let (ask, alarm) = (Arc::clone(&self.ask), Alarm::new(&self.monitor));

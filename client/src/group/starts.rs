@@ -19,7 +19,7 @@ use crate::{Admin, Error, Isolation, OffsetReset, StartOffset, offsets};
 /// The timeout of an optional step before reading starts. Two may run in a row, and no heartbeat is
 /// sent meanwhile.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Partitions whose ends are asked for at a time.
+/// The maximum number of concurrent offset lookups.
 const LOOKUPS_AT_ONCE: usize = 32;
 
 /// See the module.

@@ -35,9 +35,9 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 /// Something for the consumer to do.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// Read these, from there.
+    /// Read these partitions from these offsets.
     Taken(Vec<(Owned, StartOffset)>),
-    /// Commit, stop reading these, and say so.
+    /// Commit these partitions, stop reading them, and release them.
     Leaving(Vec<Owned>),
     /// Stop reading these at once: others may read them.
     Lost(Vec<Owned>),
@@ -75,7 +75,7 @@ impl Shared {
     }
 
     pub(super) fn membership(&self) -> MutexGuard<'_, Membership> {
-        // Each of its methods leaves it whole.
+        // Each method of the membership leaves it consistent.
         self.membership
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -294,7 +294,7 @@ impl Task {
         }
     }
 
-    /// Tells the consumer what to do about an answer.
+    /// Passes the changes in a heartbeat response to the consumer.
     async fn follow(&mut self, news: News) -> Result<(), Error> {
         if !news.leaving.is_empty() {
             self.shared.tell(Event::Leaving(news.leaving));
@@ -316,7 +316,7 @@ impl Task {
             (membership.interval(), membership.is_leaving_some())
         };
         let spent = asked_at.elapsed();
-        // A coordinator that waited gives the next one at once.
+        // If the coordinator held the long poll, the next heartbeat is sent at once.
         if spent >= interval / 2 && !is_leaving_some {
             return;
         }
@@ -355,8 +355,7 @@ async fn send(
         .map_err(ApiError::from)
 }
 
-/// A partition by the id of its topic: one that was made again under the name has no committed
-/// offset.
+/// Names a partition by its topic id, so that a recreated topic has no committed offset.
 pub(super) fn named(owned: &Owned) -> v1::TopicPartition {
     v1::TopicPartition {
         topic: owned.topic.to_string(),

@@ -30,8 +30,8 @@ pub(super) enum Turn {
 }
 
 impl GroupConsumer {
-    /// Waits for something to do; `wants` says of which partitions records are. Dropping the future
-    /// loses nothing.
+    /// Waits for the next action. `wants` selects the partitions to receive records from. Dropping
+    /// the future loses nothing.
     pub(super) async fn turn(
         &mut self,
         wants: impl Fn(&Arc<str>, u32) -> bool,
@@ -141,7 +141,7 @@ impl GroupConsumer {
     fn take(&mut self, taken: Vec<(Owned, StartOffset)>) {
         let mut assigned = Vec::new();
         for (owned, start) in taken {
-            // It may have been lost, or asked back, meanwhile.
+            // It may have been lost or revoked meanwhile.
             if !self.shared.membership().keeps(owned.key()) {
                 continue;
             }
@@ -201,7 +201,7 @@ impl GroupConsumer {
         let (mut offsets, asking) = self.requested.take();
         if self.auto_commit.is_some() {
             let mut processed = self.uncommitted(unfinished);
-            // The listener knows better.
+            // The listener's offsets take precedence.
             let is_named = |owned: &Owned| offsets.iter().any(|(named, _)| named == owned);
             processed.retain(|(owned, _)| goes(owned) && !is_named(owned));
             offsets.extend(processed);

@@ -341,7 +341,7 @@ impl DeadLetters {
         Ok(Self { topic, producer })
     }
 
-    /// Returns when the record is safe there.
+    /// Returns once the dead-letter topic has acknowledged the record.
     async fn put(&self, record: &ConsumedRecord, error: &Boxed) -> Result<(), Error> {
         let headers = [
             Header::new("failed.topic", &*record.topic),

@@ -13,14 +13,14 @@ use highwater_proto::batch::{self, BatchBuilder, NewRecord};
 
 use super::outcome::Outcome;
 
-/// A partition: the place of its topic among the producer's topics, and its number.
+/// A partition: the index of its topic among the producer's topics, and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Lane {
     pub(crate) topic: usize,
     pub(crate) partition: u32,
 }
 
-/// Sizes and times of gathering.
+/// Size and time limits for batching.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Gathering {
     /// Bytes at which a batch is complete. A single larger record makes a batch of its own.
@@ -47,7 +47,7 @@ pub(crate) struct Gathered {
 #[derive(Debug)]
 pub(crate) struct Appended {
     pub(crate) outcome: Arc<Outcome>,
-    /// Its place in the batch.
+    /// Its index in the batch.
     pub(crate) place: u32,
     /// It opened a batch: there is a new time at which something is due.
     pub(crate) opened: bool,
@@ -60,7 +60,7 @@ pub(crate) struct Appended {
 pub(crate) enum Refused {
     /// The buffer is temporarily full.
     Full {
-        /// A batch was completed in trying, so there is something to send.
+        /// The attempt completed a batch, which can be sent now.
         completed: bool,
     },
     /// It cannot be sent at all.
@@ -216,7 +216,7 @@ impl Accumulator {
         queue.open.take_if(|_| queue.complete.is_empty())
     }
 
-    /// Counts what the lane's open batch has grown by, and completes it when it is full.
+    /// Accounts for the growth of the lane's open batch, and completes the batch if it is full.
     fn note(&mut self, lane: Lane, appended: Appended) -> Appended {
         let queue = &mut self.lanes[lane.topic][lane.partition as usize];
         let Some(open) = &mut queue.open else {
@@ -312,7 +312,7 @@ impl Accumulator {
     }
 }
 
-/// Appends to a batch unless it would then have more than `most` bytes; the record's place in it.
+/// Appends a record unless the batch would exceed `most` bytes. Returns the record's index.
 fn append_to(
     open: &mut Gathered,
     record: &NewRecord<'_>,

@@ -107,14 +107,14 @@ impl ProducerBuilder {
         self
     }
 
-    /// The largest record, with its batch around it, before compression; 8 MiB unless set. Topics
-    /// have a limit of their own, `max.message.bytes`.
+    /// The maximum size of a record and its batch header before compression; 8 MiB unless set.
+    /// Topics have their own limit, `max.message.bytes`.
     pub fn max_batch_bytes(mut self, bytes: usize) -> Self {
         self.rules.gathering.max_batch_bytes = bytes;
         self
     }
 
-    /// Bytes of records that are not acknowledged, above which `send` waits; 64 MiB unless set.
+    /// `send` waits while unacknowledged records take more than this many bytes; 64 MiB unless set.
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.rules.gathering.buffer_bytes = bytes;
         self
@@ -126,7 +126,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// When a record counts as acknowledged; [`Acks::Quorum`] unless set. Less requires
+    /// When a record counts as acknowledged; [`Acks::Quorum`] unless set. A weaker setting requires
     /// [`enable_idempotence(false)`](Self::enable_idempotence).
     pub fn acks(mut self, acks: Acks) -> Self {
         self.acks = acks;
@@ -147,7 +147,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// How long a record may take, with all repetitions, before it has failed; 120 s unless set.
+    /// How long a record may take, including retries, before it fails; 120 s unless set.
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.rules.delivery_timeout = timeout;
         self
@@ -174,7 +174,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// Also writes to topics with the config `owner`.
+    /// Allows the producer to write to topics that have the config `owner`.
     pub fn override_owner(mut self) -> Self {
         self.override_owner = true;
         self

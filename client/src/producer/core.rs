@@ -45,11 +45,11 @@ pub(crate) struct Rules {
 /// once more before it counts as deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Presence {
-    /// As far as is known.
+    /// It exists, as far as the producer knows.
     There,
     /// It was missing from the latest metadata.
     Missed,
-    /// It was, and has been asked for since.
+    /// It was missing, and has been requested again since.
     AskedAgain,
 }
 
@@ -61,7 +61,7 @@ struct Topic {
     /// 0 once it was deleted.
     partitions: u32,
     sticky: Sticky,
-    /// By partition. A topic made again may have fewer partitions than there are pipelines.
+    /// By partition. A recreated topic may have fewer partitions than there are pipelines.
     pipelines: Vec<Pipeline>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Core {
     accumulator: Accumulator,
     names: HashMap<Arc<str>, usize>,
     topics: Vec<Topic>,
-    /// Place of the topic of the last record: most often that of the next one too.
+    /// Index of the last record's topic. The next record usually has the same topic.
     last_topic: usize,
     active: BTreeSet<Lane>,
     correlations: HashMap<u64, Lane>,
@@ -86,7 +86,7 @@ pub(crate) struct Core {
     metadata_is_stale: bool,
     /// Connections that are gone since the shell asked last; see [`Core::take_ended`].
     ended: Vec<ConnectionId>,
-    /// Of the brokers that do not answer.
+    /// Decides when to look up the leaders again if a broker does not answer.
     leader_probe: LeaderProbe,
     /// The set of topics has changed since it was last reported.
     topics_changed: bool,
@@ -118,7 +118,7 @@ impl Core {
         }
     }
 
-    /// Where a batch that was sent goes to.
+    /// The topic and partition of a sent batch.
     pub(crate) fn place_of(&self, correlation: u64) -> Option<(Arc<str>, u32)> {
         let lane = self.correlations.get(&correlation)?;
         Some((Arc::clone(&self.topics[lane.topic].name), lane.partition))
@@ -239,7 +239,7 @@ impl Core {
         resolutions
     }
 
-    /// Brokers may be elsewhere by now.
+    /// Marks the metadata as stale, because brokers may have moved.
     pub(crate) fn doubt_metadata(&mut self) {
         self.metadata_is_stale = true;
     }
@@ -274,8 +274,8 @@ impl Core {
         resolutions
     }
 
-    /// The broker refused a batch that was sent on `connection`. To have it already is no refusal:
-    /// the batch is stored, and only its place is forgotten.
+    /// The broker refused a batch that was sent on `connection`. A duplicate counts as success: the
+    /// batch is stored, but its offset is unknown.
     pub(crate) fn refused(
         &mut self,
         now: Instant,
@@ -719,7 +719,7 @@ mod tests {
         assert_eq!((stamp.id.0, stamp.sequence.0), (8, 0));
         core.acknowledged(again[0].0, stored(0)).resolve();
         assert_eq!(outcome.done().await.unwrap(), stored(0));
-        // The other partition is no more.
+        // The other partition no longer exists.
         let error = gathered.done().await.unwrap_err();
         assert_eq!(error.reason(), Reason::UnknownTopicOrPartition);
         assert!(error.is_definite(), "{error}");

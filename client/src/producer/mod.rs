@@ -82,8 +82,8 @@ impl<'a> Record<'a> {
         self
     }
 
-    /// Sets the partition. Without it, equal keys go to one partition, the one Kafka's clients
-    /// choose, and records without a key go where batches fill best.
+    /// Sets the partition. Without it, records with equal keys go to the partition that Kafka's
+    /// clients choose. Records without a key fill a batch of one partition at a time.
     pub fn partition(mut self, partition: u32) -> Self {
         self.partition = Some(partition);
         self
@@ -421,7 +421,7 @@ impl Producer {
 
     async fn look_up(&self, name: &str) -> Result<(), Error> {
         self.cluster.topic(name).await?;
-        // Read under the core's lock, it is never an older topic of the name than the core knows.
+        // Metadata that is read under the core's lock is never older than the core's topic.
         self.shared.settle(|core| {
             let metadata = self.cluster.metadata();
             let topic = metadata.topic(name);

@@ -15,9 +15,9 @@ use crate::Error;
 /// Where a batch was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stored {
-    /// `None` where the broker has forgotten it.
+    /// `None` if the broker no longer remembers the offset.
     pub(crate) base_offset: Option<u64>,
-    /// The time the leader gave to all its records, if the topic is configured so.
+    /// The leader's append time, if the topic uses it as the timestamp of records.
     pub(crate) log_append_time_ms: Option<i64>,
 }
 
@@ -119,8 +119,8 @@ pub struct RecordMetadata {
 }
 
 impl RecordMetadata {
-    /// Stands for the offset of a record that is stored, but whose offset the broker no longer
-    /// remembers. No record has this offset.
+    /// A placeholder for the offset of a record that is stored, but whose offset the broker no
+    /// longer remembers. No record has this offset.
     pub const UNKNOWN_OFFSET: u64 = u64::MAX;
 
     /// The offset in the partition, if it is known. It is unknown if the acknowledgement was lost,
@@ -142,7 +142,7 @@ impl RecordMetadata {
     them and flush"]
 pub struct Delivery {
     outcome: Arc<Outcome>,
-    /// Place of the record in its batch.
+    /// Index of the record in its batch.
     place: u32,
     timestamp_ms: i64,
     waker_place: Option<usize>,

@@ -1,9 +1,9 @@
 //! The unacknowledged batches of one partition, in order.
 //!
 //! A producer numbers the records of each partition, and the partition's leader stores a batch only
-//! where its number follows the last one, or answers a repeated one with its first offset. So a
-//! batch may be sent again after any failure whose effect is unknown, as long as it keeps its
-//! number and the order is kept:
+//! if its number follows the last one. It answers a duplicate with the original offset. So a batch
+//! may be sent again after any failure whose effect is unknown, as long as it keeps its number and
+//! the order is kept:
 //!
 //! - At most `max_in_flight` batches are in flight, and none that is so far after the oldest of
 //!   them that its leader would forget that one: leaders remember the last 16.
@@ -65,7 +65,7 @@ impl Identity {
     }
 }
 
-/// One connection to one broker; a later one to the same broker is another.
+/// Identifies a connection. A later connection to the same broker has a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ConnectionId(pub(crate) u64);
 
@@ -83,9 +83,9 @@ enum Attempt {
 struct Sent {
     /// The producer's number for it, in requests and outcomes.
     correlation: u64,
-    /// Which batch of the identity it is, from 0.
+    /// Its index among the batches of the identity.
     place_of_identity: u64,
-    /// `None` where batches are not numbered.
+    /// `None` if batches are not numbered.
     stamp: Option<ProducerStamp>,
     record_count: u32,
     /// Absent while it is being encoded.
@@ -107,7 +107,7 @@ pub(crate) enum Numbering {
     Off,
 }
 
-/// A batch that is over and done with.
+/// A batch that was stored or has failed permanently.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub(crate) record_count: u32,
@@ -154,11 +154,11 @@ pub(crate) struct Pipeline {
     gap: bool,
     /// All batches get a new identity as soon as none of them is in flight.
     renumber: bool,
-    /// The topic was made again: the same, and whatever an attempt stored was deleted with the old
-    /// one.
+    /// The topic was recreated. As with `renumber`, but earlier attempts cannot cause duplicates:
+    /// their data was deleted with the old topic.
     begins_anew: bool,
     batches: VecDeque<Sent>,
-    /// Nothing is sent before.
+    /// Nothing is sent before this time.
     retry_at: Option<Instant>,
     /// Rounds of failures in a row.
     failures: u32,
@@ -195,8 +195,7 @@ impl Pipeline {
         self.failures
     }
 
-    /// The partition is led in this epoch. A leader that is new has refused nothing yet: there is
-    /// nothing to wait for.
+    /// Records the leader's epoch. A new leader has refused nothing yet, so the backoff ends.
     pub(crate) fn led_in(&mut self, epoch: u64) {
         if epoch > self.leader_epoch {
             self.leader_epoch = epoch;
@@ -246,8 +245,8 @@ impl Pipeline {
                 .all(|sent| sent.attempt != Attempt::Failed)
     }
 
-    /// Whether the leader still remembers the oldest batch after one more: its answer may be lost,
-    /// and it is recognised by that.
+    /// Whether the leader would still remember the oldest batch after one more. If the response to
+    /// the oldest is lost, the leader must recognise its retry.
     fn remembers_oldest(&self) -> bool {
         let behind = |sent: &Sent| self.numbered - sent.place_of_identity;
         let most = REMEMBERED_BATCHES as u64;
@@ -655,14 +654,14 @@ mod tests {
         assert!(!pipeline.may_send_new(now, 5) && !pipeline.wants_identity());
         let unknown = error(Reason::UnknownTopicId);
         assert!(pipeline.refused(FIRST, 1, unknown, now).is_empty());
-        // It was stored in a topic that is no more.
+        // It was stored in a topic that was deleted since.
         let lost = error(Reason::NetworkException);
         assert!(pipeline.disconnected(FIRST, &lost, true, now).is_empty());
         assert!(pipeline.wants_identity() && !pipeline.adopt(OLD) && pipeline.adopt(NEW));
         let sent = again(&mut pipeline, now);
         let stamps = [0, 10, 20].map(|sequence| Some((8, sequence)));
         assert_eq!(sent, [(1, stamps[0]), (2, stamps[1]), (3, stamps[2])]);
-        // It is one topic as any other from now on.
+        // From now on the topic behaves like any other.
         assert!(pipeline.disconnected(SECOND, &lost, true, now).is_empty());
         let late = pipeline.expire(now, Duration::ZERO);
         assert!(!late[0].error.as_ref().unwrap().is_definite());

@@ -33,8 +33,8 @@ pub(crate) struct Send {
     pub(crate) body: Body,
 }
 
-/// The slots of batches that are over, to be resolved once the core is unlocked: that wakes their
-/// waiters.
+/// The slots of finished batches. Resolving them wakes their waiters, so it happens after the core
+/// is unlocked.
 #[derive(Debug, Default)]
 #[must_use]
 pub(crate) struct Resolutions(Vec<(Arc<Outcome>, u32, Result<Stored, Error>)>);

@@ -171,7 +171,7 @@ impl Task {
             let shared = Arc::clone(&self.shared);
             let cluster = Arc::clone(&self.cluster);
             self.watch = Watch::start(Arc::clone(&self.cluster), topics, move || {
-                // Read under the core's lock, it knows each topic that the core does.
+                // Metadata that is read under the core's lock has every topic that the core knows.
                 shared.settle(|core| core.learn_all(&cluster.metadata()));
                 shared.wake.notify_one();
             });
@@ -322,7 +322,7 @@ impl Task {
     fn refreshed(&mut self, metadata: Result<Arc<Metadata>, Error>) {
         self.refresh = None;
         match metadata {
-            // That of the answer may be older than a topic that was looked up since.
+            // The response may predate a topic that was looked up since.
             Ok(_) => {
                 let cluster = Arc::clone(&self.cluster);
                 self.shared
@@ -468,9 +468,9 @@ impl Requests {
     }
 }
 
-/// How long the broker may wait for an acknowledgement: it should say that one partition is stuck
-/// before this side gives up the connection, which would hold up all others. Brokers refuse to wait
-/// for much longer than the limit here.
+/// How long the broker may wait for an acknowledgement. It should report a stuck partition before
+/// the client closes the connection, which would delay all other partitions. Brokers refuse to wait
+/// much longer than the limit here.
 fn ack_timeout_ms(request_timeout: Duration) -> u32 {
     const LONGEST_MS: u32 = 30_000;
     let two_thirds = request_timeout.as_millis() * 2 / 3;

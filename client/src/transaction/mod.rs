@@ -246,7 +246,7 @@ impl Transaction {
         self.commit_with(Vec::new()).await
     }
 
-    /// Commits, sending the last batches in the same request where the coordinator's broker leads
+    /// Commits, sending the last batches in the same request if the coordinator's broker leads
     /// their partitions. The price is an abort if one of them has just moved.
     pub(crate) async fn commit_in_one_request(self) -> Result<(), Error> {
         let items = self.session().take_local_batches()?;

@@ -51,7 +51,7 @@ pub(super) fn texts(rules: &[Rule]) -> Vec<RuleText> {
     rules.iter().map(RuleText::from).collect()
 }
 
-/// Nothing for a dry run.
+/// Says which brokers have applied the change; empty for a dry run.
 fn reach(outcome: &Outcome) -> String {
     let (applied, pending) = (outcome.in_force_on.len(), &outcome.pending_on);
     if applied == 0 {

@@ -36,7 +36,7 @@ pub(crate) struct Options {
     consent: Consent,
 }
 
-/// Where an input is read on, as JSON.
+/// Where reading resumes in an input, as JSON.
 #[derive(Debug, Serialize)]
 struct Start {
     topic: String,

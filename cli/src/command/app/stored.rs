@@ -88,7 +88,7 @@ impl StoredApp {
     }
 }
 
-/// Takes a group that does not exist for an empty one.
+/// Treats a missing group as an empty one.
 #[expect(clippy::result_large_err, reason = "the error of the client")]
 pub(super) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {
     match answer {

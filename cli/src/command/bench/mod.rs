@@ -67,7 +67,7 @@ async fn target(workload: &Workload, context: &CommandContext) -> Result<Target,
     Ok(Target::running(workload, client))
 }
 
-/// Does it, unless Ctrl-C or SIGTERM comes first.
+/// Runs the work, unless Ctrl-C or SIGTERM comes first.
 async fn unless_interrupted<T>(
     interrupts: &mut Interrupts,
     context: &CommandContext,
@@ -84,7 +84,7 @@ async fn unless_interrupted<T>(
     ))
 }
 
-/// Prints an answer; fails where records did.
+/// Prints a result. Fails if any record failed.
 fn print(answer: Answer, context: &CommandContext) -> Result<(), Failure> {
     context.answer(|| answer.text().to_owned(), || &answer)?;
     Ok(answer.check()?)

@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
-/// The time between the two looks whose difference gives the rates.
+/// The time between the two samples from which rates are computed.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection, as JSON.

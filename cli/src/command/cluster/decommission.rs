@@ -12,7 +12,7 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
-/// Time between two looks at a broker that is waited for.
+/// The polling interval while waiting for the broker's removal.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Options of `highwater cluster decommission`.

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::topic_names;
 use crate::view::View;
 
-/// Time between two looks at moves that are waited for.
+/// The polling interval while waiting for moves.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Options of `highwater cluster move`.
@@ -122,7 +122,7 @@ pub(super) fn planned_table(planned: &[Planned]) -> String {
     table.to_string()
 }
 
-/// Waits until none of the moves is under way that `is` one of `awaited`.
+/// Waits until no ongoing move matches one of `awaited`, according to `is`.
 pub(crate) async fn wait<T>(
     admin: &Admin,
     what: &str,
@@ -143,7 +143,7 @@ pub(crate) async fn wait<T>(
     }
 }
 
-/// How far moves are, in one line.
+/// The progress of moves, in one line.
 pub(super) fn summary(moves: &[OngoingMove]) -> String {
     let known = moves.iter().filter_map(|moving| moving.progress);
     let (copied, entries) = known.fold((0, 0), |(copied, entries), progress| {

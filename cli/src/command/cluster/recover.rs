@@ -15,13 +15,13 @@ use crate::failure::Failure;
 
 /// The error prefix if the whole command fails.
 const WHAT: &str = "cannot recover partitions";
-/// Time between two looks while brokers may be back.
+/// The polling interval while brokers may still return.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
 /// The topic that holds the committed offsets of consumer groups.
 const GROUPS_TOPIC: &str = "__consumer_groups";
-/// Consumer groups that are named to people.
+/// The maximum number of consumer groups named in text output.
 const GROUPS_SHOWN: usize = 20;
 
 /// Options of `highwater cluster recover`.
@@ -168,7 +168,7 @@ async fn await_loss(
     }
 }
 
-/// For which brokers is waited, and how that ends sooner.
+/// Says which brokers the command waits for, and how to shorten the wait.
 fn waits(lost: &[OfflinePartition]) -> Vec<String> {
     let silent = lost.iter().flat_map(may_be_back);
     let silent: BTreeMap<_, _> = silent.map(|silent| (silent.broker, silent)).collect();
@@ -294,7 +294,7 @@ fn table(lost: &[OfflinePartition]) -> String {
     table.to_string()
 }
 
-/// Whether the partition holds no records, but what consumer groups committed.
+/// Whether the partition stores the committed offsets of consumer groups.
 fn is_coordinator(partition: &OfflinePartition) -> bool {
     partition.topic == GROUPS_TOPIC
 }

@@ -36,7 +36,7 @@ struct Transferred {
     to: Option<u32>,
 }
 
-/// Has another broker lead.
+/// Transfers a partition's leadership.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let Options {
         topic,

@@ -56,7 +56,7 @@ impl Reader {
         self.printed.push_back((self.printed_bytes, place));
     }
 
-    /// Whether there are records that the reader may not be done with.
+    /// The number of records that the reader may not have processed.
     pub(super) fn owes(&self) -> usize {
         self.printed.len()
     }

@@ -82,14 +82,14 @@ impl Writer {
         self.written_bytes.load(Ordering::Acquire)
     }
 
-    /// Bytes that were written to a pipe and not read from it, those of others that write to it
-    /// included. `None` where stdout is no pipe, or does not say.
+    /// The unread bytes in the pipe, including those of other writers. `None` if stdout is not a
+    /// pipe or does not report them.
     pub(super) fn unread_bytes(&self) -> Option<u64> {
         rustix::io::ioctl_fionread(self.pipe.as_ref()?).ok()
     }
 }
 
-/// Counts what is written piece by piece, also where writing fails in the middle.
+/// Writes piece by piece and counts the bytes written, even if a write fails midway.
 fn write_counted(out: &mut impl Write, mut bytes: &[u8], written: &AtomicU64) -> io::Result<()> {
     while !bytes.is_empty() {
         let piece = &bytes[..bytes.len().min(PIECE_BYTES)];

@@ -171,7 +171,8 @@ impl Plan {
         let configs = (!configs.is_empty()).then(|| step_of(topic, Action::SetConfigs(configs)));
         let (from, to) = (known.replicas, topic.replicas.unwrap_or(known.replicas));
         let replicas = (to != from).then(|| step_of(topic, Action::SetReplicas { from, to }));
-        // With more replicas more of them can be required, with fewer first fewer must be.
+        // Add replicas before raising the in-sync minimum; lower the minimum before removing
+        // replicas.
         let in_order = if to > from {
             [replicas, configs]
         } else {
@@ -250,8 +251,7 @@ fn config_changes(topic: &Declared, known: &Existing) -> Vec<ConfigChange> {
     changes
 }
 
-/// Whether the cluster takes both texts for one value. It shows values in its own spelling: `+5` as
-/// `5`.
+/// Whether both texts mean the same value. The cluster normalises values: it shows `+5` as `5`.
 fn is_same_value(known: &str, wanted: &str) -> bool {
     let number = |text: &str| text.trim().parse::<i64>().ok();
     known.trim() == wanted.trim()

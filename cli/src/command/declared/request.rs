@@ -1,4 +1,4 @@
-//! The request to the cluster that a step is.
+//! Converts a step to a request to the cluster.
 
 use highwater_client::{Admin, ConfigChanges, Error, NewTopic, Reassignment};
 
@@ -9,7 +9,7 @@ use super::plan::{Action, Step};
 pub(super) enum Mode {
     /// Only validates the step. The deletion of a topic cannot be validated.
     Check,
-    /// To take it.
+    /// Executes the step.
     Take,
 }
 

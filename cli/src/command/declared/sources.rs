@@ -8,8 +8,7 @@ use super::file::{Declared, merge, parse};
 use crate::failure::Failure;
 use crate::text_file;
 
-/// No file of topics is longer, in bytes: there are as many topics as a cluster takes in one of
-/// this size.
+/// The maximum file size in bytes: enough to declare as many topics as a cluster supports.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The files, and whether they say everything.

@@ -35,7 +35,7 @@ struct Deleted {
     committed_partitions: usize,
 }
 
-/// Deletes the groups, each for itself.
+/// Deletes the groups, each independently.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let mut doomed = Vec::new();

@@ -132,7 +132,7 @@ async fn partitions(
     let mut committed = BTreeMap::new();
     for offset in offsets {
         if let (Some(named), Some(offset)) = (offset.partition, offset.offset)
-            // Of a topic that was deleted, nothing can be read any more.
+            // A deleted topic has nothing left to read.
             && !named.topic.is_empty()
         {
             let place = TopicPartition {

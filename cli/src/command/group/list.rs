@@ -74,8 +74,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     context.answer(|| text(&listed), || &listed)
 }
 
-/// All groups, or, while some of them have no coordinator, those of the others: that the rest is
-/// missing is a failure then.
+/// All groups. If some coordinators are unavailable, returns the other groups and reports a
+/// failure.
 async fn groups(
     admin: &Admin,
     what: &str,

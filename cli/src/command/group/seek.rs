@@ -20,7 +20,7 @@ use crate::positions::{self, Position};
 use crate::text_file;
 use crate::topic_names;
 
-/// No file of offsets is longer, in bytes: enough for the JSON of 100,000 partitions.
+/// The maximum size of an offsets file in bytes: enough for the JSON of 100,000 partitions.
 const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Options of `highwater group seek`.

@@ -124,10 +124,10 @@ fn add(count: &Cell<u64>, is_counted: bool) {
     count.set(count.get() + u64::from(is_counted));
 }
 
-/// Why the input ended before its end.
+/// Why the input was not sent completely.
 #[derive(Debug)]
 pub(super) enum Refusal {
-    /// It could not be read on.
+    /// Reading the input failed.
     Input(input::Error),
     /// The record in this line was refused, or not acknowledged in time.
     Record(u64, Error),

@@ -4,7 +4,7 @@ use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::profile::file;
 
-/// Lets no profile be in use. They are all kept.
+/// Deselects the current profile. No profile is deleted.
 pub(super) fn run(context: &CommandContext) -> Result<(), Failure> {
     let mut profiles = file::read()?;
     if profiles.current.take().is_some() {

@@ -75,7 +75,7 @@ fn call_editor(path: &Path) -> Result<(), Failure> {
         (!editor.trim().is_empty()).then_some(editor)
     });
     let editor = named.unwrap_or_else(|| DEFAULT_EDITOR.to_owned());
-    // It may be given with arguments: the shell takes it apart, as others do it, too.
+    // The editor may come with arguments, so the shell parses it, as in other tools.
     let status = Command::new("sh")
         .arg("-c")
         .arg(format!("{editor} \"$1\""))

@@ -15,7 +15,7 @@ pub(crate) struct Options {
     name: String,
 }
 
-/// Lets a profile be the one in use.
+/// Makes a profile the current one.
 pub(super) fn run(
     options: &Options,
     given: &Given,

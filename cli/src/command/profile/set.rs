@@ -53,7 +53,7 @@ pub(super) fn run(
     context.answer(String::new, || shown)
 }
 
-/// `tls=false` says nothing where files are named that go with TLS.
+/// Refuses `tls=false` if the profile names TLS files, because it would have no effect.
 fn refuse_tls_without_effect(options: &Options, profile: &Profile) -> Result<(), Failure> {
     let is_off = |(key, _): &(Field, String)| *key == Field::Tls && !profile.tls;
     if options.settings.iter().any(is_off) && profile.names_files() {

@@ -1,4 +1,4 @@
-//! The cluster at one moment, as far as it was said.
+//! A sample of the cluster's state, as the brokers reported it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(super) struct Broker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Topic {
     pub(super) name: String,
-    /// Differs where a topic was deleted and made again.
+    /// Changes if the topic is recreated.
     pub(super) id: Vec<u8>,
     pub(super) partitions: Vec<Partition>,
 }
@@ -34,7 +34,7 @@ pub(super) struct Partition {
     pub(super) leader: Option<u32>,
     /// Brokers that hold it.
     pub(super) replicas: Vec<u32>,
-    /// None where its leader said nothing.
+    /// `None` if its leader did not answer.
     pub(super) log: Option<Log>,
 }
 

@@ -1,5 +1,4 @@
-//! The terminal, taken over for as long as a page is shown on it again and again, and given back as
-//! it was.
+//! Takes over the terminal to redraw a page, and restores it afterwards.
 
 use std::io::{self, IsTerminal, Read, Write};
 
@@ -25,9 +24,9 @@ const USUAL_ROOM: Room = Room {
     columns: 80,
 };
 
-/// A terminal that shows a page; dropped, it is what it was before.
+/// A terminal that shows a page. Dropping it restores the terminal.
 pub(super) struct Screen {
-    /// How what is typed was treated; none where stdin is no terminal.
+    /// The original terminal modes; `None` if stdin is not a terminal.
     modes: Option<Termios>,
 }
 

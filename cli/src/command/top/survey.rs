@@ -1,4 +1,4 @@
-//! Asks the cluster how it is.
+//! Samples the cluster's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::command::group::state_text;
 /// Topics and groups that are asked for at a time.
 const ASKED_AT_ONCE: usize = 32;
 
-/// What a topic or the list of groups is waited for. Beyond it the rest of the page is worth more.
+/// The timeout for a topic or the group list. After it, the page is shown without that part.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Takes a sample. Also returns the error if groups could not be listed.

@@ -61,7 +61,7 @@ struct Created {
     replicas: u32,
 }
 
-/// Creates the topics, each for itself.
+/// Creates the topics, each independently.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot create topics").await?.admin();
     if let Some(name) = options.names.iter().find(|name| name.starts_with('-')) {

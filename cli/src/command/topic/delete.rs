@@ -44,7 +44,7 @@ struct Deleted {
     id: Option<TopicId>,
 }
 
-/// Deletes the topics, each for itself.
+/// Deletes the topics, each independently.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let names = options.selection.names(&admin).await?;

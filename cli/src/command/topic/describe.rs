@@ -63,7 +63,7 @@ struct Partition {
     compaction: Option<Compaction>,
 }
 
-/// Describes the topics, each for itself.
+/// Describes the topics, each independently.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect("cannot describe topics").await?.admin();
     let view = View::new(&admin, context);

@@ -19,7 +19,7 @@ pub(crate) struct Options {
     selection: Selection,
 }
 
-/// Explains the topics, each for itself.
+/// Explains the topics, each independently.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot explain topics";
     let admin = context.connect_soon(WHAT).await?.admin();

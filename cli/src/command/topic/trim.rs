@@ -75,7 +75,7 @@ impl Trimmed {
     }
 }
 
-/// Trims the partitions, each for itself.
+/// Trims the partitions, each independently.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     note_doubt(options.offset, context);
     let admin = options.ownership.admin(&context.connect(WHAT).await?);
@@ -108,7 +108,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     context.answer(|| text(&trimmed), || &trimmed)
 }
 
-/// Says of a time that may delete nothing, or all, by mistake what was understood.
+/// Shows how a time was parsed, if it may delete nothing or everything by mistake.
 fn note_doubt(offset: OffsetSpec, context: &CommandContext) {
     let (Some(doubt), Some(time)) = (offset.doubt(Timestamp::now()), offset.time_text()) else {
         return;

@@ -28,8 +28,8 @@ impl RawAdmin<'_> {
             topics: topics.to_vec(),
             linearizable: true,
         };
-        // A broker that is cut off from the controller is not waited for long: another one may not
-        // be.
+        // The timeout is short: this broker may be cut off from the controller while another is
+        // not.
         self.ask_for_metadata(|| self.cluster.short_request(request.clone()))
             .await
     }
@@ -77,7 +77,7 @@ impl RawAdmin<'_> {
         )
     }
 
-    /// What [`Admin::broker_status`](crate::Admin::broker_status) is made from, for each of these brokers.
+    /// The responses behind [`Admin::broker_status`](crate::Admin::broker_status), one per broker.
     pub async fn describe_brokers(
         self,
         brokers: Vec<v1::Broker>,

@@ -33,7 +33,7 @@ pub(super) struct Ticket {
     pub(super) place: TopicPartition,
     pub(super) offset: u64,
     key: Option<Bytes>,
-    /// Which reading of the partition it belongs to.
+    /// The pass over the partition that the record belongs to.
     reading: u64,
 }
 
@@ -71,21 +71,21 @@ pub(super) struct KeyQueues {
     places: HashMap<TopicPartition, Progress>,
 }
 
-/// How far a partition is.
+/// The progress of a partition.
 #[derive(Debug, Default)]
 struct Progress {
     /// Distinguishes this pass over the partition from those before it was forgotten.
     reading: u64,
     unfinished: BTreeSet<u64>,
     running: usize,
-    /// Records that are here and do not run: those that wait or have failed.
+    /// The number of records that are queued or have failed.
     waiting: usize,
     /// The first record that has failed.
     failed: Option<u64>,
     is_abandoned: bool,
     /// The offset after the last record received.
     next: u64,
-    /// All below are finished; as it was reported last.
+    /// The offset that was last reported. All records below it are finished.
     reported: u64,
 }
 
@@ -203,7 +203,8 @@ impl KeyQueues {
         })
     }
 
-    /// How far the partition of a record is, unless it was forgotten since the record began.
+    /// The progress of a record's partition, unless the partition was forgotten since the record
+    /// started.
     fn reading(&mut self, ticket: &Ticket) -> Option<&mut Progress> {
         let progress = self.places.get_mut(&ticket.place);
         progress.filter(|progress| progress.reading == ticket.reading)

@@ -12,7 +12,7 @@ use super::key_queues::{KeyQueues, Ticket};
 use super::{Processed, ProcessingError};
 use crate::{ConsumedRecord, TopicPartition};
 
-/// Records that wait at a time, for each that may be processed.
+/// How many records may be queued per handler.
 const WAITING_PER_HANDLER: usize = 64;
 
 /// How often a partition that is blocked by an unprocessed record is reported.
@@ -32,7 +32,7 @@ pub(crate) struct RunningHandlers<E> {
     queues: KeyQueues,
     tasks: JoinSet<Result<(), E>>,
     running: HashMap<Id, Running>,
-    /// When to look next whether something is held up; `None` where nothing has failed.
+    /// When to check next for blocked partitions; `None` if no record has failed.
     look_at: Option<Instant>,
     /// The number of reports so far.
     told: usize,
@@ -92,7 +92,7 @@ impl<E> RunningHandlers<E> {
         Err(error)
     }
 
-    /// Takes a record in, to be processed in its turn.
+    /// Queues a record for processing.
     pub(crate) fn take_in(&mut self, record: ConsumedRecord) {
         self.queues.push(record);
     }

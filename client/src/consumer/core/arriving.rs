@@ -51,7 +51,7 @@ impl Core {
         let partition = &self.partitions[place];
         let from = partition.offset;
         if next <= from {
-            // Read before: the broker answered from an earlier place than asked for.
+            // Already read: the broker answered from an earlier offset than requested.
             return;
         }
         let batch = Batch {
@@ -64,7 +64,7 @@ impl Core {
         self.move_on(place, next, |_| Content::Batch(batch));
     }
 
-    /// Has the consumer take something out that ends at `next`, and reads on from there.
+    /// Queues an item that ends at `next` for the consumer, and continues reading there.
     fn move_on(&mut self, place: usize, next: Offset, content: impl FnOnce(Offset) -> Content) {
         self.partitions[place].offset = next;
         self.prefetched.push(Item {
@@ -102,7 +102,7 @@ mod tests {
     use crate::consumer::core::tests::{batch, core};
 
     proptest! {
-        /// Also where a broker repeats itself, or says that reading goes on at an earlier place.
+        /// This holds even if a broker repeats batches or returns an earlier next offset.
         #[test]
         fn what_the_consumer_takes_out_leads_on_without_going_back(
             answers in prop::collection::vec((0..60_u64, 0..5_u32, 0..70_u64), 1..30),

@@ -13,8 +13,8 @@ use crate::consumer::prefetched::{Content, Item};
 use crate::retry::wants_metadata;
 use crate::{Error, StartOffset};
 
-/// How often in a row a broker may say that a partition which the metadata names does not exist
-/// before that is believed: metadata reaches brokers one after the other.
+/// How many consecutive "not found" errors are tolerated for a partition that the metadata lists.
+/// Metadata reaches brokers at different times.
 pub(super) const MAX_NOT_FOUND: u32 = 6;
 /// A partition that was read for this long without a failure is healthy: the next failure counts as
 /// the first.
@@ -39,7 +39,7 @@ impl Core {
     pub(super) fn refused(&mut self, now: Instant, place: usize, error: ApiError) {
         let partition = &mut self.partitions[place];
         if let State::Reading { is_near: true, .. } = partition.state {
-            // Only a leader's word counts.
+            // Only the leader's errors are authoritative.
             partition.avoids_near = true;
             return self.leave_subscription(place);
         }
@@ -114,7 +114,7 @@ fn closest(offset: Offset, error: &ApiError) -> StartOffset {
     let log_start = error.metadata.get("log_start_offset");
     match log_start.and_then(|text| text.parse().ok()) {
         Some(log_start) if offset >= Offset(log_start) => StartOffset::Latest,
-        // Where the leader does not say, nothing is skipped.
+        // If the leader gives no range, no records are skipped.
         _ => StartOffset::Earliest,
     }
 }

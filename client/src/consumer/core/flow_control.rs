@@ -68,7 +68,7 @@ impl Core {
         }
     }
 
-    /// The partitions that are read and should not be, or the other way round.
+    /// The partitions that must leave or rejoin their assignment because of their quota.
     fn unfair(&self) -> impl Iterator<Item = usize> + '_ {
         let quota = self.quota();
         // If no partition is full, the assignments need no change.
@@ -210,7 +210,7 @@ mod tests {
         }
     }
 
-    /// Goes on until nothing happens any more while the consumer takes nothing out.
+    /// Runs until nothing changes, without consuming anything.
     fn settle(core: &mut Core, broker: &mut Broker) {
         for _ in 0..200 {
             turn(core, broker);
@@ -298,7 +298,7 @@ mod tests {
                 let most = u64::from(buffer) + 2 * (u64::from(SHARE) + BATCH);
                 assert!(bytes <= most, "{bytes} of {buffer}");
             }
-            // Of those that were held back nothing is lost.
+            // The held-back partitions lose no data.
             let mut taken = [0_u64; 3];
             broker.ends = vec![100, 100, 40];
             while taken != [100, 100, 0] {

@@ -1,4 +1,4 @@
-//! Reading partitions as they are made.
+//! Starts reading partitions that are added to a topic.
 
 use std::sync::Arc;
 

@@ -45,7 +45,7 @@ impl Core {
         if let Some((leader, _)) = leader
             && leader.epoch > partition.epoch
         {
-            // A leader that is new has refused nothing yet.
+            // A new leader has refused nothing yet.
             partition.epoch = leader.epoch;
             partition.avoids_near = false;
             partition.retry_at = None;
@@ -78,7 +78,7 @@ impl Core {
         let near = self.near(place, metadata);
         let (broker, address) = near.unwrap_or((leader.broker, address));
         let subscription = self.subscription_of(now, broker, address, plan);
-        // The credit of the subscription was given without regard to it.
+        // The subscription's credit was granted without counting this partition.
         let is_full = self.quota().is_full(self.prefetched.bytes_at(place));
         self.partitions[place].state = State::Reading {
             subscription,
@@ -136,8 +136,8 @@ impl Core {
         });
     }
 
-    /// Asks for the metadata when a broker sends nothing: it may be frozen, and the watch kept open
-    /// by the same one.
+    /// Refreshes the metadata if a broker is silent. That broker may be frozen, and may also serve
+    /// the metadata watch.
     fn probe_silent_leaders(&mut self, now: Instant, plan: &mut Plan) {
         let Some(heard_at) = self
             .subscriptions

@@ -13,12 +13,12 @@ use crate::producer::accumulator::Lane;
 use crate::producer::pipeline::{ConnectionId, First};
 use crate::producer::plan::{Body, Plan, Send};
 
-/// How long a broker may take to answer for a partition that another one leads by now.
+/// How long to wait for a response from a partition's former leader.
 const LEAVE_OLD_LEADER_AFTER: Duration = Duration::from_secs(1);
 
 impl Core {
-    /// What to do now. `connect` gives the connection to a broker, `None` while that can take no
-    /// more.
+    /// Plans the next step. `connect` returns the connection to a broker, or `None` while that
+    /// connection is full.
     pub(crate) fn poll(
         &mut self,
         now: Instant,
@@ -80,8 +80,8 @@ impl Core {
         }
     }
 
-    /// Asks for the metadata when an answer takes long: its broker may be frozen, and the watch
-    /// kept open by the same one.
+    /// Refreshes the metadata if a response is slow. The broker may be frozen, and may also serve
+    /// the metadata watch.
     fn probe_silent_leaders(&mut self, now: Instant, plan: &mut Plan) {
         let lanes = self.active.iter();
         let attempts = lanes.filter_map(|lane| {
@@ -176,7 +176,7 @@ impl Core {
         self.send_new(now, lane, connection, plan);
     }
 
-    /// Sees to it that the lane has an identity to send with.
+    /// Ensures that the lane has an identity to send with.
     fn adopt_identity(&mut self, lane: Lane, is_due: bool, plan: &mut Plan) -> bool {
         let identity = self.identity;
         let pipeline = self.pipeline(lane);
@@ -233,7 +233,7 @@ impl Core {
         }
     }
 
-    /// Records without a key go elsewhere once the batch they gathered in is sent.
+    /// Moves records without a key to another partition once their batch is sent.
     fn move_on(&mut self, lane: Lane) {
         let random = (self.random)();
         let topic = &mut self.topics[lane.topic];

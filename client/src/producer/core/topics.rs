@@ -86,7 +86,7 @@ impl Core {
             .collect()
     }
 
-    /// The same, to ask for them now: the answer goes to [`Core::answered`].
+    /// The same, for a metadata request. Pass the response to [`Core::answered`].
     pub(crate) fn question(&mut self) -> Vec<String> {
         for topic in &mut self.topics {
             if topic.presence == Presence::Missed {
@@ -109,7 +109,7 @@ impl Core {
         for name in gone {
             self.forget(&name, &mut resolutions);
         }
-        // There is nothing more to ask for those.
+        // Deleted topics need no further request.
         let is_missed = |topic: &Topic| topic.partitions > 0 && topic.presence != Presence::There;
         self.metadata_is_stale = self.topics.iter().any(is_missed);
         resolutions

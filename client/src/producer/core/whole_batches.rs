@@ -13,7 +13,7 @@ use crate::producer::outcome::Outcome;
 use crate::producer::pipeline::Identity;
 use crate::producer::plan::NotAppended;
 
-/// Batches that travel with a commit. More are not worth it: they take longer than a round trip.
+/// The maximum batches sent with a commit. Sending more would take longer than a round trip.
 const MAX_COMMIT_BATCHES: usize = 64;
 /// The same limit in bytes.
 const MAX_COMMIT_BYTES: usize = 1 << 20;

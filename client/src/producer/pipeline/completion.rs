@@ -34,8 +34,8 @@ impl Pipeline {
         self.batches[place].maybe_stored |= !error.is_definite();
         let out_of_order = error.reason == Reason::OutOfOrderSequenceNumber;
         let behind_a_gap = out_of_order && place == 0 && self.gap;
-        // Where nothing at all is stored of a producer, the leader calls it unknown instead of out
-        // of order.
+        // If the leader has no batch of a producer, it reports an unknown producer instead of an
+        // out-of-order sequence.
         let unknown = error.reason == Reason::UnknownProducerId;
         let forgotten = unknown && place == 0;
         self.renumber |= self.numbering == Numbering::On && (behind_a_gap || forgotten);
