@@ -13,9 +13,9 @@ use crate::raft::machine::Refusal;
 use crate::replica;
 use crate::topic::config_keys::ConfigError;
 
-/// Key of the fact that names the removed broker to which a refused data directory belonged.
+/// The error metadata key that names the removed broker that owned a refused data directory.
 pub(crate) const REMOVED_BROKER: &str = "removed_broker_id";
-/// Key of the fact that names an existing topic from which a new one differs in `.` and `_` only.
+/// The error metadata key that names an existing topic whose name differs only in `.` and `_`.
 pub(crate) const COLLIDING_TOPIC: &str = "colliding_topic";
 /// The suggested retry delay for brief conditions, such as an election or a full queue.
 const RETRY_SOON: Duration = Duration::from_millis(50);

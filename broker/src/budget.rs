@@ -1,8 +1,8 @@
 //! The memory budget for client requests.
 //!
 //! A request is charged its size before it is decoded and an answer before it is read; both give
-//! the bytes back when the last copy is gone. What does not fit is refused or waits: it never
-//! grows.
+//! the bytes back when the last copy is gone. A charge that does not fit is refused or waits; the
+//! budget never grows.
 
 use std::sync::Arc;
 use std::time::Duration;

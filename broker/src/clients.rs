@@ -65,7 +65,7 @@ pub(crate) struct QuotaState {
     pub(crate) is_counted: AtomicBool,
     /// The entities among whose open connections it counts.
     pub(crate) counted_for: Mutex<Vec<Arc<QuotaEntity>>>,
-    /// The age until which it is not read; 0 if it was never muted.
+    /// The connection age until which it is not read; 0 if it was never muted.
     muted_until_ms: AtomicU64,
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Readiness(Arc<Ready>);
 #[derive(Debug, Default)]
 struct Ready {
     is_ready: AtomicBool,
-    /// What the start waits for, once it waits for something.
+    /// The reason why startup is waiting, if it is.
     waits: Mutex<Option<String>>,
 }
 
@@ -85,8 +85,8 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// `found` is what the start of `store` in `data_dir` found, `damaged` which logs were damaged
-    /// then.
+    /// `found` holds the findings from opening `store` in `data_dir`, and `damaged` the logs that
+    /// were damaged then.
     pub(crate) fn new(
         store: Arc<Store>,
         data_dir: String,
@@ -149,17 +149,17 @@ impl Health {
         *lock(&self.strangers) = findings;
     }
 
-    /// Replaces what is wrong with the clock.
+    /// Replaces the clock finding.
     pub(crate) fn set_clock(&self, finding: Option<HealthFinding>) {
         *lock(&self.clock) = finding;
     }
 
-    /// Replaces what is wrong with the keys of tokens.
+    /// Replaces the finding about token keys.
     pub(crate) fn set_token_keys(&self, finding: Option<HealthFinding>) {
         *lock(&self.token_keys) = finding;
     }
 
-    /// Replaces how another broker's logins differ.
+    /// Replaces the finding that another broker authenticates differently.
     pub(crate) fn set_auth_differs(&self, finding: Option<HealthFinding>) {
         *lock(&self.auth_differs) = finding;
     }

@@ -9,8 +9,7 @@ use std::os::fd::AsRawFd;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Handles that connections leave to everything else, where the limit is not so low that this would
-/// be more than [`KEPT_PART`] of it.
+/// File handles that connections must leave free. [`KEPT_PART`] lowers this for low limits.
 const KEPT_FILES: u64 = 128;
 /// The kept handles are at most the limit divided by this.
 const KEPT_PART: u64 = 8;
@@ -22,7 +21,7 @@ const KEPT_FROM_BROKERS_PART: u64 = 4;
 pub(crate) enum Claim {
     /// A client, or a probe.
     Client,
-    /// Another broker: without it partitions stand still.
+    /// Another broker. Partitions stall without its connection.
     Broker,
 }
 
@@ -43,10 +42,9 @@ fn may_have(number: u64, limit: u64, claim: Claim) -> bool {
     number < limit - kept
 }
 
-/// Allows this process as many open files as the system lets it have. Shells start programs with
-/// 1024 for the sake of old ones that use `select`; a broker has one open for each partition that
-/// was written lately, and one for each connection. For programs that are brokers: a program that
-/// runs one inside decides for itself.
+/// Raises the open file limit to the system's maximum. Shells default to 1024 for old programs that
+/// use `select`. A broker needs one file per recently written partition and one per connection.
+/// This is for broker programs; a program that embeds a broker decides for itself.
 ///
 /// Returns the limit in force; `None`: none.
 pub fn raise_open_file_limit() -> Option<u64> {

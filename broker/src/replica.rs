@@ -91,7 +91,7 @@ pub(crate) trait CommandOf: Sized {
 
     fn into_command(self) -> Command;
 
-    /// `None`: it is the answer of another kind of group.
+    /// `None` for the response of another kind of group.
     fn response(response: Response) -> Option<Self::Response>;
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct TrustedClock {
 }
 
 impl TrustedClock {
-    /// The clock of a broker that starts with a data directory that knew the time `last`.
+    /// The clock of a starting broker whose data directory last recorded the time `last`.
     pub(crate) fn new(clock: Clock, last: LastTime) -> Self {
         let judgement = Mutex::new(Judgement::new(last, clock.read()));
         Self { clock, judgement }
@@ -45,13 +45,13 @@ impl TrustedClock {
         is_trusted.then_some(Timestamp(now.day_ms))
     }
 
-    /// Why it cannot be trusted, where that is so.
+    /// Why it cannot be trusted, if so.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
         let mut judgement = self.judgement();
         judgement.judge(self.clock.read())
     }
 
-    /// How many milliseconds it is ahead of the other brokers' clocks, where that is worth telling.
+    /// How many milliseconds it is ahead of the other brokers' clocks, if that is worth reporting.
     pub(crate) fn notable_lead_ms(&self) -> Option<i64> {
         self.judgement().notable_lead_ms(self.clock.read())
     }
@@ -61,13 +61,13 @@ impl TrustedClock {
         self.clock.now_ms()
     }
 
-    /// From here on these are the other brokers.
+    /// Replaces the set of peers.
     pub(crate) fn set_others(&self, others: &[BrokerId]) {
         self.judgement().set_others(others);
     }
 
-    /// Another broker's clock says `time_ms` just now. How many milliseconds it is ahead of this
-    /// one.
+    /// Records that a peer's clock shows `time_ms` now. Returns the milliseconds by which it is
+    /// ahead of this clock.
     pub(crate) fn heard(&self, from: BrokerId, time_ms: i64) -> i64 {
         let mut judgement = self.judgement();
         judgement.heard(from, time_ms, self.clock.read())

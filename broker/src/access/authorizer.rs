@@ -77,7 +77,7 @@ impl Authorizer {
             .with_policy(|policy| !policy.quotas().is_empty())
     }
 
-    /// Whether no rule binds a login.
+    /// Whether a login is exempt from all rules.
     pub(crate) fn is_admin(&self, login: &Login) -> bool {
         self.policy().standing(&self.super_users, login) == Some(Verdict::Administrator)
     }
@@ -126,7 +126,7 @@ impl Authorizer {
         ))
     }
 
-    /// Whether the rules allow it. Leaves no trace.
+    /// Whether the rules allow the operation. Does not count or audit.
     pub(super) fn allows(
         &self,
         login: &Login,

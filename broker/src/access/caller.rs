@@ -59,7 +59,7 @@ impl Caller {
         &self.login
     }
 
-    /// What decides about it.
+    /// The authorizer for its requests.
     pub(crate) fn authorizer(&self) -> &Authorizer {
         &self.authorizer
     }
@@ -98,7 +98,7 @@ impl Caller {
             .check(&self.login, permission, resource, |name| self.event(name))
     }
 
-    /// Whether it may do this, for filtering what it is shown. Leaves no trace.
+    /// Whether it may do this, for filtering what it is shown. Does not count or audit.
     pub(crate) fn can(&self, permission: Permission, resource: Resource<'_>) -> bool {
         !self.authorizer.is_enforcing() || self.authorizer.allows(&self.login, permission, resource)
     }

@@ -15,7 +15,7 @@ use crate::raft::ReplicaId;
 use crate::raft::machine::Role;
 use crate::replica::HostedPartition;
 
-/// Where leaders are known from.
+/// The sources of leader information.
 #[derive(Clone)]
 pub(crate) struct Leaders {
     pub(crate) me: BrokerId,

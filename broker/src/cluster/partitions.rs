@@ -23,11 +23,11 @@ pub(crate) struct Partitions {
     pub(crate) leaders: Leaders,
 }
 
-/// A partition that is led here, and the brokers whose replicas do not keep up with it.
+/// A partition that is led here, and the brokers whose replicas are out of sync.
 pub(crate) struct UnderReplicated {
     pub(crate) partition: Arc<HostedPartition>,
     pub(crate) behind: Vec<BrokerId>,
-    /// How many keep up, the leader among them.
+    /// The number of in-sync replicas, including the leader.
     pub(crate) in_sync: usize,
 }
 
@@ -70,7 +70,7 @@ impl Partitions {
         self.leaders.of(partition, here.map(AsRef::as_ref)).0
     }
 
-    /// The partitions that are led here and have replicas that do not keep up.
+    /// The partitions that are led here and have out-of-sync replicas.
     pub(crate) fn under_replicated(&self) -> Vec<UnderReplicated> {
         let image = self.cluster.image();
         let hosted = self.hosted.load();

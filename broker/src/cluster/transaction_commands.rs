@@ -109,8 +109,7 @@ impl SentCommand {
             }
             Err(error) => return Err(api_error::of_replica(error)),
         };
-        // These depend on what the coordinator does not know, and a deposed leader knows too
-        // little.
+        // These answers rely on the absence of state, and a deposed leader may lack newer state.
         if matches!(
             answer,
             Answer::Refused(_) | Answer::Claimed(_) | Answer::Transactions(_)

@@ -12,12 +12,12 @@ use crate::replica::HostedPartition;
 /// two.
 pub(crate) const ELECTION_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How many partitions take no records, by why.
+/// The number of unwritable partitions, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Unwritable {
     /// Partitions of the whole cluster, including the coordinators', that cannot get a leader.
     pub(crate) leaderless: usize,
-    /// Of those that are led here: fewer replicas keep up than `min.insync.replicas` wants.
+    /// Partitions led here with fewer in-sync replicas than `min.insync.replicas`.
     pub(crate) below_min_in_sync: usize,
 }
 
@@ -42,7 +42,7 @@ impl Partitions {
 
     fn is_below_min_in_sync(&self, partition: &Partition, here: &HostedPartition) -> bool {
         let wanted = here.shared.config().min_insync_replicas as usize;
-        // A leader that was elected just now has yet to say who keeps up with it.
+        // A newly elected leader has not published its in-sync set yet.
         here.shared.role().is_serving()
             && (1..wanted).contains(&self.leaders.in_sync(partition).len())
     }

@@ -1,4 +1,4 @@
-//! What other brokers ask about the offsets of partitions that are here.
+//! Answers peers' queries about the offsets of local partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,11 +21,11 @@ use crate::replica::{Hosted, HostedPartition, HostedPartitions};
 
 /// Questions in one request: each is looked up, and may wait for a majority.
 pub(crate) const MAX_QUESTIONS: usize = 10_000;
-/// Of a batch in whose middle a group stands, so that its records are to be decompressed.
+/// The limit for decompressing a batch, needed if a group's offset lies inside it.
 const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
-/// How long a leader may take to hear from a majority that it leads.
+/// How long a leader may take to confirm its leadership with a majority.
 const READ_INDEX_LIMIT: Duration = Duration::from_secs(5);
-/// How long an election may take that begins with the question.
+/// The timeout for an election that the query triggers.
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Answers other brokers for the partitions that are led here.
@@ -168,7 +168,7 @@ fn measure_lag(
     }
     let from = Offset(question.offset).max(partition.shared.log_start());
     let mut upto = partition.shared.high_watermark();
-    // Offsets behind the last record are no lag.
+    // Offsets after the last record do not count as lag.
     let (shared, log) = (&partition.shared, &partition.reader);
     if shared.last_stable_offset() == upto
         && may_end_in_gap(shared, log, upto)

@@ -20,7 +20,7 @@ pub(super) struct Check {
 pub(super) enum Allowed {
     /// A number in a range.
     Range(Bound, Bound),
-    /// What the sentence says.
+    /// A condition described in words.
     Described(&'static str),
 }
 
@@ -28,7 +28,7 @@ pub(super) enum Allowed {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bound {
     pub(super) value: u64,
-    /// The key that makes the bound what it is.
+    /// The key that determines the bound.
     pub(super) by: Option<By>,
 }
 
@@ -76,7 +76,7 @@ impl fmt::Display for Bound {
 }
 
 impl Check {
-    /// A check that is silent about some keys and what depends on them.
+    /// A check that skips some keys and the keys that depend on them.
     pub(super) fn without(refused: BTreeSet<String>) -> Self {
         Self {
             refused,
@@ -139,7 +139,7 @@ impl Check {
         self.problems
     }
 
-    /// What a key may be set to while the others are as they are.
+    /// The allowed values of a key, given the current values of the others.
     pub(super) fn allowed(&self, key: &str) -> &[Allowed] {
         self.allowed.get(key).map_or(&[], Vec::as_slice)
     }

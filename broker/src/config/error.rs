@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// Why a configuration is refused: everything that was found wrong with it, at least one thing.
+/// All problems found in a configuration; at least one.
 #[derive(Debug)]
 pub struct Error {
     problems: Vec<Problem>,
@@ -38,7 +38,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        // Problems are shown whole by the text above; a reader of the chain would see them twice.
+        // `Display` already shows each problem in full; an error chain would repeat it.
         None
     }
 }
@@ -52,15 +52,15 @@ pub enum Problem {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         reason: std::io::Error,
     },
-    /// The text is no TOML.
+    /// The text is not valid TOML.
     #[error("{place}: not valid TOML: {reason}")]
     Syntax {
         /// File and line.
         place: Source,
-        /// What the parser said.
+        /// The parser's error.
         reason: String,
     },
     /// There is no such key.

@@ -43,7 +43,7 @@ impl Key {
             .map_or(self.name, |(_, last)| last)
     }
 
-    /// What its numbers count, in the words of a sentence; empty where the key's own name says it.
+    /// The unit of its numbers, in words; empty if the key's name implies it.
     pub(super) fn unit(self) -> &'static str {
         match self.kind {
             Kind::Number { .. } if self.name.ends_with("_ms") => "milliseconds",
@@ -144,7 +144,7 @@ pub(super) fn set(table: &mut Table, key: Key, value: Value) {
     }
 }
 
-/// Every value of a table that is no table itself, with its dotted key.
+/// Every value of a table that is not a table itself, with its dotted key.
 pub(super) fn leaves(table: Table) -> Vec<(String, Value)> {
     let mut found = Vec::new();
     for (key, value) in table {

@@ -37,7 +37,7 @@ const OTHER_VARIABLES: &[(&str, Option<&str>)] = &[
 /// has them in its name.
 const SERVICE_VARIABLES: &[&str] = &["_SERVICE_HOST", "_SERVICE_PORT", "_PORT"];
 
-/// What may set values. Nothing is read before [`Layers::load`].
+/// The sources of values. None is read before [`Layers::load`].
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Layers {
@@ -113,9 +113,9 @@ impl Layers {
     }
 }
 
-/// What the layers so far came to.
+/// The result of the layers applied so far.
 struct Loading {
-    /// What is allowed while all is at its default.
+    /// The allowed values while all keys have their defaults.
     defaults: Check,
     table: Table,
     sources: BTreeMap<&'static str, Source>,

@@ -73,8 +73,8 @@ pub(super) struct Declared {
     pub(super) place: KeyPath,
     /// What values it takes; `None` for a section.
     pub(super) kind: Option<Kind>,
-    /// The least and the largest number. `None` also where these follow from other keys: then its
-    /// section checks it.
+    /// The minimum and maximum. Also `None` if they depend on other keys: then the section checks
+    /// the value.
     pub(super) bounds: Option<(u64, u64)>,
 }
 
@@ -85,7 +85,7 @@ pub(super) fn bound(found: &mut [Declared], bounds: RangeInclusive<u64>) {
     }
 }
 
-/// Where something stands in the configuration, and what it is for.
+/// The path and documentation of a section or key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyPath {
     /// The dotted key; empty for the whole.
@@ -138,7 +138,7 @@ impl Kind {
         }
     }
 
-    /// The value that a text gives, as it stands in the environment or behind a flag.
+    /// Parses the text of an environment variable or a flag.
     pub(super) fn parse(self, text: &str) -> Option<Value> {
         match self {
             Self::Number { .. } => text.replace('_', "").parse().map(Value::Integer).ok(),

@@ -19,7 +19,7 @@ use crate::raft::GroupId;
 pub(super) struct Entry {
     /// The client's number for it.
     pub(super) correlation_id: u64,
-    /// Its partition; `None` where it could not be found.
+    /// Its partition; `None` if it was not found.
     pub(super) group: Option<GroupId>,
     /// Its size.
     pub(super) bytes: u64,

@@ -41,7 +41,7 @@ const MESSAGES_PER_POLL: usize = 32;
 /// The method's name in metrics.
 const METHOD: &str = "ProduceStream";
 
-/// What the first message fixed.
+/// The settings fixed by the first message.
 #[derive(Clone, Copy, Debug)]
 struct Terms {
     acks: Acks,
@@ -138,7 +138,7 @@ impl ProduceStream {
         }
     }
 
-    /// Reads what has arrived. Whether there may be more to read at once.
+    /// Reads the messages that have arrived. Returns whether more may be ready.
     fn read(&mut self, cx: &mut TaskContext<'_>) -> bool {
         for _ in 0..MESSAGES_PER_POLL {
             self.pause

@@ -29,11 +29,11 @@ struct Assignment {
     id: u64,
     /// In polling order. Partitions that failed are removed.
     reads: Vec<Reading>,
-    /// Those that could not be opened, until the client has been told.
+    /// Partitions that could not be opened, until their errors are sent.
     refused: Vec<v1::FetchedPartition>,
     /// Where the next round starts, so that partitions are served fairly.
     next: usize,
-    /// Keep `changed` of the subscription informed.
+    /// These watches notify the subscription's `changed`.
     _watches: Vec<Watch>,
 }
 
@@ -88,7 +88,7 @@ impl Subscription {
         }
     }
 
-    /// What holds the memory of its messages on their way.
+    /// The memory charges of its messages in flight.
     pub(super) fn charges(&self) -> AnswerCharges {
         self.charges.clone()
     }
@@ -244,7 +244,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// Gathers one message of what the partitions have, each in its turn, and of their errors.
+    /// Builds one message from the partitions' data and errors, in round-robin order.
     async fn look(&mut self) -> Result<Step, ApiError> {
         let Some(assignment) = &mut self.assignment else {
             return Ok(Step::Wait);

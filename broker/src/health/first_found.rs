@@ -14,7 +14,7 @@ type Subject = (Option<LogId>, String);
 pub(super) struct FirstFound(BTreeMap<Subject, i64>);
 
 impl FirstFound {
-    /// Dates something that is found.
+    /// Stamps a finding with the time it was first seen.
     pub(super) fn date(&mut self, log: Option<LogId>, finding: &mut HealthFinding, now_ms: i64) {
         let subject = (log, finding.reason.clone());
         finding.since_ms = Some(*self.0.entry(subject).or_insert(now_ms));

@@ -6,7 +6,7 @@ use highwater_storage::LogId;
 
 use super::{HealthFinding, HealthState, finding};
 
-/// A log that is not whole.
+/// A damaged or failed log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFinding<'a> {
     /// Its id, which is the replica's.
@@ -30,7 +30,7 @@ pub(crate) enum Trouble<'a> {
     Replaced,
 }
 
-/// What helps.
+/// The remedy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Help<'a> {
     /// A new replica takes its place.
@@ -42,14 +42,14 @@ pub(crate) enum Help<'a> {
         topic: &'a str,
         /// Replicas that the partition has.
         replicas: usize,
-        /// Replicas that it should have; `None` where it gets them by itself.
+        /// The replication factor to restore; `None` if the replicas are restored automatically.
         replication_factor: Option<u32>,
     },
     /// No other replica has the data: an operator must accept the loss with this command.
     AcceptLoss { repair_command: &'a str },
     /// Whether others hold the data is not known yet.
     FindOut,
-    /// The disk takes nothing.
+    /// The disk rejects writes.
     CheckDisk,
     /// A person has to look at the program.
     Report,

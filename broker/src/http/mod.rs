@@ -29,7 +29,7 @@ use pages::{TEXT, page};
 pub(crate) use metrics::Sources;
 pub(crate) use pages::Pages;
 
-/// What there is.
+/// The available paths.
 const PATHS: &str =
     "/livez, /readyz, /metrics, /metrics/topics, /metrics/groups and /metrics/users";
 /// A client that has not sent its request line and headers by then is cut off.

@@ -44,7 +44,7 @@ pub(super) struct Pipeline {
     oldest_open: Mutex<HashMap<u64, (ProducerStamp, Instant)>>,
 }
 
-/// A batch that its partition has been given.
+/// A batch that was sent to its partition.
 struct Sent {
     pending: Pending,
     /// Its key in [`Pipeline::oldest_open`], if its producer is idempotent.
@@ -73,8 +73,8 @@ impl Pipeline {
             .iter()
             .map(|topic| 1 + topic.partition_data.len())
             .sum();
-        // Only a request of many tiny items pays for them. If all did, those that hold the whole
-        // budget would wait for each other.
+        // Only a request with many tiny items is charged for them. If all requests were, those that
+        // hold the whole budget would wait for each other.
         let unpaid = (items * ITEM_BYTES).saturating_sub(frame_bytes.max(4 * ITEM_BYTES));
         if unpaid > 0 {
             memory.merge(frames::charge(&operations.budget, &config.requests, unpaid).await?);
@@ -139,7 +139,7 @@ impl Pipeline {
         if let Ok(partition) = &partition {
             partition.check_owner(&batch, Ownership::Respect)?;
         }
-        // Noted also where the partition is not here yet: it may be for the next batch.
+        // Recorded even if the partition is not here yet: it may arrive before the next batch.
         let key = batch.header.producer.map(|stamp| {
             let mut open = self.oldest_open();
             if open.len() >= MAX_OPEN {

@@ -63,8 +63,8 @@ pub(super) async fn unmuted(client: Option<&Client>) {
     }
 }
 
-/// Holds a request back while the debt is more than one throttle time pays off. Otherwise each
-/// connection, and each new one, could add to it without bound.
+/// Holds a request back while the quota debt exceeds what one throttle time pays off. Otherwise
+/// every connection, including new ones, could add to the debt without bound.
 pub(super) async fn affordable(
     caller: Caller,
     api: Api,

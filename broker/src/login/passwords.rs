@@ -72,7 +72,7 @@ impl Account {
 pub(super) struct PlainPasswords {
     threads: Arc<Semaphore>,
     queue: Semaphore,
-    /// What right passwords hashed to, by an HMAC of name and password under `cache_key`.
+    /// The verifiers of correct passwords, keyed by an HMAC of name and password under `cache_key`.
     cache: Mutex<HashMap<Vec<u8>, Verifier>>,
     cache_key: Secret,
 }

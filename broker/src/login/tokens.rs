@@ -38,7 +38,7 @@ pub(super) struct Tokens {
     wanted: Notify,
 }
 
-/// The outcome of the fetches so far. Times are steady ones.
+/// The outcome of the fetches so far. Times are monotonic.
 #[derive(Clone, Default)]
 struct Keys {
     set: Option<Arc<KeySet>>,

@@ -29,7 +29,7 @@ impl Kind {
     }
 }
 
-/// What is to be known of a metric.
+/// The documentation of a metric.
 #[derive(Clone, Debug)]
 #[cfg_attr(
     not(test),
@@ -45,8 +45,8 @@ pub(crate) struct Entry {
 
 /// Metrics that are shown together.
 ///
-/// Making one panics where its name is taken or not valid. All are made when a broker starts, so
-/// that every test of a broker sees it.
+/// Creating a metric panics if its name is taken or invalid. A broker creates all metrics at
+/// startup, so every broker test would detect that.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     registry: Registry,

@@ -25,7 +25,7 @@ pub(crate) struct Peers {
     pub(crate) received: IntCounter,
     /// Messages that were not sent, by cause.
     pub(crate) lost: IntCounterVec,
-    /// What was received and not taken, by cause.
+    /// Received messages that were refused, by cause.
     pub(crate) refused: IntCounterVec,
 }
 

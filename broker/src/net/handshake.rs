@@ -93,7 +93,7 @@ async fn accept(acceptor: &Acceptor, mut stream: TcpStream) -> io::Result<TlsStr
     let stream = match accepting.into_fallible().await {
         Ok(stream) => stream,
         Err((error, mut stream)) => {
-            // Its alert was sent. What cannot be sent any more changes nothing about the error.
+            // The TLS alert was sent. A failure to close cleanly does not change the error.
             drop(take_leave(&mut stream).await);
             return Err(error);
         }
@@ -121,7 +121,7 @@ async fn send_away(stream: &mut TcpStream, side: Side) -> io::Result<()> {
             await_request(stream).await?;
             stream.write_all(&goaway()).await?;
         }
-        // The protocol has no words for it.
+        // The protocol has no such error message.
         Side::Kafka => {}
         Side::Probes => {
             let answer = format!(
@@ -160,7 +160,7 @@ async fn await_request(stream: &mut TcpStream) -> io::Result<()> {
     }
 }
 
-/// HTTP/2 for: not without TLS.
+/// A GOAWAY frame that says TLS is required.
 fn goaway() -> Vec<u8> {
     const GOAWAY: [u8; 6] = [7, 0, 0, 0, 0, 0];
     const LAST_STREAM: [u8; 4] = [0; 4];

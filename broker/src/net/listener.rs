@@ -193,7 +193,7 @@ impl Listener {
     /// Binds `address`.
     ///
     /// # Errors
-    /// What the operating system said, with the address.
+    /// The operating system's error, with the address.
     pub(crate) async fn bind(mut self, address: SocketAddr) -> io::Result<Self> {
         let bound = TcpListener::bind(address).await.map_err(|error| {
             let hint = match error.kind() {
@@ -214,7 +214,7 @@ impl Listener {
     /// Takes a socket that listens already.
     ///
     /// # Errors
-    /// What the operating system said.
+    /// The operating system's error.
     pub(crate) fn bound(mut self, socket: std::net::TcpListener) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         self.socket = Some(TcpListener::from_std(socket)?);
@@ -224,7 +224,7 @@ impl Listener {
     /// Listens at the local socket instead of a port.
     ///
     /// # Errors
-    /// What the operating system said.
+    /// The operating system's error.
     pub(crate) fn bind_local(mut self, path: &Path) -> io::Result<Self> {
         self.local = Some(local_socket::bind(path)?);
         Ok(self)
@@ -351,7 +351,7 @@ impl Listener {
     }
 }
 
-/// Whether an accept failed for the connection, which is gone, and not for the listener.
+/// Whether an accept error concerns only one lost connection, not the listener.
 fn is_of_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -69,7 +69,7 @@ impl Meter {
         }
     }
 
-    /// Takes the next bytes and says what memory they need.
+    /// Scans the next bytes and returns the memory that they need.
     ///
     /// # Errors
     /// What is wrong with the message that they belong to.

@@ -47,7 +47,7 @@ impl MessageCharges {
 
 type Charging = Pin<Box<dyn Future<Output = Option<Charge>> + Send>>;
 
-/// A request body that lets no byte pass before it is checked and paid for.
+/// A request body that passes bytes on only after they are checked and charged to the budget.
 pub(super) struct MeteredBody {
     inner: tonic::body::Body,
     meter: Meter,
@@ -82,7 +82,7 @@ impl MeteredBody {
         }
     }
 
-    /// Holds `data` until its memory is there.
+    /// Holds `data` until its memory is granted.
     fn hold(&mut self, data: Bytes, needs: Vec<Need>) {
         let bytes = needs
             .iter()

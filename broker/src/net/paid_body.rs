@@ -41,7 +41,7 @@ impl AnswerCharges {
 
 /// A body whose bytes hold the memory of their messages.
 pub(super) fn paid(body: Body, charges: AnswerCharges) -> Body {
-    // The encoder keeps nothing back of what it was given until it returns something.
+    // The encoder's output contains all messages that it has received so far.
     let pay = move |bytes: Bytes| match charges.take() {
         Some(charge) => Bytes::from_owner(Paid {
             bytes,
@@ -52,7 +52,7 @@ pub(super) fn paid(body: Body, charges: AnswerCharges) -> Body {
     Body::new(body.map_frame(move |frame| frame.map_data(&pay)))
 }
 
-/// Bytes with the memory of what they say.
+/// Bytes with the memory charge of their messages.
 struct Paid {
     bytes: Bytes,
     /// Held for its drop.

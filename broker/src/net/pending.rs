@@ -74,7 +74,7 @@ impl Place {
         Ok(())
     }
 
-    /// What a call without a login must hold while the connection is pending.
+    /// The permit that a call without a login must hold while the connection is pending.
     pub(super) fn begin_anonymous_call(&self) -> Result<Option<OwnedSemaphorePermit>, ApiError> {
         let State::Pending { calls, .. } = &*self.state() else {
             return Ok(None);

@@ -18,11 +18,11 @@ use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 pub(crate) struct Method {
     /// Its place in [`Schema::method_names`].
     pub(crate) number: usize,
-    /// What it takes.
+    /// Its request type.
     pub(crate) request: MessageId,
-    /// What it answers.
+    /// Its response type.
     pub(crate) response: MessageId,
-    /// Whether messages flow after the first of either side.
+    /// Whether either side streams messages.
     pub(crate) is_stream: bool,
 }
 

@@ -31,7 +31,7 @@ impl ConnectionCut {
         Self(all.child_token())
     }
 
-    /// What the connection waits for.
+    /// The token that closes the connection.
     pub(super) fn token(&self) -> &CancellationToken {
         &self.0
     }
@@ -130,7 +130,7 @@ fn millis(time: Duration) -> u64 {
 
 struct WatchedBody {
     body: Body,
-    /// What is still to be handed out of the last frame.
+    /// The unsent rest of the last frame.
     left: Bytes,
     progress: Arc<Progress>,
 }

@@ -35,7 +35,7 @@ const SETTLED_AFTER: Duration = Duration::from_secs(10);
 const KEPT_FOR: Duration = Duration::from_secs(30);
 /// Maximum leadership transfers per check.
 const AT_ONCE: usize = 16;
-/// The same where this broker should lead nothing: requests may be refused until then.
+/// The limit per check if this broker should lead nothing. It may refuse requests meanwhile.
 const MOVED_AWAY_AT_ONCE: usize = 256;
 /// The wait before a failed leadership transfer is retried.
 const MOVED_AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -94,7 +94,7 @@ impl Balance {
         self.peers.is_clock_wrong().then_some("the clock is wrong")
     }
 
-    /// What is led here and should be led by `heirs` on one of these brokers.
+    /// The partitions led here that one of `heirs` on one of `brokers` should lead.
     fn misplaced(&self, heirs: Heirs, brokers: &BTreeSet<BrokerId>) -> Vec<Misplaced> {
         let image = self.cluster.image();
         let partitions = self.hosted.load();
@@ -120,7 +120,7 @@ impl Balance {
         misplaced.collect()
     }
 
-    /// Hands leaderships over, and says how many.
+    /// Starts leadership transfers, and returns their number.
     fn hand_over(&self, due: Vec<Misplaced>) -> usize {
         let mut count = 0;
         for Misplaced { group, to, .. } in due {
@@ -135,7 +135,7 @@ impl Balance {
         count
     }
 
-    /// Whether another replica of a group that is led here keeps up.
+    /// Whether another replica of a group that is led here is in sync.
     fn keeps_up(&self, group: GroupId, replica: ReplicaId) -> bool {
         let leader = self.peers.leaders().get(group);
         leader.is_some_and(|leader| leader.replica != replica && leader.in_sync.contains(&replica))
@@ -147,7 +147,7 @@ impl Balance {
 enum Heirs {
     /// The preferred leader.
     Preferred,
-    /// The first replica that can.
+    /// The first eligible replica.
     AnyReplica,
 }
 
@@ -177,7 +177,7 @@ struct Kept {
 }
 
 impl Kept {
-    /// Those to be handed over now.
+    /// The partitions to transfer now.
     fn due(&mut self, misplaced: &[Misplaced], now: Instant) -> Vec<Misplaced> {
         let mut since = BTreeMap::new();
         let mut due = Vec::new();
@@ -203,7 +203,7 @@ struct Moved {
 }
 
 impl Moved {
-    /// Those to be handed over now.
+    /// The partitions to transfer now.
     fn due(&mut self, led: &[Misplaced], now: Instant) -> Vec<Misplaced> {
         self.tried
             .retain(|_, tried| now - *tried < MOVED_AGAIN_AFTER);

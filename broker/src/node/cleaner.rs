@@ -29,7 +29,7 @@ use crate::peer::{Peers, Throttle};
 use crate::raft::{self, ShardOperation, Shards};
 use crate::replica::{GroupMachine, Hosted, HostedPartition};
 
-/// Looks that a replica sits out after a failed pass, which may have read the whole log.
+/// Checks that a replica skips after a failed pass, which may have read the whole log.
 const LOOKS_AFTER_FAILURE: u32 = 4;
 
 /// See the module's documentation.
@@ -153,7 +153,7 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Looks at a replica, queues it if it is due, and publishes how it stands.
+    /// Checks a replica, queues it if it is due, and publishes its state.
     fn survey(&self, replica: &mut Tracked) -> Survey {
         let HostedPartition { shared, reader, .. } = &*replica.partition;
         let survey = Survey::of(shared, reader, &mut replica.ages, self.peers.clock().now());

@@ -26,7 +26,7 @@ use crate::replica::GroupMachine;
 
 /// Interval between checks while this broker leads the group.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// How long a change of the members is waited for before the group is looked at again.
+/// How long to wait for a membership change before checking the group again.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
 const CLOSE_ENTRIES: u64 = 100;
@@ -40,9 +40,9 @@ struct ControllerView<'a> {
     commit: RaftIndex,
     /// The registered brokers' replicas.
     registered: &'a [ReplicaId],
-    /// Those of them that are to leave.
+    /// The registered replicas that must leave.
     leaving: &'a BTreeSet<ReplicaId>,
-    /// Voters that were not heard of for long.
+    /// Voters that have been silent for a long time.
     lost: &'a BTreeSet<ReplicaId>,
     /// The local replica, which is the leader.
     me: ReplicaId,
@@ -111,7 +111,7 @@ impl ControllerView<'_> {
         !self.registered.is_empty() && !self.registered.contains(id)
     }
 
-    /// Whether a replica is not to vote any more.
+    /// Whether a replica must give up its vote.
     fn leaves(&self, id: &ReplicaId) -> bool {
         self.is_gone(id) || self.leaving.contains(id)
     }
@@ -197,7 +197,7 @@ impl ControllerMembership {
         }
     }
 
-    /// Looks at the group and makes the next change.
+    /// Checks the group and makes the next change.
     async fn look(&self, quiet: &mut Quiet) {
         let Ok(Some(status)) = self.shards.status(CONTROLLER_GROUP).await else {
             return;
@@ -258,7 +258,7 @@ impl ControllerMembership {
 }
 
 impl ControllerMembership {
-    /// Has this broker, which leads the controller, carry out a command.
+    /// Executes a command on this broker, which leads the controller.
     async fn ask(&self, command: Command) {
         if let Err(error) = self.controller.execute_here(command).await {
             warn!(%error, "cannot advance the removal or replacement of a broker");
@@ -309,7 +309,7 @@ mod tests {
         }
     }
 
-    /// Everybody but `1`, who leads, has everything and was heard of, but for these.
+    /// All followers of leader `1`. They are caught up and responsive, except those listed.
     fn followers(members: &Members, behind: &[u64], silent: &[u64]) -> Vec<FollowerStatus> {
         let all = members.voters.iter().chain(&members.learners);
         all.filter(|id| id.0 != 1)
@@ -364,8 +364,7 @@ mod tests {
         assert_eq!(decided(&alone, &[1, 2, 3], &[], &[], 3), add(2));
         let two = members(&[1], &[2]);
         assert_eq!(decided(&two, &[1, 2, 3], &[], &[], 3), add(3));
-        // Also while nobody is registered, which an old cluster's log may say, nobody is taken
-        // away.
+        // No member is removed while no broker is registered, as in an old cluster's log.
         assert_eq!(decided(&alone, &[], &[], &[], 3), None);
     }
 
@@ -497,9 +496,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever is silent or behind: the number of voters stays odd and never falls, and when
-        /// all are well again every broker is a member and the voters are as many as there should
-        /// be.
+        /// Whichever members are silent or behind, the number of voters stays odd and never falls.
+        /// Once all recover, every broker is a member and the voter count is as expected.
         #[test]
         fn any_way_leads_to_the_members_that_should_be(
             brokers in 1..8_u64,

@@ -1,4 +1,4 @@
-//! What other brokers ask the controller.
+//! Serves other brokers' requests to the controller.
 //!
 //! With TLS, a broker may make requests only for itself. There is one exception: a joining broker
 //! asks any broker of the cluster, which forwards the registration to the active controller. A
@@ -49,8 +49,8 @@ impl Controller {
         ))
     }
 
-    /// The command as far as the broker `asking`, which came in by a connection of this origin, may
-    /// give it.
+    /// Checks that the broker `asking` may send the command over its connection, and returns the
+    /// command to execute.
     async fn admit(
         &self,
         origin: Option<&ConnectionInfo>,
@@ -58,7 +58,7 @@ impl Controller {
         command: Command,
     ) -> Result<Command, ApiError> {
         let registration = match command {
-            // A broker that the image does not know yet may say that it is there.
+            // A broker that the image does not know yet may register itself.
             Command::RegisterBroker(registration)
                 if check_speaker(origin, registration.id).is_ok() =>
             {

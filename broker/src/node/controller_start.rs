@@ -51,7 +51,7 @@ const VOTERS_PAUSE: Duration = Duration::from_millis(20);
 /// Wait before a cluster that cannot take this broker now is asked again.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// What a start works with.
+/// The inputs of the controller replica's start.
 pub(super) struct ControllerStart<'a> {
     pub(super) config: &'a Config,
     pub(super) shards: &'a Shards<GroupMachine>,
@@ -243,8 +243,8 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// Starts the replica from `log`, or with a new one: then it takes entries from the first on,
-    /// as every replica of the group did.
+    /// Starts the replica from `log`, or with a new log. A new log receives all entries from the
+    /// first, as every replica of the group did.
     async fn start(&self, replica: ReplicaId, log: Option<FoundLog>) -> Result<(), Error> {
         self.start_from(
             replica,
@@ -330,7 +330,7 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// Founds the cluster, or makes sure that this is it.
+    /// Founds the cluster, or verifies the id of the existing one.
     async fn found(&self, cluster_id: Uuid) -> Result<(), Error> {
         let found = Command::Found {
             cluster_id,

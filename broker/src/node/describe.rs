@@ -1,4 +1,4 @@
-//! What other brokers say of themselves and of this one.
+//! Asks other brokers to describe themselves and this broker.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use crate::peer::Peers;
 
-/// What a broker says of itself and of this one; `None` where it is not the one that is meant, or
-/// of another cluster.
+/// A broker's description of itself and of this broker; `None` if a different broker answers, or
+/// one of another cluster.
 pub(super) async fn describe(
     peers: &Peers,
     broker: BrokerId,

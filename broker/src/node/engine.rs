@@ -1,4 +1,4 @@
-//! The threads of a node and the data directory below them, and how they end.
+//! Owns a node's threads and data directory, and shuts them down.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::replica::GroupMachine;
 
 /// The shards and the store. Dropping it shuts them down in order on a detached thread.
 pub(super) struct Engine {
-    /// There until it is stopped.
+    /// `None` after the stop.
     parts: Option<Parts>,
 }
 

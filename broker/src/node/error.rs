@@ -33,7 +33,7 @@ pub enum Error {
     Open {
         /// Path of the data directory.
         data_dir: String,
-        /// What storage said.
+        /// The storage error.
         source: highwater_storage::Error,
     },
     /// The data directory belongs to another broker.
@@ -70,7 +70,7 @@ pub enum Error {
         /// What is lost.
         reason: String,
     },
-    /// The cluster does not take this broker.
+    /// The cluster refuses this broker.
     #[error("the cluster refused this broker: {0}")]
     Join(ApiError),
     /// The cluster has removed this broker, or another data directory took its place.
@@ -94,7 +94,7 @@ pub enum Error {
     Panicked {
         /// Which part.
         what: &'static str,
-        /// What it said.
+        /// The panic message.
         reason: String,
     },
 }

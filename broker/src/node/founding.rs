@@ -24,7 +24,7 @@ use obstacle::Obstacle;
 
 pub(super) use decision::Myself;
 
-/// How long a seed may take to say who it is.
+/// How long a seed may take to identify itself.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Wait before the seeds are asked again: at first, when they are likely to start together, and
 /// later.
@@ -41,19 +41,19 @@ const REMINDER: Duration = Duration::from_secs(10);
 /// Where a broker belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Course {
-    /// To a cluster that it founds.
+    /// It founds a cluster.
     Found,
-    /// To the one of this seed.
+    /// It joins this seed's cluster.
     Join {
-        /// Whom to ask.
+        /// The seed to ask.
         seed: BrokerId,
         /// Its cluster.
         cluster_id: Uuid,
     },
 }
 
-/// Asks the seeds until it is clear where this broker belongs. That can take for as long as brokers
-/// are missing. What it waits for is said in the log and in `readiness`.
+/// Asks the seeds until it is clear where this broker belongs, which may take as long as brokers
+/// are missing. Reports the reason for waiting in the log and in `readiness`.
 pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) -> Course {
     let began = Instant::now();
     let mut told = SeedReply::default();
@@ -67,7 +67,7 @@ pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) ->
                 if left.is_zero() {
                     return Course::Found;
                 }
-                // The seeds are asked again after that: they listen, too.
+                // Ask the seeds again afterwards: they may have been called meanwhile.
                 tokio::time::sleep(left).await;
                 continue;
             }
@@ -79,7 +79,7 @@ pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) ->
     }
 }
 
-/// What was said of the obstacles last.
+/// The obstacles that were last reported.
 #[derive(Default)]
 struct SeedReply {
     last: Vec<Obstacle>,
@@ -107,7 +107,7 @@ impl SeedReply {
     }
 }
 
-/// Asks who answers at the address of a seed.
+/// Asks the broker at a seed's address to identify itself.
 async fn see(peers: &Peers, seed: &Seed) -> (BrokerId, Seen) {
     let seen = match tokio::time::timeout(ANSWER_TIMEOUT, describe(peers, seed)).await {
         Ok(Ok(answer)) => Seen::Answered(answer),

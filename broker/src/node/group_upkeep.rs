@@ -58,7 +58,7 @@ pub(super) async fn run(
             });
             led.push((coordinator.clone(), before));
         }
-        // None waits for another one that cannot write.
+        // A coordinator that cannot write must not delay the others.
         let looked = led.into_iter().map(|(coordinator, mut told)| {
             let (config, coordination, clock) = (&config, &coordination, &clock);
             async move {
@@ -72,7 +72,7 @@ pub(super) async fn run(
     }
 }
 
-/// Looks after one coordinator.
+/// Does the periodic work of one coordinator.
 async fn look(
     coordinator: &HostedCoordinator,
     told: &mut Told,
@@ -91,7 +91,7 @@ async fn look(
     }
 }
 
-/// Has a coordinator forget offsets, if that is due and the clock can be trusted.
+/// Expires a coordinator's offsets, if that is due and the clock is trusted.
 async fn forget_offsets(
     coordinator: &HostedCoordinator,
     told: &mut Told,
@@ -114,7 +114,7 @@ async fn forget_offsets(
     }
 }
 
-/// Has a coordinator carry out a command. `None` where it did not.
+/// Executes a command on a coordinator. `None` if it fails.
 async fn tell(coordinator: &HostedCoordinator, command: Command) -> Option<Response> {
     let by = Instant::now() + ANSWER_LIMIT;
     let telling = coordinator.partition.execute(command, COMMAND_BYTES, by);

@@ -18,19 +18,19 @@ use crate::raft::ReplicaId;
 
 /// How long a seed may take to have a broker registered.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long one try to register takes; what it waits for is said after each.
+/// Timeout of one registration attempt. The reason for waiting is reported after each.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Wait before what failed is tried again.
+/// Backoff before a retry.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What a broker is given that joins.
+/// The cluster's response to a joining broker.
 #[derive(Debug)]
 pub(super) struct Joined {
     pub(super) cluster_id: Uuid,
     pub(super) registered: Registered,
 }
 
-/// How the cluster takes a start.
+/// The result of registering a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Registered {
     /// It is registered, and has this replica of the controller group.
@@ -56,7 +56,7 @@ impl Registered {
 /// at `level`.
 ///
 /// # Errors
-/// [`Reason::Unsupported`] where it cannot.
+/// [`Reason::Unsupported`] if it cannot.
 pub(super) fn check_feature_level(level: u32, understood: u32) -> Result<(), ApiError> {
     if understood >= level {
         return Ok(());
@@ -70,7 +70,7 @@ pub(super) fn check_feature_level(level: u32, understood: u32) -> Result<(), Api
     ))
 }
 
-/// Asks a seed to take this broker in. Asked again, the cluster gives the same answer.
+/// Asks a seed to add this broker to the cluster. The request is idempotent.
 ///
 /// # Errors
 /// The cluster refused the broker, or cannot decide now.
@@ -94,7 +94,7 @@ pub(super) async fn join(
         .into_inner();
     let cluster_id = decode_cluster_id(&answered.cluster_id).map_err(|_| unexpected())?;
     let brokers = decode_brokers(answered.brokers).map_err(|_| unexpected())?;
-    // Until an image arrives, this is how the group's messages are answered.
+    // Until an image arrives, replies to the group's messages use these addresses.
     for broker in &brokers {
         if let Some(address) = Address::of(broker) {
             peers.routes().set_address(broker.id, address);
@@ -110,8 +110,8 @@ pub(super) async fn join(
 }
 
 /// Makes this start of the broker known to the cluster, and waits until its own image shows it.
-/// That takes a majority of the controllers; this waits for one for as long as it takes. An answer
-/// that does not confirm the replica `own` may be returned before the image shows it.
+/// That takes a majority of the controllers; there is no timeout. An answer that does not confirm
+/// the replica `own` may be returned before the image shows it.
 ///
 /// # Errors
 /// [`Error::Join`] when the cluster does not take the broker.

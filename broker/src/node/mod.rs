@@ -62,8 +62,8 @@ use tasks::Tasks;
 /// How long a stop waits for other brokers to take over what this one leads.
 const HANDOVER_LIMIT: Duration = Duration::from_secs(5);
 
-/// A running node. [`Node::stop`] waits until everything has ended; dropping it lets that happen by
-/// itself.
+/// A running node. [`Node::stop`] waits until everything has ended; dropping it stops the node
+/// without waiting.
 pub(crate) struct Node {
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) coordination: Arc<Coordination>,

@@ -38,12 +38,11 @@ use crate::replica::{GroupMachine, Hosted};
 
 /// Polling interval during reassignments.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// How long one change of members, or one report, is waited for before the group is looked at
-/// again.
+/// How long to wait for one membership change or report before checking the group again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
 const CLOSE_ENTRIES: u64 = 1_000;
-/// Groups whose next step is made at once.
+/// Maximum number of groups that take a step concurrently.
 const STEPS_AT_ONCE: usize = 32;
 
 /// The leader's view of a partition that is being reassigned.
@@ -52,7 +51,7 @@ struct ReassignmentView<'a> {
     members: &'a Members,
     /// The entry that made them members.
     members_since: RaftIndex,
-    /// Whether a change of members may be on its way.
+    /// Whether a membership change may be in flight.
     is_changing: bool,
     followers: &'a [FollowerStatus],
     commit: RaftIndex,
@@ -189,7 +188,7 @@ impl Reassigner {
         }
     }
 
-    /// Makes the next step of each partition that is led here.
+    /// Takes the next step for each partition that is led here.
     async fn look(&self) {
         let led = self.led();
         if led.is_empty() {

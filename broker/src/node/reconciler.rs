@@ -38,7 +38,7 @@ const OPERATIONS_AT_ONCE: usize = 256;
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(30);
 
-/// What a reconciler works with.
+/// The reconciler's dependencies.
 pub(super) struct Parts {
     pub(super) config: Arc<Config>,
     pub(super) shards: Shards<GroupMachine>,
@@ -343,7 +343,7 @@ impl Reconciler {
         self.running.insert(location, running);
     }
 
-    /// Starts one replica, from what was recovered or as a new one.
+    /// Starts one replica, from its recovered log or with a new one.
     fn start_one(
         &mut self,
         start: StartReplica,

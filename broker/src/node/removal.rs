@@ -38,7 +38,7 @@ pub(super) async fn removed(peers: &Peers, cluster: &ClusterView) {
     }
 }
 
-/// Waits until another broker says so.
+/// Waits until another broker reports the removal.
 async fn told(peers: &Peers) {
     let mut last = None;
     loop {

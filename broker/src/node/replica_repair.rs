@@ -1,4 +1,4 @@
-//! Has replicas of this broker rebuilt from the others when they are damaged or lost.
+//! Rebuilds this broker's damaged or lost replicas from the other replicas.
 //!
 //! Damage is found when a log is opened or read, or when its leader expects entries that are
 //! missing. The replica is then quarantined. One task examines this broker's quarantined replicas,
@@ -165,7 +165,7 @@ impl ReplicaRepair {
         }
     }
 
-    /// Replicas whose place others are taking on this broker.
+    /// Local replicas that are being replaced on this broker.
     fn being_rebuilt(&self, image: &ClusterImage) -> BTreeMap<LogId, HealthFinding> {
         let mut findings = BTreeMap::new();
         for (topic, index, partition) in image.reassigned() {
@@ -223,7 +223,7 @@ impl ReplicaRepair {
         recovered.collect()
     }
 
-    /// What failed here.
+    /// The failed local replicas.
     async fn patients<'a>(&self, image: &'a ClusterImage) -> Vec<Patient<'a>> {
         let hosted = self.hosted.load();
         let mut failed: Vec<(TopicId, PartitionIndex, Failure)> = Vec::new();
@@ -309,7 +309,7 @@ fn placed(
     Some((topic, topic.partition(index)?))
 }
 
-/// What is said of a failed replica.
+/// The health finding for a failed replica.
 fn tell(patient: &Patient<'_>, repair_plan: RepairPlan, repair_command: &str) -> HealthFinding {
     let reason = &patient.failure.reason;
     let trouble = match patient.failure.failure_kind {

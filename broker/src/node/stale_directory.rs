@@ -26,17 +26,17 @@ use crate::controller::Registrations;
 use crate::peer::{Address, Peers};
 use crate::raft::Members;
 
-/// How long the others are waited for.
+/// How long to wait for the peers.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How long one may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Wait before asking the brokers that did not answer again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What the others say of the data directory.
+/// The peers' verdict on the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// They know of no start that is not in it.
+    /// They know of no start that the directory lacks.
     Whole,
     /// They know of a later one.
     Copy {
@@ -51,23 +51,22 @@ pub(super) enum Verdict {
 #[derive(Clone, Debug)]
 pub(super) struct Testimony {
     inquiry: Inquiry,
-    /// Number of the last start that the log knows of; 0: of none.
+    /// The number of the last start in the log; 0 if there is none.
     pub(super) last_start: u64,
     /// Whether this broker ever had another data directory.
     has_forerunner: bool,
 }
 
-/// Whom to ask.
+/// The brokers to ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Inquiry {
     others: BTreeSet<BrokerId>,
-    /// So many answers are enough.
+    /// The number of answers needed.
     needed: usize,
 }
 
 impl Inquiry {
-    /// Of the voters as far as a log of the controller tells them; of all brokers where it does
-    /// not.
+    /// Selects the voters in the controller log, or all brokers if the log lists too few voters.
     fn new(
         me: BrokerId,
         registrations: &Registrations,
@@ -162,7 +161,7 @@ fn start_in(described: &DescribeResponse, newest: u64, has_forerunner: bool) -> 
     is_told.then_some(known)
 }
 
-/// What a broker of the same cluster says; `None` of another one.
+/// A peer's description; `None` if it belongs to another cluster.
 async fn ask(peers: &Peers, broker: BrokerId) -> Result<Option<DescribeResponse>, ApiError> {
     describe(peers, broker, ANSWER_TIMEOUT).await
 }

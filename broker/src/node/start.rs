@@ -69,7 +69,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Starts the shards, and takes the calls of other brokers where there is a listener for them.
+    /// Starts the shards, and serves peers if there is a peer listener.
     pub(super) fn start(
         config: &Arc<Config>,
         recovered: &Recovered,
@@ -201,7 +201,7 @@ impl Running {
         Ok(())
     }
 
-    /// Starts the replicas that the cluster places here, and all that looks after them.
+    /// Starts the replicas assigned to this broker, and their background tasks.
     pub(super) async fn serve(self, recovered: Recovered) -> Node {
         let health = Arc::new(Health::new(
             Arc::clone(&self.store),
@@ -358,7 +358,7 @@ impl Running {
     }
 }
 
-/// This broker as it meets others.
+/// This broker's identity toward its peers.
 fn me(config: &Config, recovered: &Recovered) -> LocalBroker {
     let identity = &recovered.identity;
     LocalBroker {

@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Name of the finding.
 const OTHER_CLUSTER: &str = "OTHER_CLUSTER";
 
-/// Keeps `health` true, until it is dropped.
+/// Keeps the findings in `health` up to date, until it is dropped.
 pub(super) async fn tell(peers: Peers, health: Arc<Health>) {
     let mut moments = tasks::every(INTERVAL);
     loop {

@@ -21,13 +21,13 @@ impl Tasks {
         }
     }
 
-    /// Has `work` done until the stop, which drops it wherever it waits.
+    /// Runs `work` until the stop, which cancels it at any await point.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.token().clone();
         self.running.spawn(stop.run_until_cancelled_owned(work));
     }
 
-    /// Has work done that ends in order when the token that it gets is cancelled.
+    /// Runs work that shuts down gracefully when its token is cancelled.
     pub(super) fn spawn_until<W>(&self, work: impl FnOnce(CancellationToken) -> W)
     where
         W: Future<Output = ()> + Send + 'static,
@@ -43,7 +43,7 @@ impl Tasks {
     }
 }
 
-/// A timer that ticks now and then every `period`. After an overrun it ticks once immediately,
+/// A timer that ticks immediately, then every `period`. After an overrun it ticks once immediately,
 /// never in a burst.
 pub(super) fn every(period: Duration) -> Interval {
     let mut moments = tokio::time::interval(period);

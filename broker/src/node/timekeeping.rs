@@ -19,8 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Consecutive checks that must agree before the result is reported, because a delayed heartbeat
 /// carries an old time.
 const CONFIRMING_LOOKS: u32 = 3;
-/// Time between two notes. What is older than some of these at a start, together with the start
-/// itself, is a reason to doubt the clock.
+/// Interval at which the time is recorded. A start may doubt the clock if the recorded time is too
+/// old.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// See the module's documentation.
@@ -60,7 +60,7 @@ impl Timekeeping {
         }
     }
 
-    /// Notes the time for the next start, if it can be trusted. False where it was not noted.
+    /// Records the time for the next start, if the clock is trusted. Returns whether it did.
     async fn note_time(&self) -> bool {
         let Some(now) = self.clock.now() else {
             return false;

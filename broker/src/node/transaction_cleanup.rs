@@ -20,7 +20,8 @@ use crate::cluster::{MAX_QUESTIONS, ask_about_transaction};
 use crate::coordinator::transaction::{Answer, Command};
 use crate::partition::{self, OpenTransaction};
 
-/// Time between two checks. The coordinators are asked about what is open at both.
+/// Interval between checks. Coordinators are asked about transactions that are open at two
+/// consecutive checks.
 const INTERVAL: Duration = Duration::from_secs(4);
 
 type Open = (TopicIdPartition, OpenTransaction);

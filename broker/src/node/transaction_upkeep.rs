@@ -160,7 +160,7 @@ impl TransactionUpkeep {
         };
         let sent = SentCommand::new(&coordinator, Command::Act(owner.clone(), action), 0, None);
         if matches!(phase, Phase::Prepare(_)) {
-            // The commit can be answered: the client's next request is behind the completion.
+            // The commit can be answered: the client's next request queues after the completion.
             coordinator.view.wake(&[owner.delivery_key(number)]);
         }
         match sent.answer(&coordinator).await {

@@ -66,8 +66,7 @@ pub(super) async fn run(
     }
 }
 
-/// Closes what was not used for a while, and has everything checkpointed that changed since the
-/// last time.
+/// Closes idle files, and requests a checkpoint of everything changed since the last call.
 fn rest(store: &Store, shards: &Shards<GroupMachine>) {
     store.close_unused_segments();
     if store.is_behind() {
@@ -94,7 +93,7 @@ async fn retain(hosted: &Hosted, ages: &mut HashMap<GroupId, SegmentAges>, clock
     *ages = kept;
 }
 
-/// Has a partition's log note the time, if that is due.
+/// Records the time in a partition's log, if that is due.
 fn note_time(partition: &HostedPartition, now: Timestamp) -> bool {
     let shared = &partition.shared;
     let high_watermark = shared.high_watermark();
@@ -109,7 +108,7 @@ fn note_time(partition: &HostedPartition, now: Timestamp) -> bool {
     is_due
 }
 
-/// The same for partitions that are limited in size.
+/// Applies retention to the partitions that have a size limit.
 async fn retain_by_size(
     hosted: &Hosted,
     ages: &mut HashMap<GroupId, SegmentAges>,

@@ -239,8 +239,7 @@ impl AccessControl {
             && self.authorizer.policy().user(name).is_some_and(is_settled)
     }
 
-    /// What a change would do. One that is refused or does nothing must not raise the feature
-    /// level.
+    /// Plans a change. A refused or empty change must not raise the feature level.
     async fn plan(&self, change: &Change, deadline: Option<Instant>) -> Result<Delta, ApiError> {
         let image = self.controller.newest_image(deadline).await?;
         Ok(image.policy().plan(change, self.clock.now_ms(), &[])?)

@@ -1,4 +1,4 @@
-//! From the bytes of a batch to one that may be appended.
+//! Validates the bytes of a batch before it is appended.
 
 use bytes::Bytes;
 use highwater_proto::batch::{self, BatchHeader, Compression};
@@ -13,7 +13,7 @@ use crate::partition::FirstSequence;
 const AT_ONCE_BYTES: usize = 8 << 10;
 const AT_ONCE_DECOMPRESSED_BYTES: usize = 64 << 10;
 
-/// A batch whose bytes are what its header says.
+/// A batch whose bytes match its header.
 #[derive(Debug)]
 pub(crate) struct CheckedBatch {
     pub(crate) batch: Bytes,
@@ -80,8 +80,7 @@ pub(crate) fn limits(requests: &RequestsConfig, produce: &ProduceConfig) -> batc
     }
 }
 
-/// Bytes that the records of a batch may take when they are decompressed: what any consumer takes,
-/// and this broker itself.
+/// The maximum decompressed size of a batch's records that every consumer and this broker accept.
 pub(crate) fn max_decompressed_bytes(config: &Config) -> usize {
     let (produce, fetch) = (&config.produce, &config.fetch);
     produce
@@ -166,7 +165,7 @@ mod tests {
         let is_readable = |value: &[u8]| checked(value, Compression::Zstd).is_readable;
         assert!(is_readable(b"small"));
         assert!(!is_readable(&[7; AT_ONCE_DECOMPRESSED_BYTES]));
-        // Bytes that do not get fewer.
+        // Incompressible bytes.
         let mut random = vec![0; AT_ONCE_BYTES];
         rand::Rng::fill(&mut rand::rng(), &mut random[..]);
         assert!(!is_readable(&random));

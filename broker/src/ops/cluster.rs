@@ -168,7 +168,7 @@ impl Cluster {
         Ok(self.health.store().slow_log())
     }
 
-    /// Trusts the clock of this broker although it was in doubt. Answers its time in milliseconds
+    /// Trusts the clock of this broker although it was in doubt. Returns its time in milliseconds
     /// since the Unix epoch.
     ///
     /// # Errors `POLICY_VIOLATION` if the other brokers' clocks disagree.
@@ -189,7 +189,7 @@ impl Cluster {
     }
 }
 
-/// A client that wants to know of changes.
+/// A client's watch of the metadata.
 pub(crate) struct MetadataWatch {
     partitions: Partitions,
     reconciled: watch::Receiver<Arc<ClusterImage>>,
@@ -202,7 +202,7 @@ pub(crate) struct MetadataWatch {
 }
 
 impl MetadataWatch {
-    /// The metadata once it differs from what was answered last.
+    /// The metadata, once it differs from the last response.
     ///
     /// # Errors
     /// `SHUTTING_DOWN` when the broker stops.

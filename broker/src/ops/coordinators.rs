@@ -25,7 +25,7 @@ use crate::replica::{self, HostedCoordinator};
 pub(crate) use items::Items;
 pub(crate) use lag::{GroupLags, MeasuredGroups, PartitionLag};
 
-/// Key of the fact that says which broker coordinates a group.
+/// The error metadata key that names a group's coordinator.
 const HINT: &str = "coordinator_broker_id";
 /// Memory of a command beside the text it holds, for the mailbox.
 const COMMAND_BYTES: usize = 512;

@@ -10,7 +10,7 @@ use super::reader::{Reader, StoredBatches, stored_header};
 use crate::api_error;
 
 impl Reader {
-    /// Batches as they are, unless some are sparse.
+    /// Splits sparse batches, and returns the others unchanged.
     pub(super) async fn without_gaps(
         &self,
         stored: StoredBatches,

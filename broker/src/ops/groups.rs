@@ -40,7 +40,7 @@ pub(crate) use stable_offsets::Stability;
 pub(crate) use tasks::{Stage, TaskReport};
 pub(crate) use unchecked_commit::OffsetChange;
 
-/// Time kept back from a call's deadline, so that the answer still gets out.
+/// Time reserved before a call's deadline for sending the response.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
 /// Consumer group operations for members and administrators.
@@ -126,7 +126,7 @@ pub(crate) type Committed = (TopicIdPartition, Option<CommittedOffset>);
 pub(crate) struct GroupList {
     /// By id.
     pub(crate) groups: Vec<GroupSummary>,
-    /// Coordinators that are led elsewhere, with the broker where it is known.
+    /// Coordinators that are led elsewhere, each with its broker if known.
     pub(crate) elsewhere: Vec<(PartitionIndex, Option<u32>)>,
 }
 
@@ -264,7 +264,7 @@ impl Groups {
         self.coordinators.ask(place, command, bytes).await
     }
 
-    /// Commits offsets. Answers for each, in order, whether it was kept.
+    /// Commits offsets. Returns one result per offset, in order.
     ///
     /// # Errors
     /// For the request as a whole: a partition that it names twice, and what the coordinator

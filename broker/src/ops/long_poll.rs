@@ -11,14 +11,14 @@ use super::reader::{Form, Found, Marks, PartitionReader, Read, Reader, Room};
 use crate::access::{Caller, QuotaKind};
 use crate::budget::Charge;
 
-/// How much is waited for, and how long.
+/// How much data to wait for, and how long.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PollLimits {
     /// Respond as soon as this many bytes are available.
     pub(crate) min_bytes: u64,
     /// Bytes of the answer. The first partition gives one batch at least.
     pub(crate) max_bytes: u64,
-    /// When it is answered in any case.
+    /// The latest time for the response.
     pub(crate) deadline: Instant,
 }
 

@@ -17,7 +17,7 @@ impl Cluster {
         with_sources(&self.partitions, |sources| sources.overview(caller))
     }
 
-    /// How long no broker has heard `broker`, counted from the start of this one at the earliest.
+    /// How long no broker has heard from `broker`; at most this broker's uptime.
     pub(crate) fn silence(&self, broker: BrokerId) -> Duration {
         self.peers.silence(broker)
     }
@@ -38,7 +38,7 @@ impl Cluster {
     /// One topic.
     ///
     /// # Errors
-    /// What the caller may not do, `INVALID_TOPIC`, `UNKNOWN_TOPIC_OR_PARTITION`.
+    /// Missing permission, `INVALID_TOPIC`, `UNKNOWN_TOPIC_OR_PARTITION`.
     pub(crate) fn topic_named(
         &self,
         caller: &Caller,

@@ -22,9 +22,9 @@ pub(crate) struct ClusterMetadata {
     pub(crate) topics: Vec<TopicMetadata>,
     /// The names asked for that the caller may not describe.
     pub(crate) unauthorized_topics: Vec<String>,
-    /// Grows with every change of this.
+    /// Increases with every change of this metadata.
     pub(crate) version: u64,
-    /// Grows with what the controller decides.
+    /// Increases with the controller's decisions.
     pub(crate) image_version: u64,
 }
 
@@ -55,8 +55,8 @@ pub(crate) struct PartitionMetadata {
     pub(crate) leader_epoch: u64,
     /// The preferred leader first.
     pub(crate) replicas: Vec<BrokerId>,
-    /// The replicas that keep up. Empty within a [`ClusterMetadata`], whose version and watchers
-    /// do not follow them.
+    /// The in-sync replicas. Empty within a [`ClusterMetadata`], whose version and watchers do not
+    /// track them.
     pub(crate) in_sync: Vec<BrokerId>,
 }
 
@@ -71,7 +71,7 @@ pub(crate) struct Sources<'a> {
     pub(crate) leader_changes: u64,
 }
 
-/// Shows `use_them` what metadata is made of, as it is now.
+/// Calls `use_them` with the current sources of the metadata.
 pub(crate) fn with_sources<T>(
     partitions: &Partitions,
     use_them: impl FnOnce(&Sources<'_>) -> T,
@@ -128,7 +128,7 @@ impl Sources<'_> {
             controller: self.controller(),
             topics: Vec::new(),
             unauthorized_topics: Vec::new(),
-            // Neither part ever goes back, so that the sum grows when one of them does.
+            // Neither part decreases, so the sum increases whenever one of them does.
             version: self.image.version().saturating_add(self.leader_changes),
             image_version: self.image.version(),
         }
@@ -155,7 +155,7 @@ impl Sources<'_> {
         self.leaders.controller(self.image, self.controller_role)
     }
 
-    /// A topic with the replicas that keep up.
+    /// A topic with its in-sync replicas.
     pub(super) fn topic_in_full(&self, topic: &Topic) -> TopicMetadata {
         let mut metadata = self.topic(topic);
         for (described, (_, placed)) in metadata.partitions.iter_mut().zip(topic.numbered()) {

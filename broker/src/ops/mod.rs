@@ -2,8 +2,8 @@
 //!
 //! Each operation takes the caller, checks what it may do before it looks anything up, and answers
 //! in types of its own. Records are appended by a partition's shard; everything that is read comes
-//! from what shards publish and from the log, without asking a shard. Groups are asked for at their
-//! coordinators.
+//! from what shards publish and from the log, without asking a shard. Group requests go to the
+//! group's coordinator.
 
 mod access_control;
 mod batch_intake;

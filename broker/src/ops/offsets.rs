@@ -42,9 +42,9 @@ pub(crate) enum OffsetAt {
 /// An offset that was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FoundOffset {
-    /// `None`: no record is so late.
+    /// `None`: no record is that recent.
     pub(crate) offset: Option<Offset>,
-    /// The record's time, where one was asked for.
+    /// The record's timestamp, if it was requested.
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) leader_epoch: u64,
 }
@@ -96,7 +96,7 @@ impl Reader {
         })
     }
 
-    /// The term in which this broker leads the partition; waits a moment for one that is about to.
+    /// The term in which this broker leads the partition. Waits briefly if it is about to lead.
     async fn leader_epoch(
         &self,
         partition: &HostedPartition,

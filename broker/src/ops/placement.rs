@@ -1,5 +1,4 @@
-//! Which brokers hold the replicas of partitions, and which brokers there are: the controller
-//! decides, leaders carry it out.
+//! Replica placement and broker membership. The controller decides, and partition leaders execute.
 
 mod partition;
 
@@ -55,7 +54,7 @@ pub(crate) struct CopyProgress {
 }
 
 impl Placement {
-    /// Gives partitions other replicas.
+    /// Reassigns partitions.
     ///
     /// # Errors
     /// What the controller refuses.
@@ -89,7 +88,7 @@ impl Placement {
         self.change(Command::SetReplicationFactor(change)).await
     }
 
-    /// Undoes changes of replicas: of a partition, of a topic, or all.
+    /// Cancels the reassignments of a partition, of a topic, or of all topics.
     ///
     /// # Errors
     /// `INVALID_REQUEST` for a partition without its topic; what the controller refuses.
@@ -144,7 +143,7 @@ impl Placement {
         self.change(Command::CancelDecommission { broker }).await
     }
 
-    /// Lets the next broker that comes with this id take the place of one whose disk is lost.
+    /// Lets the next broker that joins with this id replace the one whose disk is lost.
     ///
     /// # Errors
     /// What the controller refuses.
@@ -166,7 +165,7 @@ impl Placement {
     /// The changes of replicas that are under way; of one topic, if `named` is not empty.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller unless it is to be `as_known_here`.
+    /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller unless `as_known_here` is set.
     pub(crate) async fn moves(
         &self,
         caller: &Caller,
@@ -193,7 +192,7 @@ impl Placement {
         Ok(moves)
     }
 
-    /// Hands the leadership of a partition to another broker; `None`: to one that keeps up.
+    /// Transfers a partition's leadership to another broker; `None`: to any in-sync replica.
     ///
     /// # Errors
     /// Those of [`Partitions::find`]; `NOT_LEADER_OR_FOLLOWER`, `INVALID_REPLICA_ASSIGNMENT`,
@@ -211,7 +210,7 @@ impl Placement {
         Ok(())
     }
 
-    /// Has the controller change replicas, and answers which.
+    /// Asks the controller to reassign replicas, and returns the planned changes.
     async fn change(&self, command: Command) -> Result<Vec<PlannedMove>, ApiError> {
         match self.controller.ask(command).await? {
             controller::Response::Moves(planned) => Ok(planned),

@@ -107,7 +107,7 @@ pub(super) struct ReadPosition {
     pub(super) allow_follower: bool,
 }
 
-/// What a reader may do at its place, in a view of the partition.
+/// What a reader may do at its offset, given a snapshot of the partition.
 ///
 /// # Errors
 /// As [`leader_term`]; `OFFSET_OUT_OF_RANGE` below the log start or above the log end.
@@ -153,7 +153,7 @@ fn committed(offset: Offset, high_watermark: Offset) -> Position {
     }
 }
 
-/// The answer of a partition that did not get ready while the reader waited.
+/// The error for a partition that did not become ready while the reader waited.
 pub(super) fn still_opening() -> ApiError {
     ApiError::new(
         Reason::LeaderNotAvailable,
@@ -161,7 +161,7 @@ pub(super) fn still_opening() -> ApiError {
     )
 }
 
-/// The answer to an offset that did not get committed while the reader waited.
+/// The error for an offset that was not committed while the reader waited.
 pub(super) fn still_uncommitted(offset: Offset, shared: &PartitionShared) -> ApiError {
     ApiError::new(
         Reason::OffsetNotAvailable,

@@ -79,7 +79,7 @@ pub(crate) enum Form {
 /// A snapshot of a partition's leader epoch and offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marks {
-    /// 0 where the log failed.
+    /// 0 if the log failed.
     pub(crate) leader_epoch: u64,
     pub(crate) log_start: Offset,
     pub(crate) last_stable_offset: Offset,
@@ -114,12 +114,12 @@ pub(crate) enum Found {
     Nearer(BrokerId),
 }
 
-/// What a reader waits for, beside records.
+/// What a reader waits for, other than records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Awaited {
     /// A leader that serves.
     Leader,
-    /// That the records at the offset are committed.
+    /// The commit of the records at the offset.
     Commit,
 }
 
@@ -181,8 +181,8 @@ impl Reader {
         })
     }
 
-    /// Lets a client in `rack` read from a replica there that keeps up (KIP-392). The leader sends
-    /// the client to that replica, and the replica serves it as long as it knows a leader.
+    /// Lets a client in `rack` read from a replica there that is in sync (KIP-392). The leader
+    /// sends the client to that replica, and the replica serves it as long as it knows a leader.
     pub(crate) fn prefer_rack(&self, caller: &Caller, reader: &mut PartitionReader, rack: &str) {
         let (image, leaders) = (self.partitions.cluster.image(), &self.partitions.leaders);
         let topic = image.topic(reader.topic_id());
@@ -448,7 +448,7 @@ pub(super) struct StoredBatches {
     pub(super) batches: Vec<Bytes>,
     /// The offset after them.
     pub(super) next_offset: Offset,
-    /// Bytes of them.
+    /// Their size in bytes.
     pub(super) bytes: u64,
 }
 

@@ -11,7 +11,7 @@ use crate::api_error;
 /// Bytes of memory that a decoded record takes beside its key, value and headers, rounded up.
 const RECORD_BYTES: usize = 160;
 
-/// What came out of batches.
+/// The records decoded from batches.
 #[derive(Debug, Default)]
 pub(super) struct Decoded {
     pub(super) records: Vec<batch::Record>,
@@ -25,7 +25,7 @@ pub(super) struct Decoded {
 /// rest of a batch at least. Blocks for as long as decompression takes.
 ///
 /// # Errors
-/// `DATA_LOSS` where the first batch is not what its header says.
+/// `DATA_LOSS` if the first batch does not match its header.
 pub(super) fn decode(
     stored: StoredBatches,
     offset: Offset,
@@ -39,8 +39,7 @@ pub(super) fn decode(
     let mut batches = stored.batches.into_iter();
     while all.bytes < max_bytes {
         let Some(batch) = batches.next() else {
-            // Offsets without records may follow, or stand in their place: they need not be read
-            // again.
+            // Skip following offsets that have no records, so that they are not read again.
             all.next_offset = all.next_offset.max(stored.next_offset);
             break;
         };

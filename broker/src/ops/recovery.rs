@@ -21,7 +21,7 @@ use crate::replica::{self, HostedPartition, unknown_topic};
 
 /// Brokers that one request may name: more than a partition has replicas.
 const MAX_BROKERS: usize = 64;
-/// Consumer groups of one coordinator that are named.
+/// Maximum consumer groups listed for one coordinator.
 const MAX_GROUPS: usize = 1_000;
 /// A shorter silence may only mean that the broker has not been heard yet.
 const SILENT_FROM: Duration = Duration::from_millis(500);
@@ -43,9 +43,9 @@ pub(crate) struct LeaderlessPartition {
     pub(crate) epoch: u64,
     /// The preferred leader first.
     pub(crate) replicas: Vec<BrokerId>,
-    /// What this broker holds of it.
+    /// This broker's replica.
     pub(crate) replica: Option<RemainingReplica>,
-    /// Brokers that may be back with a replica.
+    /// Brokers that may return with a replica.
     pub(crate) silent: Vec<SilentBroker>,
     /// The groups that it coordinates, if it is a coordinator, up to the limit of one response.
     pub(crate) groups: Vec<String>,
@@ -107,8 +107,8 @@ impl Recovery {
     /// lost.
     ///
     /// # Errors
-    /// `INVALID_REQUEST`, `POLICY_VIOLATION` where the partition is led or the others are not lost,
-    /// and what the controller refuses.
+    /// `INVALID_REQUEST`, `POLICY_VIOLATION` if the partition has a leader or the other replicas
+    /// are not lost, and what the controller refuses.
     pub(crate) async fn recover(
         &self,
         caller: &Caller,
@@ -202,7 +202,7 @@ impl Recovery {
         })
     }
 
-    /// The brokers that may be back with a replica of a partition.
+    /// The brokers that may return with a replica of a partition.
     fn silent(&self, partition: &Partition) -> Vec<SilentBroker> {
         let image = self.partitions.cluster.image();
         let me = self.partitions.me();

@@ -33,7 +33,7 @@ use crate::replica::{self, GroupMachine, HostedPartition};
 
 /// Pairs of partition and producer whose enlistment one stream remembers.
 const MAX_ENLISTED: usize = 16_384;
-/// Records at fault that the refusal of a batch lists.
+/// Maximum invalid records listed in the error for a batch.
 const MAX_LISTED_RECORDS: usize = 64;
 
 /// A batch on its way to its partition.
@@ -52,7 +52,7 @@ pub(crate) struct Sending {
 /// Screens batches.
 pub(crate) struct Screening {
     steps: TransactionSteps,
-    /// Of those that decompress.
+    /// Permits for the threads that decompress.
     threads: Arc<Semaphore>,
     max_decompressed_bytes: usize,
     metrics: Arc<Metrics>,
@@ -106,14 +106,14 @@ impl Screening {
         } else {
             held.waiting.insert(group, VecDeque::from([sending]));
             drop(held);
-            // It ends with the last batch that waits, and answers each.
+            // The task answers each waiting batch, and ends after the last.
             let (screening, lanes) = (Arc::clone(self), lanes.clone());
             self.lanes
                 .spawn(async move { screening.empty(&lanes, group).await });
         }
     }
 
-    /// Sends what waits for a partition, and gives up the lane when nothing does any more.
+    /// Sends a partition's waiting batches, and releases the lane when it is empty.
     async fn empty(&self, lanes: &Lanes, group: GroupId) {
         while let Some(mut sending) = lanes.next(group) {
             if let Err(error) = self.enlist(lanes, &mut sending).await {
@@ -337,7 +337,7 @@ mod tests {
         }
         assert_eq!(budget.free_bytes(), 20);
         drop(busy);
-        // It comes back when they are through.
+        // The memory is released when the batches are done.
         assert!(budget.clone().charge(100).await.is_some());
         broker.shutdown().await;
     }

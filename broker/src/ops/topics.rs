@@ -47,7 +47,7 @@ pub(crate) struct Topics {
     pub(crate) reconciled: watch::Receiver<Arc<ClusterImage>>,
 }
 
-/// A topic that is wanted.
+/// A request to create a topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewTopic {
     pub(crate) name: String,
@@ -62,7 +62,7 @@ pub(crate) struct NewTopic {
     pub(crate) validate_only: bool,
 }
 
-/// A topic that was made, or could be.
+/// A topic that was created or only validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CreatedTopic {
     /// `None`: it was only checked.
@@ -72,7 +72,7 @@ pub(crate) struct CreatedTopic {
 }
 
 impl Topics {
-    /// Makes a topic, and waits for the leaders that it has here.
+    /// Creates a topic, and waits for its leaders on this broker.
     ///
     /// # Errors
     /// What the controller refuses.
@@ -178,7 +178,7 @@ impl Topics {
         Ok(topic_id)
     }
 
-    /// Gives a topic more partitions, and waits for the leaders that it has here.
+    /// Adds partitions to a topic, and waits for its leaders on this broker.
     ///
     /// # Errors
     /// What the controller refuses.
@@ -215,8 +215,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Removes the records of partitions before an offset; `None`: all that are committed. Answers
-    /// for each, in order, its new first offset.
+    /// Removes the records of partitions before an offset; `None`: all that are committed. Returns
+    /// the new log start offsets, in order.
     ///
     /// # Errors
     /// For the request as a whole: `LIMIT_EXCEEDED`, and a partition that it names twice.
@@ -284,7 +284,7 @@ impl Topics {
     }
 
     /// Has the controller carry out `command(validate_only)`. A change that needs a higher feature
-    /// level is validated first, so that a refused one leaves the way back open.
+    /// level is validated first, so that a refused change does not prevent a downgrade.
     async fn change(
         &self,
         command: impl Fn(bool) -> Command,
@@ -323,7 +323,7 @@ impl Topics {
         within(count, "configs", "admin.max_configs", most)
     }
 
-    /// Until when a caller waits for its change to be in force here.
+    /// The deadline for this broker to apply a caller's change.
     fn in_force_by(&self, caller: &Caller) -> Instant {
         let wait = Duration::from_millis(self.config.admin.leader_wait_ms.into());
         wait_deadline(Instant::now(), wait, caller.deadline())

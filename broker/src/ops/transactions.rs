@@ -1,7 +1,7 @@
 //! Transactions, for their producers and for operators.
 //!
-//! The broker that leads the owner's coordinator answers, and the others say which that is. Markers
-//! are delivered by a task of the node, so that no request has to stay for them.
+//! The leader of the owner's coordinator answers; other brokers redirect to it. A background task
+//! delivers the markers, so no request has to wait for them.
 
 mod administration;
 mod commit;
@@ -100,7 +100,7 @@ impl Transactions {
         producer_in(&self.act(&place, &owner, Action::Init(init)).await?)
     }
 
-    /// Adds partitions to a transaction, all or none. Answers for each whether it could be added.
+    /// Adds partitions to a transaction, all or none. Returns one result per partition.
     ///
     /// # Errors
     /// Too many partitions; what the coordinator refuses.
@@ -273,7 +273,7 @@ async fn await_markers(place: &LocalCoordinator, owner: &Owner) {
     let Some(ending) = transaction.filter(|one| one.phase.is_ending()) else {
         return;
     };
-    // This comes first, unless it has come already or the coordinator moves.
+    // The delivery signal comes first, unless it was already sent or the coordinator moves.
     let delivery = view.watch(&owner.delivery_key(ending.number));
     tokio::select! {
         () = delivery.changed() => {}

@@ -34,7 +34,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// Maximum backoff for a peer that may be about to start. A broker listens for calls this long
 /// before it founds a cluster.
 const LONGEST_WAIT_FOR_START: Duration = Duration::from_millis(400);
-/// How long the other broker may take to agree to a stream.
+/// How long the peer may take to accept a stream.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See the module's documentation.
@@ -195,10 +195,10 @@ impl PeerConnection {
     }
 }
 
-/// The end of a lane at which the network takes what it can.
+/// The end of a lane from which the transport reads.
 struct LaneEnd {
     outbox: Arc<Outbox>,
-    /// Until it is said.
+    /// `None` once it is sent.
     hello: Option<Hello>,
     sent: IntCounter,
     unsendable: IntCounter,

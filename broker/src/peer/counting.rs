@@ -22,15 +22,15 @@ use super::wire::MAX_ENTRIES;
 use crate::net::meter::{Measure, Meter};
 use crate::net::schema::{MessageId, Method, Schema};
 
-/// Messages, strings and byte strings in one message. Each entry is two, and what they stand in has
-/// room beside them.
+/// Maximum messages, strings and byte strings in one message: two per entry, plus room for the
+/// enclosing messages.
 const MAX_ELEMENTS: usize = 2 * MAX_ENTRIES + (64 << 10);
 
 /// Makes bodies that count.
 #[derive(Clone, Debug)]
 pub(crate) struct Counting {
     schema: Arc<Schema>,
-    /// What was not taken, by cause.
+    /// Refused messages, by cause.
     refused: IntCounterVec,
 }
 
@@ -42,8 +42,7 @@ impl Counting {
         }
     }
 
-    /// `inner`, whose messages are of this kind. The size of messages is for their decoder to
-    /// judge.
+    /// Wraps `inner`, whose messages have this type. Their decoder checks their size.
     fn body(&self, message: Option<MessageId>, inner: Body) -> Body {
         let measure = Measure {
             schema: Arc::clone(&self.schema),
@@ -77,7 +76,7 @@ impl<S> Layer<S> for Counting {
     }
 }
 
-/// Takes requests of other brokers.
+/// Counts the elements in peers' requests.
 #[derive(Clone, Debug)]
 pub(crate) struct CountedRequests<S> {
     inner: S,
@@ -101,7 +100,7 @@ impl<S: Service<Request<Body>>> Service<Request<Body>> for CountedRequests<S> {
     }
 }
 
-/// Takes answers of another broker.
+/// Counts the elements in a peer's responses.
 #[derive(Clone, Debug)]
 pub(crate) struct CountedChannel {
     channel: Channel,

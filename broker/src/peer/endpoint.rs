@@ -15,13 +15,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the reply to a ping before closing the connection.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes on their way on one stream that its reader has not taken. Fixed: enough for 10 Gbit/s over
-/// 6 ms, and a bound of what a reader that stalls makes this broker hold.
+/// Maximum unread bytes in flight on one stream. This is enough for 10 Gbit/s over 6 ms, and bounds
+/// the memory that a stalled reader can make this broker hold.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// The same for all streams of a connection.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// The largest HTTP/2 frame that is taken. The default of 16 KiB costs a read and a wake-up for
-/// each.
+/// The largest HTTP/2 frame accepted. The default of 16 KiB costs a read and a wake-up per frame.
 pub(super) const FRAME_BYTES: u32 = 1 << 20;
 
 /// How to connect to one broker.
@@ -32,14 +31,14 @@ pub(super) struct Way {
 }
 
 impl Way {
-    /// To `broker` at `address`; `None` when the address is no host and port.
+    /// The route to `broker` at `address`; `None` if that is not a valid host and port.
     pub(super) fn to(broker: BrokerId, address: &Address, tls: Option<&Tls>) -> Option<Self> {
         let endpoint = endpoint(address)?;
         let dial = tls.map(|tls| tls.dial(broker));
         Some(Self {
             endpoint: match dial {
-                // It has limits of its own, and an endpoint's would hold for all that it does
-                // together.
+                // The TLS dialer has its own timeouts. An endpoint's timeout would cover all its
+                // steps together.
                 Some(_) => endpoint,
                 None => endpoint.connect_timeout(CONNECT_TIMEOUT),
             },

@@ -1,4 +1,4 @@
-//! What other brokers ask and send.
+//! Handles requests and messages from other brokers.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(super) struct Incoming {
     pub(super) groups: Arc<dyn Groups>,
 }
 
-/// Nothing but the end of a stream.
+/// A response stream that reports only how the call ended.
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
@@ -259,7 +259,7 @@ async fn first<T>(requests: &mut Streaming<T>) -> Result<T, Status> {
     first.ok_or_else(|| Status::invalid_argument("the stream is empty"))
 }
 
-/// Reads as long as the stream is open, and answers how it ended.
+/// Reads until the stream closes, and responds with how it ended.
 fn until_it_ends<T: Send + 'static>(
     reading: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) -> Answers<T> {

@@ -23,7 +23,7 @@ pub(crate) struct Leader {
     pub(crate) term: Term,
     /// The leading replica.
     pub(crate) replica: ReplicaId,
-    /// The voters that keep up with it, itself among them, in order.
+    /// The in-sync voters, including the leader, sorted.
     pub(crate) in_sync: Arc<[ReplicaId]>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Leader {
 #[derive(Debug)]
 pub(crate) struct LeaderTable {
     state: RwLock<State>,
-    /// Counts the changes, for those who wait for one.
+    /// Counts the changes, so that tasks can wait for one.
     changes: Arc<Leaderships>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct LeaderTable {
 struct State {
     /// The newest leader of each group.
     leaders: HashMap<GroupId, Leader>,
-    /// Those of them that are replicas of this broker, or were.
+    /// The newest leadership of a local replica in each group, current or past.
     own: HashMap<GroupId, Leader>,
 }
 
@@ -57,12 +57,12 @@ impl LeaderTable {
         self.read().leaders.get(&group).cloned()
     }
 
-    /// Takes what replicas of this broker announce.
+    /// Records the announcements of local replicas.
     pub(super) fn announce(&self, own: &[Leadership]) {
         self.take(own, true);
     }
 
-    /// Takes what another broker announces.
+    /// Records another broker's announcements.
     pub(crate) fn learn(&self, others: &[Leadership]) {
         self.take(others, false);
     }
@@ -80,7 +80,7 @@ impl LeaderTable {
         .collect()
     }
 
-    /// Forgets groups that are no more.
+    /// Forgets deleted groups.
     pub(super) fn forget(&self, groups: impl IntoIterator<Item = GroupId>) {
         let mut state = self.write();
         for group in groups {
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(own, [leadership(7, 3, 30), leadership(8, 1, 31)]);
         table.learn(&[leadership(7, 4, 20)]);
         assert_eq!(table.own(), [leadership(8, 1, 31)]);
-        // An announcement that a newer one overtook is nobody's.
+        // A superseded announcement does not count as a local leadership.
         table.announce(&[leadership(7, 3, 30)]);
         assert_eq!(table.own(), [leadership(8, 1, 31)]);
     }

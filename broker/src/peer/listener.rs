@@ -17,8 +17,7 @@ const MAX_STREAMS: u32 = 256;
 /// Bytes of the metadata of a call. Brokers send none of their own.
 const MAX_METADATA_BYTES: u32 = 16 << 10;
 
-/// Serves other brokers until `stop` cuts them off: what they sent and was not answered is repeated
-/// by them.
+/// Serves peers until `stop` disconnects them. They resend unanswered requests.
 pub(crate) async fn serve(
     listener: Listener,
     services: Services,

@@ -72,7 +72,7 @@ pub(super) enum Change {
     Down(BrokerId, Cause),
 }
 
-/// What one broker knows of the others.
+/// One broker's view of its peers.
 #[derive(Debug)]
 pub(super) struct Liveness {
     run_id: u64,
@@ -94,7 +94,7 @@ struct Other {
     last_sign_ms: Option<u64>,
 }
 
-/// What its heartbeats say.
+/// The state reported by a peer's heartbeats.
 #[derive(Debug)]
 struct Heard {
     run_id: u64,
@@ -152,8 +152,8 @@ impl Liveness {
         up.map(|(broker, _)| *broker)
     }
 
-    /// The brokers that are down, each with the cause and for how many milliseconds it has not been
-    /// heard: since this broker began, where it never was.
+    /// The brokers that are down, each with the cause and the milliseconds since the last contact,
+    /// or since startup if there was none.
     pub(super) fn missing(&self, now_ms: u64) -> Vec<(BrokerId, Cause, u64)> {
         let missing = self.others.iter().filter_map(|(broker, other)| {
             let cause = other.judge(&self.limits, now_ms).err()?;
@@ -163,7 +163,7 @@ impl Liveness {
         missing.collect()
     }
 
-    /// Whether a broker should be given no leadership, as it said last.
+    /// Whether a broker last reported that it should get no leadership.
     pub(super) fn is_leaving(&self, broker: BrokerId) -> bool {
         let heard = self
             .others
@@ -237,7 +237,7 @@ impl Liveness {
             .then_some(Change::Down(from, Cause::Restarted))
     }
 
-    /// Broker `from` is heard, and says whom it hears.
+    /// Records a sign of life from broker `from` and from the peers that it hears.
     fn note_signs(&mut self, from: BrokerId, heard: &[u32], now_ms: u64) {
         let heard = heard.iter().take(MAX_HEARD).copied().map(BrokerId);
         for broker in heard.chain([from]) {
@@ -299,7 +299,7 @@ impl Other {
         if !self.is_heard(limits, now_ms) {
             return Err(Cause::Silent);
         }
-        // The last of them may be on its way there, or its answer back.
+        // The last heartbeat or its acknowledgement may still be in flight.
         if self.answered == 0 || self.sent - self.answered > missed {
             return Err(Cause::Deaf);
         }
@@ -331,7 +331,7 @@ impl Other {
     }
 }
 
-/// The shards as they are now, given what they were.
+/// Updates the tracked shards from a new report.
 fn follow(before: &[Shard], now: &[ShardPulse], now_ms: u64) -> Vec<Shard> {
     let mut before = before.iter();
     let shards = now.iter().take(MAX_SHARDS).map(|pulse| {
@@ -427,7 +427,7 @@ mod tests {
         pair.b_pulse.is_leaving = true;
         assert_eq!(pair.intervals(1), []);
         assert!(pair.a.is_leaving(B));
-        // Another run of it stays.
+        // A new run of the broker is not leaving.
         pair.b_pulse.is_leaving = false;
         pair.b_run += 1;
         pair.intervals(3);
@@ -551,7 +551,7 @@ mod tests {
         for (one, other) in [(&mut pair.a, B), (&mut pair.b, A)] {
             one.set_others(&[other, C]);
         }
-        // Nobody has ever heard C: it is looked for since the next tick.
+        // No broker has ever heard C: its silence counts from the next tick.
         pair.intervals(11);
         assert_eq!(pair.a.silence_ms(C), 1000);
         assert_eq!(pair.a.silence_ms(B), 0);
@@ -565,7 +565,7 @@ mod tests {
         pair.intervals(3);
         assert!(!pair.a.up().any(|broker| broker == C));
         assert!(pair.a.silence_ms(C) <= 100);
-        // Then nobody does; the time in which A itself stands still is not its silence.
+        // Then no broker hears C. A pause of A does not count as silence of C.
         pair.intervals(10);
         let before_ms = pair.a.silence_ms(C);
         assert!((600..=1000).contains(&before_ms), "{before_ms}");

@@ -15,7 +15,7 @@ pub(crate) struct LocalBroker {
     pub(crate) broker: BrokerId,
     /// UUID of its data directory.
     pub(crate) incarnation_id: Uuid,
-    /// Drawn at each start of the process.
+    /// A random id, new at each process start.
     pub(crate) run_id: u64,
     /// The highest feature level that this program understands.
     pub(crate) feature_level: u32,
@@ -54,7 +54,7 @@ impl Identity {
         *self.cluster_id.borrow()
     }
 
-    /// From here on the broker belongs to this cluster. False when it belongs to another one.
+    /// Binds this broker to the cluster. Returns false if it belongs to another one.
     pub(super) fn enter(&self, cluster_id: Uuid) -> bool {
         self.cluster_id.send_if_modified(|known| {
             let is_first = known.is_none();
@@ -71,7 +71,7 @@ impl Identity {
         cluster_id.ok().and_then(|cluster_id| *cluster_id)
     }
 
-    /// How a stream to `broker` begins.
+    /// The first message of a stream to `broker`.
     pub(super) fn hello_to(&self, broker: BrokerId, cluster_id: Uuid) -> Hello {
         Hello {
             cluster_id: uuid_bytes(cluster_id),
@@ -86,8 +86,8 @@ impl Identity {
     ///
     /// # Errors
     /// UNAVAILABLE before this broker belongs to a cluster; PERMISSION_DENIED for a broker of
-    /// another one; FAILED_PRECONDITION when another broker is meant; INVALID_ARGUMENT for what no
-    /// broker says.
+    /// another one; FAILED_PRECONDITION when another broker is meant; INVALID_ARGUMENT for a
+    /// malformed `hello`.
     pub(super) fn meet(&self, hello: &Hello) -> Result<Sender, Status> {
         let me = self.me.broker;
         let Some(cluster_id) = self.cluster_id() else {
@@ -120,8 +120,8 @@ impl Identity {
         }
     }
 
-    /// The broker that begins a stream with `hello` and its cluster, where it means this broker and
-    /// is of another cluster, or this one of none.
+    /// The sender of `hello` and its cluster, if it addresses this broker and this broker belongs
+    /// to a different cluster or to none.
     pub(super) fn stranger(&self, hello: &Hello) -> Option<(BrokerId, Uuid)> {
         let me = self.me.broker.0;
         let cluster_id = Uuid::from_slice(&hello.cluster_id).ok()?;

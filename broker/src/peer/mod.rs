@@ -295,7 +295,7 @@ impl Peers {
         self.shared.is_clock_wrong.load(Ordering::Relaxed)
     }
 
-    /// Whether another broker should be given no leadership, as it said last.
+    /// Whether a peer last reported that it should get no leadership.
     pub(crate) fn is_leaving(&self, broker: BrokerId) -> bool {
         self.shared.liveness().is_leaving(broker)
     }
@@ -337,8 +337,7 @@ impl Peers {
         self.shared.up.subscribe()
     }
 
-    /// A connection for calls to `broker`, made at the first one. Where the broker is down, calls
-    /// fail.
+    /// A connection for calls to `broker`, opened by the first call. Calls fail while it is down.
     ///
     /// # Errors
     /// [`Reason::BrokerNotAvailable`] when it is not known where the broker is.
@@ -395,7 +394,7 @@ impl Peers {
         }
     }
 
-    /// The services for other brokers that are answered here; further ones are added to them.
+    /// The peer services of this module. The caller may add others.
     pub(crate) fn services(&self, groups: impl Groups) -> Services {
         let incoming = Incoming {
             shared: Arc::clone(&self.shared),
@@ -416,8 +415,7 @@ impl Peers {
         limits.entry_bytes.max(limits.snapshot_bytes) + MESSAGE_ROOM_BYTES
     }
 
-    /// Connects to the others as the cluster's images and the routes name them, and watches over
-    /// them, until `stop`.
+    /// Connects to the peers in the cluster image and the routes, and monitors them until `stop`.
     pub(crate) async fn run(
         self,
         groups: impl Groups,

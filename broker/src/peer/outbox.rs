@@ -52,7 +52,7 @@ impl Lane {
     }
 }
 
-/// How much may wait on each lane.
+/// The queue limits of each lane.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) messages: usize,
@@ -64,7 +64,7 @@ pub(super) struct Limits {
 pub(super) struct Outbox {
     state: Mutex<State>,
     limits: Limits,
-    /// Tells the link to connect now, because there are signs that the other end is there.
+    /// Wakes the link to connect now, because the peer seems to be up.
     pub(super) retry: Notify,
 }
 
@@ -231,7 +231,7 @@ impl Outbox {
 }
 
 impl State {
-    /// How many messages were lost.
+    /// Returns the number of dropped messages.
     fn push_control(&mut self, message: PeerMessage, limits: Limits) -> usize {
         let repeats = matches!(
             message.message.get_msg_type(),
@@ -256,7 +256,7 @@ impl State {
         lost
     }
 
-    /// How many messages were lost.
+    /// Returns the number of dropped messages.
     fn push_data(&mut self, message: PeerMessage, limits: Limits) -> usize {
         // One is always taken, however large it is.
         let is_full = !self.appends.messages.is_empty()

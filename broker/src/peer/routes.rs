@@ -22,8 +22,7 @@ pub(crate) const PEER_LISTENER: &str = "peer";
 /// image. Only a sender that is not a broker exceeds it.
 const MAX_LEARNED: usize = 1024;
 
-/// Addresses of a broker that are kept beside the one that the image has: that of the seeds, and
-/// what another broker said.
+/// Addresses kept per broker besides the image's: the seed address, and one that a peer reported.
 const MAX_GIVEN: usize = 2;
 
 /// Where a broker listens for others.
@@ -54,9 +53,9 @@ pub(super) struct Table {
     registered: HashMap<BrokerId, Registered>,
     /// Addresses from other sources, the latest first.
     given: HashMap<BrokerId, Vec<Address>>,
-    /// Where brokers answered that did not at the first of their addresses.
+    /// The working address of each broker that did not answer at its first address.
     found: HashMap<BrokerId, Address>,
-    /// Numbers of the last starts of data directories that were ever heard of.
+    /// The highest known start number of each data directory.
     starts: HashMap<Uuid, u64>,
     /// Data directories of brokers that were removed from the cluster or replaced.
     retired: HashSet<Uuid>,
@@ -116,8 +115,7 @@ impl Routes {
         }
     }
 
-    /// Where `broker` is reached as long as no image says it, or where it is not at the address
-    /// that the image has.
+    /// Adds a fallback address for `broker`, used if the image has none or its address fails.
     pub(crate) fn set_address(&self, broker: BrokerId, address: Address) {
         let mut table = self.write();
         let given = table.given.entry(broker).or_default();
@@ -133,7 +131,7 @@ impl Routes {
         self.write().note_start(directory, number);
     }
 
-    /// Number of the last start of a data directory that was ever heard of; 0: none was.
+    /// The highest known start number of a data directory; 0 if none is known.
     pub(super) fn known_start(&self, directory: Uuid) -> u64 {
         let starts = &self.read().starts;
         starts.get(&directory).copied().unwrap_or_default()
@@ -246,7 +244,7 @@ impl Routes {
         true
     }
 
-    /// The table, for many questions at once.
+    /// Locks the table for several lookups.
     pub(super) fn read(&self) -> RwLockReadGuard<'_, Table> {
         self.table.read().unwrap_or_else(PoisonError::into_inner)
     }

@@ -34,7 +34,7 @@ use crate::trusted_clock::TrustedClock;
 
 /// The groups of this broker, as other brokers see them.
 pub(crate) trait Groups: Send + Sync + 'static {
-    /// Takes a message for one of them, or loses it.
+    /// Delivers a message to its group, or drops it.
     fn deliver(&self, message: PeerMessage);
 
     /// The broker of these replicas is down, so their followers have no leader.
@@ -46,7 +46,7 @@ pub(crate) trait Groups: Send + Sync + 'static {
     /// Reports their progress.
     fn pulse(&self) -> Pulse;
 
-    /// Asks a replica for what another pulls, the last of it at `upto`.
+    /// Asks a replica for the log that a peer pulls, up to `upto`.
     fn source(
         &self,
         group: GroupId,
@@ -55,7 +55,7 @@ pub(crate) trait Groups: Send + Sync + 'static {
         upto: RaftIndex,
     ) -> Asked<'_, Result<Source, SourceRefusal>>;
 
-    /// Begins to take over frames for a replica.
+    /// Prepares to receive frames for a replica.
     fn stage(
         &self,
         group: GroupId,
@@ -186,7 +186,7 @@ fn tell(shards: &Shards<GroupMachine>, group: GroupId, operation: ShardOperation
     }
 }
 
-/// What waits for each other broker.
+/// The outbox of each peer.
 pub(super) type Outboxes = HashMap<BrokerId, Arc<Outbox>>;
 
 /// See the module's documentation.
@@ -197,7 +197,7 @@ pub(super) struct Shared {
     pub(super) routes: Routes,
     pub(super) tls: Option<Tls>,
     pub(super) clock: Arc<TrustedClock>,
-    /// Whether most brokers say another time than this one.
+    /// Whether most brokers disagree with this broker's clock.
     pub(super) is_clock_wrong: AtomicBool,
     pub(super) leaders: Arc<LeaderTable>,
     pub(super) outboxes: ArcSwap<Outboxes>,
@@ -211,7 +211,7 @@ pub(super) struct Shared {
     pub(super) metrics: metrics::Peers,
     pub(super) lost: Lost,
     pub(super) began: Instant,
-    /// What replicas here want pulled.
+    /// Log copies requested by local replicas.
     pub(super) wanted: mpsc::Sender<Pull>,
     /// Concurrency and rate limits for log copies that peers pull from this broker.
     pub(super) givers: Arc<Semaphore>,
@@ -254,7 +254,7 @@ impl Shared {
         }
     }
 
-    /// Takes a sign of life.
+    /// Handles a heartbeat.
     pub(super) fn heard(&self, sender: &Sender, beat: Heartbeat, groups: &dyn Groups) {
         let now_ms = self.now_ms();
         if beat.time_ms != 0 {
@@ -289,7 +289,7 @@ impl Shared {
         self.tell(changes, groups);
     }
 
-    /// Makes changes known: to the groups first, which elect.
+    /// Publishes liveness changes, first to the groups so that they can elect leaders.
     pub(super) fn tell(&self, changes: impl IntoIterator<Item = Change>, groups: &dyn Groups) {
         let mut has_changed = false;
         for change in changes {

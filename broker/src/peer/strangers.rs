@@ -14,8 +14,7 @@ use uuid::Uuid;
 
 use crate::mutex::lock;
 
-/// Silence after which a broker does not call any more: one that is refused tries again each
-/// second.
+/// After this silence a broker no longer counts as calling. A refused broker retries every second.
 const CALLS_WITHIN: Duration = Duration::from_secs(5);
 /// Maximum brokers remembered. Real brokers never exceed it.
 const MAX_STRANGERS: usize = 1024;
@@ -35,7 +34,7 @@ pub(crate) struct Stranger {
 #[derive(Debug, Default)]
 pub(super) struct Strangers {
     callers: Mutex<BTreeMap<BrokerId, (Uuid, Instant)>>,
-    /// Clusters of which a broker answered at the address of one of this cluster.
+    /// The foreign cluster that answered at each peer's address.
     answering: Mutex<BTreeMap<BrokerId, Uuid>>,
 }
 
@@ -71,7 +70,7 @@ impl Strangers {
         };
     }
 
-    /// Whose addresses answer for which other cluster, as far as they were asked.
+    /// The queried peers whose addresses answer for another cluster, with that cluster's id.
     pub(super) fn answering(&self) -> Vec<(BrokerId, Uuid)> {
         let answering = lock(&self.answering);
         answering

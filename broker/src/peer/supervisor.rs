@@ -108,7 +108,7 @@ impl Supervisor {
         self.last = Arc::clone(image);
     }
 
-    /// Ends the links that lead nowhere any more, and begins those that are missing.
+    /// Stops the links to removed or changed addresses, and starts the missing ones.
     fn keep_links(&mut self) {
         let others = self.shared.routes.others();
         self.links
@@ -127,7 +127,7 @@ impl Supervisor {
             .map(|(broker, link)| (*broker, Arc::clone(&link.outbox)))
             .collect();
         self.shared.outboxes.store(Arc::new(outboxes));
-        // A link that is connected must be announced to: it begins when its outbox is found.
+        // Start a link only after its outbox is published, so that it misses no announcement.
         for link in new {
             self.tasks.spawn(link);
         }

@@ -16,8 +16,8 @@ use crate::raft::{GroupId, PeerMessage, TERM_LIMIT, entry_from_peer, kind_of_ent
 
 /// Bytes of a message's context. Ours have up to sixteen.
 const MAX_CONTEXT_BYTES: usize = 256;
-/// Entries of one message. A leader puts 1 MiB into one, which the smallest do not fill beyond
-/// this.
+/// Maximum entries in one message. A leader sends 1 MiB per message, which holds no more even of
+/// the smallest entries.
 pub(super) const MAX_ENTRIES: usize = 256 << 10;
 /// Members in one list of a snapshot. More than any group has.
 const MAX_MEMBERS: usize = 256;
@@ -85,7 +85,7 @@ impl Refused {
 /// The message as it is sent.
 ///
 /// # Errors
-/// [`Unsendable`] for what no correct group gives out.
+/// [`Unsendable`] for a message that no correct group produces.
 pub(super) fn encode(message: PeerMessage) -> Result<v1::RaftMessage, Unsendable> {
     let PeerMessage { group, mut message } = message;
     let kind = message.get_msg_type();
@@ -175,12 +175,12 @@ pub(super) fn decode(message: v1::RaftMessage, limits: &Limits) -> Result<PeerMe
     })
 }
 
-/// Entries of a log as they are sent; `None` for what no log of ours holds.
+/// Encodes log entries; `None` if one of them cannot occur in our logs.
 pub(super) fn encode_entries(entries: Vec<Entry>) -> Option<Vec<v1::LogEntry>> {
     entries.into_iter().map(encode_entry).collect()
 }
 
-/// The entries that were sent of a log, the first of which stands at `first`.
+/// Decodes log entries that start at index `first`.
 ///
 /// # Errors
 /// [`Refused`] if no correct broker would send them, or they were corrupted in transit.
@@ -296,8 +296,8 @@ fn decode_snapshot(snapshot: v1::RaftSnapshot, limits: &Limits) -> Result<Snapsh
     Ok(decoded)
 }
 
-/// Whether these are the bytes of one batch as its producer sent it. What stands before the part
-/// that the checksum covers is written anew on each replica.
+/// Whether the bytes are one intact batch. Each replica rewrites the fields before the checksummed
+/// part.
 fn is_whole_batch(data: &Bytes) -> bool {
     BatchHeader::parse(data).is_ok_and(|header| {
         let covered = data.get(BATCH_CHECKSUM_COVERS_FROM..).unwrap_or_default();
@@ -452,7 +452,7 @@ mod tests {
             prop_assume!(kind != 1);
             let mut sent = encode(append(vec![(kind, 3, b"some bytes".to_vec())])).unwrap();
             let mut data = sent.entries[0].data.to_vec();
-            // What stands before is written anew by each replica.
+            // Each replica rewrites the earlier bytes.
             let first = if kind == 0 { 16 } else { 0 };
             let at = first + at.index(data.len() - first);
             data[at] ^= 1 << bit;

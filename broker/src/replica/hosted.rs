@@ -48,7 +48,7 @@ impl HostedPartition {
         }
     }
 
-    /// Hands a command of `bytes` bytes to the shard, which answers `reply` when `acks` says.
+    /// Sends a command of `bytes` bytes to the shard, which answers `reply` according to `acks`.
     pub(crate) fn send(
         &self,
         command: partition::Command,
@@ -291,9 +291,9 @@ impl HostedPartitions {
     /// The partition that a request names.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` where no topic is named; `UNKNOWN_TOPIC_ID`, also where name and id are of
-    /// two topics; `UNKNOWN_TOPIC_OR_PARTITION`; `LEADER_NOT_AVAILABLE` for a partition that exists
-    /// and has no replica here yet, `DATA_LOSS` for one that has lost it.
+    /// `INVALID_REQUEST` if no topic is named; `UNKNOWN_TOPIC_ID`, also if name and id belong to
+    /// different topics; `UNKNOWN_TOPIC_OR_PARTITION`; `LEADER_NOT_AVAILABLE` for a partition that
+    /// exists and has no replica here yet, `DATA_LOSS` for one that has lost it.
     pub(crate) fn find(&self, named: PartitionName<'_>) -> Result<Arc<HostedPartition>, ApiError> {
         let entry = self.find_topic(named.topic, named.topic_id)?;
         let index = PartitionIndex(named.partition);

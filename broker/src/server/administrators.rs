@@ -17,13 +17,13 @@ use crate::ops::AccessControl;
 
 /// No name that an operator chooses has a slash.
 const LOCAL_LISTENER: &str = "local/socket";
-/// The socket has places of its own, so that it works when clients have taken all others.
+/// The socket has its own connection slots, so that it works when clients hold all others.
 const LOCAL_CONNECTIONS: usize = 64;
 const START_WAIT: Duration = Duration::from_secs(10);
 const RETRY_WAIT: Duration = Duration::from_secs(2);
 
-/// Opens the local socket. A broker runs without it where the file system or the length of the path
-/// allows none.
+/// Opens the local socket. The broker runs without it if the file system or the path length does
+/// not allow one.
 pub(super) fn local_listener(
     config: &Config,
     clients: &Clients,

@@ -1,4 +1,4 @@
-//! The way to a broker in the same process: connections that are memory, without a port.
+//! In-memory connections to a broker in the same process.
 
 use std::future::Future;
 use std::io;
@@ -27,7 +27,7 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// A connector, and where its connections come out.
+    /// A connector, and the receiver of its connections.
     pub(super) fn new() -> (Self, mpsc::Receiver<DuplexStream>) {
         let (door, connections) = mpsc::channel(WAITING_CONNECTIONS);
         (Self { door }, connections)

@@ -30,7 +30,7 @@ pub(super) struct Listeners {
     pub(super) clients: ClientListeners,
     pub(super) peer: Option<Listener>,
     pub(super) http: Option<Listener>,
-    /// By the listener's name, for as long as they are listened for.
+    /// The connection counts of each open listener, by name.
     pub(super) connections: Vec<(ListenerName, Connections)>,
     /// What those listeners with TLS have in common.
     pub(super) tls: Option<Tls>,
@@ -73,8 +73,8 @@ impl ClientListeners {
 }
 
 impl Listeners {
-    /// Binds what `ports` allows of the listeners of the configuration. Connections from inside
-    /// this process come `incoming`.
+    /// Binds the configured listeners that `ports` allows. In-process connections arrive on
+    /// `incoming`.
     pub(super) async fn open(
         config: &Config,
         ports: Ports,

@@ -1,4 +1,4 @@
-//! What can be done with the data directory of a stopped broker: look into it, and accept a loss.
+//! Tools for the data directory of a stopped broker: inspect it, or accept a loss.
 
 mod recover;
 

@@ -25,8 +25,8 @@ pub(crate) struct Exporter {
 }
 
 impl Exporter {
-    /// Needs to be called within a Tokio runtime. A collector that does not answer is no error: it
-    /// may come.
+    /// Must be called within a Tokio runtime. An unreachable collector is not an error: it may
+    /// start later.
     ///
     /// # Errors
     /// An endpoint that is no URL.
@@ -54,7 +54,7 @@ impl Exporter {
         Ok(Self { provider })
     }
 
-    /// What takes the spans of calls, and nothing else, out of `tracing`.
+    /// The `tracing` layer that exports call spans and nothing else.
     pub(crate) fn layer<S>(&self) -> impl Layer<S> + use<S>
     where
         S: Subscriber + for<'a> LookupSpan<'a>,

@@ -1,4 +1,4 @@
-//! The operations of a broker, each with what it works with, and the gRPC services over them.
+//! Builds a broker's operations and the gRPC services on top of them.
 
 use std::sync::Arc;
 

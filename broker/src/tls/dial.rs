@@ -35,7 +35,7 @@ pub(super) struct Limits {
     /// Looking up a name. Resolvers ask the next name server after 5 s, and begin again
     /// (`resolv.conf(5)`).
     pub(super) look_up: Duration,
-    /// The same, where an address is known that worked.
+    /// The same, if a working address is known.
     pub(super) look_up_again: Duration,
     /// Connecting to one address. A broker that does not answer by then is not up.
     pub(super) connect: Duration,
@@ -60,7 +60,7 @@ pub(super) type LookUp = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>
 /// Finds the addresses of a host, with this port.
 type Resolver = Box<dyn Fn(String, u16) -> LookUp + Send + Sync>;
 
-/// How other brokers are found, and where they were.
+/// The resolver, and the last working addresses of other brokers.
 pub(super) struct Directory {
     limits: Limits,
     resolver: Resolver,
@@ -109,8 +109,8 @@ impl Directory {
     }
 }
 
-/// Connects to one broker: a `tower` service from an address to a connection on whose other end
-/// that broker is, by its certificate.
+/// Connects to one broker: a `tower` service from an address to a connection. The certificate
+/// proves the broker's identity.
 #[derive(Clone, Debug)]
 pub(crate) struct Dial {
     tls: Tls,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustls::pki_types::pem;
 
-/// A file that TLS cannot be done with.
+/// A TLS file that cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{key} names {}: {problem}", path.display())]
 pub struct Error {
@@ -30,10 +30,10 @@ pub enum Problem {
     /// It is not PEM.
     #[error("it is not a PEM file: {0}")]
     Pem(pem::Error),
-    /// There is nothing of the kind in it.
+    /// It contains no item of the required kind.
     #[error("it contains no {0}")]
     Missing(&'static str),
-    /// TLS does not take it.
+    /// The TLS library rejects it.
     #[error("it cannot be used: {0}")]
     Unusable(String),
     /// The certificate does not fit the key.
@@ -50,7 +50,7 @@ pub enum Problem {
         /// The names in the certificate.
         names: Vec<String>,
     },
-    /// The certificate has ended.
+    /// The certificate has expired.
     #[error(
         "it expired {ago} ago and is refused. Renew it; the broker reads a replaced file \
          automatically"
@@ -59,19 +59,20 @@ pub enum Problem {
         /// Since then.
         ago: Age,
     },
-    /// The certificate begins later.
+    /// The certificate is not valid yet.
     #[error("it becomes valid only in {wait}: is the clock of this machine right?")]
     NotValidYet {
         /// Until then.
         wait: Age,
     },
-    /// The certificate is for something else.
+    /// The certificate lacks the required key usage.
     #[error(
         "it is not for {0}. A broker shows it to others as a server and as a client: its extended \
          key usages must be both serverAuth and clientAuth, or none at all"
     )]
     OtherUsage(Usage),
-    /// The certificate is of another authority, or a link between them is missing or wrong.
+    /// The certificate is from another authority, or an intermediate certificate is missing or
+    /// wrong.
     #[error("brokers that trust what server.tls.peer_ca names would not accept it: {0}")]
     Untrusted(String),
 }
@@ -84,12 +85,12 @@ impl Problem {
     }
 }
 
-/// What a certificate is shown for.
+/// The role in which a certificate is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// To those who connect.
+    /// As a server.
     Server,
-    /// To those who are connected to.
+    /// As a client.
     Client,
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Source {
     broker: BrokerId,
 }
 
-/// What stands in the files.
+/// The contents of the files.
 #[derive(PartialEq, Eq)]
 pub(super) struct Files {
     certificate: Vec<u8>,
@@ -53,7 +53,7 @@ pub(super) struct Files {
     peer_ca: Option<Vec<u8>>,
 }
 
-/// What connections are made with.
+/// The TLS configurations for new connections.
 pub(super) struct Material {
     pub(super) files: Files,
     pub(super) clients: Arc<ServerConfig>,
@@ -62,7 +62,7 @@ pub(super) struct Material {
     pub(super) dial: Arc<ClientConfig>,
     /// The certificate of this broker, followed by those between it and its authority.
     chain: Vec<CertificateDer<'static>>,
-    /// Whom brokers trust; `None` where no other broker comes in with TLS.
+    /// The authorities trusted for brokers; `None` if the peer listener has no TLS.
     of_brokers: Option<RootCertStore>,
 }
 
@@ -121,7 +121,7 @@ fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
 }
 
 impl Material {
-    /// Makes connections possible with what stands in the files.
+    /// Builds the TLS configurations from the files.
     pub(super) fn of(files: Files, source: &Source) -> Result<Self, Error> {
         let wrong = |key| move |problem| source.wrong(key, problem);
         let chain = all_of(&files.certificate, "certificate").map_err(wrong(CERTIFICATE))?;
@@ -175,7 +175,7 @@ impl Material {
         })
     }
 
-    /// Checks that those who connect, and other brokers, take the certificate at `now`.
+    /// Checks that clients and other brokers accept the certificate at `now`.
     pub(super) fn check(&self, source: &Source, now: UnixTime) -> Result<(), Error> {
         let checked = match &self.of_brokers {
             Some(trusted) => validity::check_between_brokers(&self.chain, &trusted.roots, now),
@@ -197,14 +197,14 @@ impl Material {
 
 type Verifier = Arc<dyn ClientCertVerifier>;
 
-/// What this broker shows.
+/// The certificate that this broker presents.
 struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 }
 
 impl Identity {
-    /// Checks that other brokers would take it for `broker`.
+    /// Checks that other brokers would accept it as the certificate of `broker`.
     fn check(&self, broker: BrokerId) -> Result<(), Problem> {
         let (wanted, names) = (broker_name(broker), dns_names(&self.chain[0]));
         if names.contains(&wanted) {

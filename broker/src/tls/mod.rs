@@ -100,7 +100,7 @@ impl Tls {
         }))
     }
 
-    /// What connections of one side are accepted with.
+    /// The acceptor for one side's connections.
     pub(crate) fn acceptor(&self, side: Side) -> Acceptor {
         Acceptor {
             tls: self.clone(),
@@ -167,8 +167,8 @@ fn is_wanted(config: &Config) -> bool {
     server.client.tls || server.kafka.tls || server.peer.tls || server.http.tls
 }
 
-/// Checks the files that the configuration names, as far as a listener has TLS. Answers why others
-/// may refuse the certificate, where a broker would start with it all the same.
+/// Checks the configured files, if a listener has TLS. Returns any problem that does not prevent a
+/// start but may make peers or clients refuse the certificate.
 ///
 /// # Errors
 /// Why a broker would not start with them.
@@ -200,7 +200,7 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    /// What the next connection is accepted with.
+    /// The TLS configuration for the next connection.
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
         let material = self.tls.current.load();
         Arc::clone(match self.side {

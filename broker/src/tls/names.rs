@@ -14,7 +14,7 @@ pub fn broker_name(broker: BrokerId) -> String {
     format!("{PREFIX}{broker}")
 }
 
-/// The DNS names in a certificate; none where it cannot be read.
+/// The DNS names in a certificate; empty if it cannot be read.
 pub(super) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     let certificate = EndEntityCert::try_from(certificate);
     certificate.map_or_else(

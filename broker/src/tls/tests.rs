@@ -82,7 +82,7 @@ async fn brokers_show_each_other_who_they_are() {
     assert!(!origin.may_be(BrokerId(1)), "broker 2 is not broker 1");
 }
 
-/// What the one who dials is told when the other end is not to be had.
+/// The error that the dialer gets if the other end is not acceptable.
 async fn refused(from: &Tls, id: u32, to: &Tls) -> String {
     let (mut listener, address) = listen(to, Side::Peers, 8).await;
     tokio::select! {
@@ -106,7 +106,7 @@ async fn a_broker_that_is_another_one_or_of_another_authority_is_not_talked_to()
     assert!(problem.starts_with("invalid peer certificate"), "{problem}");
 }
 
-/// Connects as one that is no broker, with the certificate if there is one, and listens.
+/// Connects as a non-broker, with the certificate if there is one, and reads the response.
 async fn intrude(
     address: SocketAddr,
     authority: &Authority,
@@ -197,7 +197,7 @@ fn a_certificate_that_other_brokers_would_refuse_is_found_before_they_do() {
     assert!(matches!(started, Some(Problem::Expired { .. })));
     assert!(checked.to_string().starts_with("it expired "), "{checked}");
 
-    // The clock may come right, and others may trust whom this broker does not.
+    // The clock may be corrected, and others may trust an authority that this broker does not.
     let (started, checked) = judged(|params| params.not_before = date_time_ymd(4000, 1, 1));
     assert!(started.is_none() && matches!(checked, Problem::NotValidYet { .. }));
     let place = CertificateFolder::new(1, &["broker-1"], &Authority::new());

@@ -20,8 +20,8 @@ impl Usage {
     }
 }
 
-/// Checks that other brokers take the certificate that `chain` begins with at `now`, as a server's
-/// and as a client's, given that they trust `authorities`.
+/// Checks that brokers that trust `authorities` accept the first certificate of `chain` at `now`,
+/// for both server and client use.
 pub(super) fn check_between_brokers(
     chain: &[CertificateDer<'_>],
     authorities: &[TrustAnchor<'_>],
@@ -33,8 +33,8 @@ pub(super) fn check_between_brokers(
     Ok(())
 }
 
-/// Checks what can be said of a server's certificate without knowing whom its clients trust, and
-/// how strict they are.
+/// Checks a server certificate as far as possible without knowing its clients' trusted authorities
+/// or strictness.
 pub(super) fn check_for_clients(
     chain: &[CertificateDer<'_>],
     now: UnixTime,
@@ -46,9 +46,9 @@ pub(super) fn check_for_clients(
     }
 }
 
-/// The last second in which a certificate is valid; `None` where it cannot be read.
+/// The last second in which a certificate is valid; `None` if it cannot be read.
 pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
-    // The verifier looks at the time first, and says when a certificate ended that is past its end.
+    // The verifier checks the time first, and reports the expiry time of an expired certificate.
     let chain = std::slice::from_ref(certificate);
     match verify(chain, &[], END_OF_TIME, Usage::Server) {
         Err(Error::CertExpired { not_after, .. }) => Some(not_after),

@@ -8,8 +8,8 @@ const USUAL_PAUSE_MS: i64 = 24 * 3_600_000;
 /// What the broker does while its clock is in doubt.
 const KEPT: &str = "removes no records, committed offsets or producers by their age";
 
-/// What is wrong with the clock, if it is worth telling. `notable_lead_ms` is what it is ahead of
-/// the other brokers' clocks.
+/// The clock finding, if any. `notable_lead_ms` is how far the clock is ahead of the other brokers'
+/// clocks.
 pub(crate) fn clock_finding(
     doubt: Option<Doubt>,
     notable_lead_ms: Option<i64>,
@@ -93,7 +93,7 @@ fn way(ahead_ms: i64) -> &'static str {
     if ahead_ms < 0 { "back" } else { "ahead" }
 }
 
-/// A span of time in its largest unit of which there are two, rounded.
+/// A duration, rounded, in the largest unit that fits at least twice.
 fn in_words(span_ms: i64) -> String {
     let seconds = (span_ms.unsigned_abs() + 500) / 1_000;
     let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];

@@ -25,29 +25,28 @@ const NOTABLE_MS: u64 = 30_000;
 const ALONE_MS: u64 = 60 * 60_000;
 /// The same while a majority agrees.
 const AGREED_MS: u64 = 10 * 60_000;
-/// For how long the time that another broker said counts.
+/// How long a peer's reported time counts.
 const HEARD_MS: u64 = 10_000;
 
-/// The time that the data directory knew last.
+/// The last time recorded in the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastTime {
     /// It holds nothing yet that could be deleted.
     Empty,
-    /// It holds something and no time.
+    /// It holds data but no recorded time.
     Unknown,
     /// Milliseconds since the Unix epoch.
     At(i64),
 }
 
-/// Why the clock is in doubt. It is ahead by so many milliseconds, or behind where they are
-/// negative.
+/// Why the clock is in doubt. `ahead_ms` is negative if the clock is behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// Of the time that the data directory knew last, where that is known.
+    /// It disagrees with the last time recorded in the data directory, or none is recorded.
     LastTime { ahead_ms: Option<i64> },
-    /// Of what it said before: it was set, or the machine slept.
+    /// It jumped: it was set, or the machine slept.
     Jump { ahead_ms: i64 },
-    /// Of the other brokers.
+    /// It disagrees with the other brokers.
     Others { ahead_ms: i64 },
 }
 
@@ -74,7 +73,7 @@ impl Doubt {
     }
 }
 
-/// What the brokers say to this one's clock.
+/// The brokers' verdict on this broker's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Vote {
     /// No majority is heard, this broker included.
@@ -83,7 +82,7 @@ pub(crate) enum Vote {
     For,
     /// A majority is heard, and no majority agrees.
     Against {
-        /// How far the clock is ahead of the middle one of the others.
+        /// How far the clock is ahead of the median of the others.
         ahead_ms: i64,
         /// Whether the others are a majority that agrees: then it is this clock that is wrong.
         is_outvoted: bool,
@@ -92,7 +91,7 @@ pub(crate) enum Vote {
 
 /// What is known of this broker's clock.
 ///
-/// The *lead* of a clock is what it is ahead of this broker's steady time. It stays the same while
+/// The *lead* of a clock is its offset from this broker's monotonic time. It stays the same while
 /// no clock is set.
 #[derive(Debug)]
 pub struct Judgement {
@@ -110,7 +109,7 @@ struct Probation {
     cause: Cause,
 }
 
-/// What another broker said.
+/// The time that a peer reported.
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     lead_ms: i64,
@@ -140,7 +139,7 @@ impl Judgement {
         }
     }
 
-    /// From here on these are the others.
+    /// Replaces the set of peers.
     pub fn set_others(&mut self, others: &[BrokerId]) {
         self.others.retain(|broker, _| others.contains(broker));
         for broker in others {
@@ -148,7 +147,8 @@ impl Judgement {
         }
     }
 
-    /// Another broker's clock says `time_ms`. How many milliseconds it is ahead of this one's.
+    /// Records that a peer's clock shows `time_ms`. Returns the milliseconds by which it is ahead
+    /// of this clock.
     pub fn heard(&mut self, from: BrokerId, time_ms: i64, now: Reading) -> i64 {
         if let Some(heard) = self.others.get_mut(&from) {
             *heard = Some(Heard {
@@ -208,8 +208,8 @@ impl Judgement {
         is_accepted
     }
 
-    /// How many milliseconds the clock is ahead of the others', where a majority of them is heard
-    /// and that is worth telling.
+    /// How many milliseconds the clock is ahead of the others', if a majority is heard and the
+    /// difference is worth reporting.
     pub(crate) fn notable_lead_ms(&self, now: Reading) -> Option<i64> {
         match self.vote(lead_of(now.day_ms, now), now.steady_ms, NOTABLE_MS) {
             Vote::Against { ahead_ms, .. } => Some(ahead_ms),
@@ -219,7 +219,7 @@ impl Judgement {
 
     /// The clock is right as it is.
     fn trust(&mut self, lead_ms: i64) -> Option<Doubt> {
-        // Clocks are corrected a little all the time: the lead is followed.
+        // Clocks are adjusted slightly all the time, so track the lead.
         self.trusted = Some(lead_ms);
         self.probation = None;
         None

@@ -15,8 +15,8 @@ use crate::controller::wire::encode_cluster_id;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl ControllerClient {
-    /// Waits until the brokers that are up know all that this one knows, but for at most half the
-    /// time to `deadline`. Returns each broker and whether it does.
+    /// Waits until the live brokers have applied this broker's image, for at most half the time to
+    /// `deadline`. Returns each broker and whether it has done so.
     pub(crate) async fn propagate(&self, deadline: Option<Instant>) -> Vec<(BrokerId, bool)> {
         let now = Instant::now();
         let by = now + deadline.map_or(PATIENCE, |end| PATIENCE.min((end - now) / 2));

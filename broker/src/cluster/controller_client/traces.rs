@@ -16,7 +16,7 @@ use super::ControllerClient;
 use crate::controller::{self, RecoverPartition, Trace};
 use crate::raft::ReplicaId;
 
-/// A broker that was silent for less is asked.
+/// A broker that was silent for less than this is asked directly.
 const HEARD_LATELY: Duration = Duration::from_secs(1);
 /// How long it may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ impl ControllerClient {
         let examining = self.examine_at(broker, topic, index, replica.id);
         match tokio::time::timeout(ANSWER_LIMIT, examining).await {
             Ok(Ok(failure)) => of_use(failure.is_empty()),
-            // An older version does not say, and is there.
+            // An older version cannot report this, but its broker is up.
             Ok(Err(status)) if status.code() == Code::Unimplemented => Trace::Held,
             Ok(Err(_)) | Err(_) => Trace::Silent(self.peers.silence(broker)),
         }

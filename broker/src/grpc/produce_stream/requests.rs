@@ -26,8 +26,8 @@ use crate::net::MessageCharges;
 
 /// HTTP/2 counts the frames that are smaller than this.
 const SMALL_BYTES: usize = 256;
-/// A stream that has brought so many small messages brings more. Few enough that their answers fit
-/// the window of any client.
+/// After this many small messages, a stream is expected to send more. Few enough that their
+/// responses fit any client's window.
 const MANY: u32 = 100;
 /// Small messages that may wait to be read; as many are being stored already
 /// (`produce.max_stream_batches`).
@@ -145,7 +145,7 @@ async fn take_in(
     }
 }
 
-/// Gives the relay back while the stream may take more.
+/// Returns the relay if the stream can accept more messages.
 async fn pass_on(
     relay: mpsc::Sender<Result<Arrived, Status>>,
     arrived: Result<Arrived, Status>,

@@ -8,7 +8,8 @@ use prometheus::{GaugeVec, IntGaugeVec};
 use crate::metrics::Catalog;
 use crate::ops::{MeasuredGroups, PartitionLag};
 
-/// Partitions of groups that have lines of their own. With more, only topics and groups have.
+/// Maximum partitions of groups with their own series. Above this, only topics and groups have
+/// series.
 const MAX_PARTITIONS: usize = 10_000;
 
 /// Records and seconds, with the same labels.
@@ -87,7 +88,7 @@ impl Groups {
     }
 }
 
-/// Lags together.
+/// A sum of lags.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sum {
     records: u64,

@@ -57,7 +57,7 @@ impl MainPage {
     }
 
     /// The page for Prometheus. `sources` are absent while the broker starts. Reads files; blocks
-    /// shortly.
+    /// briefly.
     pub(super) fn render(&self, sources: Option<&Sources>) -> String {
         let on_scrape = lock(&self.on_scrape);
         on_scrape.process.read();

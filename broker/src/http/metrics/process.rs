@@ -69,7 +69,7 @@ impl Process {
             self.threads.set(field(&status, "Threads:").unwrap_or(0));
         }
         if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-            // The one that lists them is among them.
+            // The count includes the descriptor used to list them.
             let open = open.count().saturating_sub(1);
             self.open_files.set(i64::try_from(open).unwrap_or(i64::MAX));
         }

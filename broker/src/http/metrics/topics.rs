@@ -60,7 +60,7 @@ struct Sums {
     held: u64,
 }
 
-/// The page, made from what the partitions show their readers. Blocks shortly.
+/// Renders the page from the partitions' published state. Blocks briefly.
 pub(crate) fn render(partitions: &HostedPartitions) -> String {
     let mut sums: BTreeMap<&str, Sums> = BTreeMap::new();
     for partition in partitions.iter() {

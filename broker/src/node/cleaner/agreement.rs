@@ -23,7 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Memory of a command, for the mailbox.
 const COMMAND_BYTES: usize = 64;
 
-/// A question, and the place of its replica among the tracked ones.
+/// A question, and the index of its replica among the tracked ones.
 type Question = (usize, wire::CleanOffsetQuestion);
 
 impl Cleaner {

@@ -1,4 +1,4 @@
-//! Who may say what on the listener for brokers, by certificates that are made here.
+//! Tests authorization on the peer listener, with generated certificates.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ async fn connect_as(id: u32, authority: &Authority, address: SocketAddr) -> Chan
     endpoint.connect_with_connector(dial).await.unwrap()
 }
 
-/// What a broker says of itself when it joins. Nobody is at its address.
+/// The registration of a joining broker. No process listens at its address.
 fn registration(id: u32) -> Option<wire::Broker> {
     Some(encode_registration(&told(id)))
 }
@@ -176,8 +176,7 @@ async fn a_broker_joins_by_any_broker_of_the_cluster() {
     let authority = Authority::new();
     let one = Running::start(1, &authority, "").await;
     let two = Running::start(2, &authority, &format!("1@{}", one.address)).await;
-    // The second passes on what the third says of itself, and the first asks the third whether it
-    // is so.
+    // Broker 2 forwards the registration of broker 3, and broker 1 asks broker 3 to confirm it.
     let three = Running::start(3, &authority, &format!("2@{}", two.address)).await;
     for running in [three, two, one] {
         running.broker.shutdown().await;

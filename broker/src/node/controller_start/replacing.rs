@@ -40,7 +40,7 @@ impl Replaced {
 }
 
 impl ControllerStart<'_> {
-    /// This start gets its number.
+    /// Assigns this start its number.
     pub(super) async fn count_start(&mut self) -> Result<(), Error> {
         let store = Arc::clone(self.store);
         let starts = blocking("counting the start", move || store.begin_start()).await?;
@@ -97,8 +97,7 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// Why the replica that the data directory holds must not start; `None` where it may.
-    /// `testimony` is that of its log.
+    /// Why the stored replica must not start; `None` if it may. `testimony` comes from its log.
     ///
     /// # Errors
     /// [`Error::ControllerDamaged`] if no other broker could replace it.
@@ -202,8 +201,8 @@ impl ControllerStart<'_> {
         finding(HealthState::Warning, "CONTROLLER_REPLICA_REPLACED", message)
     }
 
-    /// Has the cluster give this broker another replica of the controller group, and starts it.
-    /// Waits for as long as that takes: a majority of the controllers has to be there.
+    /// Asks the cluster for a new controller replica, and starts it. Waits without a timeout,
+    /// because a majority of the controllers must be up.
     async fn replace(&mut self, lost: ReplicaId, reason: &str) -> Result<ReplicaId, Error> {
         self.lose(lost, reason);
         loop {

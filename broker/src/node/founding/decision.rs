@@ -24,8 +24,8 @@ pub(in crate::node) struct Myself {
     pub(in crate::node) incarnation_id: Uuid,
     /// By broker id.
     pub(in crate::node) seeds: Vec<Seed>,
-    /// Whether the data directory holds the log that a founder begins with: it decided to found
-    /// before.
+    /// Whether the data directory holds a founder's initial log, because an earlier start decided
+    /// to found a cluster.
     pub(in crate::node) has_begun: bool,
 }
 
@@ -47,7 +47,7 @@ pub(in crate::node) struct Answer {
     pub(in crate::node) broker: BrokerId,
     pub(in crate::node) incarnation_id: Uuid,
     pub(in crate::node) cluster_id: Option<Uuid>,
-    /// The broker of some cluster that has called it, while it belongs to none.
+    /// A cluster member that called the seed while the seed had no cluster.
     pub(in crate::node) caller: Option<Stranger>,
     /// By broker id.
     pub(in crate::node) seeds: Vec<Seed>,
@@ -61,7 +61,7 @@ pub(in crate::node) enum Decision {
     Found,
     /// Join the one that this seed belongs to.
     Join {
-        /// Whom to ask.
+        /// The seed to ask.
         seed: BrokerId,
         /// Its cluster.
         cluster_id: Uuid,
@@ -70,7 +70,7 @@ pub(in crate::node) enum Decision {
     Wait(Vec<Obstacle>),
 }
 
-/// Decides on what each seed said last, and on who has called this broker.
+/// Decides from each seed's last answer and from the brokers that have called this one.
 pub(in crate::node) fn decide(
     me: &Myself,
     seen: &BTreeMap<BrokerId, Seen>,
@@ -187,7 +187,7 @@ fn contradictions(me: &Myself, seen: &BTreeMap<BrokerId, Seen>) -> Vec<Obstacle>
     found
 }
 
-/// What stands in the way of founding a cluster where no seed has one.
+/// The obstacles to founding a cluster if no seed has one.
 fn obstacles(me: &Myself, seen: &BTreeMap<BrokerId, Seen>) -> Vec<Obstacle> {
     let mut found = Vec::new();
     for seed in &me.seeds {

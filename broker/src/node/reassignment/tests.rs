@@ -38,7 +38,7 @@ fn members(voters: &[u64], learners: &[u64]) -> Members {
     }
 }
 
-/// Everybody but the leader, with what it has and knows.
+/// All followers, with their matched and commit indexes.
 fn followers(members: &Members, leader: u64, matched: u64, committed: u64) -> Vec<FollowerStatus> {
     let all = members.voters.iter().chain(&members.learners);
     all.filter(|id| id.0 != leader)
@@ -164,8 +164,8 @@ fn a_replica_that_was_never_heard_becomes_no_voter_of_a_short_log() {
 }
 
 proptest! {
-    /// Whoever is behind and whenever it is cancelled: a change ends with one of both memberships,
-    /// and the voters are at all times as many as before or after.
+    /// For any lag and any time of cancellation, a change ends with the old or the new members. The
+    /// number of voters always equals the old or the new number.
     #[test]
     fn any_way_leads_to_the_members_before_or_after(
         from in proptest::collection::btree_set(1..9_u64, 1..6),

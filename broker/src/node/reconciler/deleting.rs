@@ -9,11 +9,11 @@ use crate::controller::Command;
 use crate::controller::reconcile::Location;
 use crate::raft::{GroupId, ShardOperation};
 
-/// Reports on their way at once. They share a connection with other calls to the controller.
+/// Maximum reports in flight. They share a connection with other calls to the controller.
 const REPORTS_AT_ONCE: usize = 64;
 
 impl Reconciler {
-    /// Deletes replicas that run, are detached, or were only found. Whether all are gone.
+    /// Deletes running, detached and unstarted replicas. Returns whether all are gone.
     pub(super) async fn delete_all(&mut self, replicas: Vec<(Location, GroupId)>) -> bool {
         let mut jobs = Vec::new();
         for (location, group) in replicas {
@@ -55,7 +55,7 @@ impl Reconciler {
         );
     }
 
-    /// Tells the controller what is no longer here. Whether it took all reports.
+    /// Reports deleted replicas to the controller. Returns whether it accepted all reports.
     pub(super) async fn report_deletions(&self, reports: Vec<Command>) -> bool {
         let ask = |report| self.parts.controller.ask(report);
         let jobs: Vec<_> = reports.into_iter().map(ask).collect();

@@ -12,15 +12,15 @@ use crate::raft::FailureKind;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Case {
     pub(super) failure_kind: FailureKind,
-    /// Replicas of the partition, this one among them.
+    /// Replicas of the partition, including this one.
     pub(super) replicas: usize,
     /// Whether the replicas of the partition are being changed.
     pub(super) is_changing: bool,
-    /// The other replicas that keep up with a leader that is up; `None` without one.
+    /// The other replicas that are in sync with a live leader; `None` without such a leader.
     pub(super) keep_up_elsewhere: Option<usize>,
 }
 
-/// What helps it.
+/// The repair for a failed replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RepairPlan {
     /// A new replica takes its place.
@@ -32,14 +32,14 @@ pub(super) enum RepairPlan {
     AwaitMajority,
     /// No other replica has the data: an operator must accept the loss.
     AcceptLoss,
-    /// The disk takes nothing, so nothing can be rebuilt on it.
+    /// The disk rejects writes, so no replica can be rebuilt on it.
     ReplaceDisk,
     /// A new replica would fail as well: an operator must investigate.
     Investigate,
 }
 
 impl Case {
-    /// What helps; `None` where nothing is wrong.
+    /// The repair to make; `None` if none is needed.
     pub(super) fn repair_plan(self) -> Option<RepairPlan> {
         match self.failure_kind {
             FailureKind::Stopped => return None,
@@ -142,8 +142,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is known: who is given up was outvoted by a led majority of the others, and
-        /// nobody else was given up with it.
+        /// In every case, a replica is abandoned only if the others form a majority with a leader,
+        /// and no other replica is abandoned with it.
         #[test]
         fn at_most_a_minority_is_given_up(
             replicas in 1..8_usize,

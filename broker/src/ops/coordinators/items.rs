@@ -36,14 +36,14 @@ impl Items {
             .filter_map(|(at, item)| Some((at, item.as_ref().ok()?)))
     }
 
-    /// The same, taken.
+    /// Owned copies of the accepted offsets, and their positions.
     pub(crate) fn valid(&self) -> (Vec<usize>, Vec<CommitItem>) {
         self.each_valid()
             .map(|(at, item)| (at, item.clone()))
             .unzip()
     }
 
-    /// Whether each was kept.
+    /// The result for each offset.
     pub(crate) fn into_results(self) -> impl Iterator<Item = Result<(), ApiError>> {
         self.0.into_iter().map(|item| item.map(drop))
     }

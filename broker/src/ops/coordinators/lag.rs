@@ -132,7 +132,7 @@ impl Coordinators {
         (all, members)
     }
 
-    /// The answers of a leader, in order; none where it gives none.
+    /// A leader's answers, in order; empty if it does not respond.
     async fn ask_lags(&self, leader: BrokerId, committed: &[Committed]) -> Vec<wire::LagAnswer> {
         let question = |committed: &Committed| wire::LagQuestion {
             topic_id: bytes::Bytes::copy_from_slice(committed.partition.topic.as_bytes()),
@@ -160,7 +160,7 @@ impl Coordinators {
         answered.ok().flatten().unwrap_or_default()
     }
 
-    /// What follows from an answer; `None` for a topic that is gone.
+    /// The lag computed from an answer; `None` for a deleted topic.
     fn lag(&self, committed: &Committed, measured: wire::MeasuredLag) -> Option<PartitionLag> {
         let image = self.partitions.cluster.image();
         let topic = image.topic(committed.partition.topic)?;
@@ -179,7 +179,7 @@ impl Coordinators {
     }
 }
 
-/// Seconds since a time in milliseconds since the Unix epoch; 0 for one that is still to come.
+/// Seconds since a time in milliseconds since the Unix epoch; 0 for a future time.
 fn seconds_since(then_ms: i64) -> f64 {
     let then = Duration::from_millis(u64::try_from(then_ms).unwrap_or(0));
     let now = SystemTime::now().duration_since(UNIX_EPOCH);

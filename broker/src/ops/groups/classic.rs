@@ -93,7 +93,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Removes members. Answers for each, in order, whether it was removed.
+    /// Removes members. Returns one result per member, in order.
     ///
     /// # Errors
     /// Too many members, or the coordinator's refusal of the whole request.

@@ -20,7 +20,7 @@ pub(crate) struct MemberConnections(Arc<Mutex<Table>>);
 #[derive(Clone, Default)]
 pub(super) struct Sender {
     pub(super) connection: Weak<Client>,
-    /// When the heartbeat is too old to say anything.
+    /// When the heartbeat is too old to count.
     pub(super) expires_at: Duration,
 }
 

@@ -60,8 +60,8 @@ impl Groups {
         Ok(response)
     }
 
-    /// Leaves for a while on behalf of the member that holds the instance id of `joining`, if that
-    /// member is gone. Should it be alive after all, its next heartbeat or commit is refused.
+    /// Sends a temporary leave for the member that holds the instance id of `joining`, if that
+    /// member is gone. If it is still alive, its next heartbeat or commit is refused.
     async fn release_instance(
         &self,
         place: &LocalCoordinator,

@@ -13,8 +13,8 @@ use crate::coordinator::classic::Join;
 use crate::coordinator::{self, Assignor, Catalog, CommitItem, Epoch, HeartbeatKind, Subscription};
 use crate::ops::limits::within;
 
-/// Characters of ids of groups, members and instances: Kafka's bound for names of topics, which
-/// tools are made for.
+/// Maximum length of group, member and instance ids: Kafka's limit for topic names, which tools
+/// expect.
 const MAX_NAME_BYTES: usize = 249;
 /// Bytes of the name of a client and of a rack, which are shown to people.
 const MAX_LABEL_BYTES: usize = 256;
@@ -22,7 +22,7 @@ const MAX_LABEL_BYTES: usize = 256;
 const MAX_REGEX_BYTES: usize = 1_024;
 /// Protocols of one classic member. Clients offer up to a handful, and votes compare all of them.
 const MAX_PROTOCOLS: usize = 32;
-/// The fact by which an error names the regular expression as its cause.
+/// The error metadata that names the regular expression as the cause.
 const ABOUT_REGEX: (&str, &str) = ("field", "topic_regex");
 
 pub(super) fn invalid(problem: impl Into<String>) -> ApiError {

@@ -18,8 +18,8 @@ pub(crate) enum OffsetChange<'a> {
 
 impl Groups {
     /// Commits offsets without comparing them with high watermarks. `generation` is the member's
-    /// generation or epoch, or negative for a client outside the group. Answers for each change, in
-    /// order, whether it was made.
+    /// generation or epoch, or negative for a client outside the group. Returns one result per
+    /// change, in order.
     ///
     /// # Errors
     /// Too many partitions, or the coordinator's refusal.

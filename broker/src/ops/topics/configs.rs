@@ -39,8 +39,8 @@ impl Topics {
     /// Applies all edits or none.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` for a config that is named twice, `INVALID_CONFIG` for a list edit of
-    /// something that is no list; those of [`alter`](Self::alter).
+    /// `INVALID_REQUEST` for a config that is named twice, `INVALID_CONFIG` for a list edit of a
+    /// config that is not a list; those of [`alter`](Self::alter).
     pub(crate) async fn edit_configs(
         &self,
         caller: &Caller,

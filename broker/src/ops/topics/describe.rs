@@ -144,7 +144,7 @@ impl Topics {
     /// committed offsets can be described too, although it cannot be listed or changed.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller where it is asked.
+    /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller if it is asked.
     pub(crate) async fn describe(
         &self,
         caller: &Caller,

@@ -18,7 +18,7 @@ type Described = (Owner, Arc<Transaction>);
 pub(crate) struct TransactionList {
     /// By owner.
     pub(crate) transactions: Vec<Described>,
-    /// Coordinators that are led elsewhere, with the broker where it is known.
+    /// Coordinators that are led elsewhere, each with its broker if known.
     pub(crate) elsewhere: Vec<(PartitionIndex, Option<u32>)>,
 }
 
@@ -66,7 +66,7 @@ impl Transactions {
     }
 
     /// Aborts an owner's open transaction, if it is that of `producer` or none is given. Returns
-    /// whether there was one. That of another user's member needs Delete on the group.
+    /// whether there was one. Aborting that of another user's member needs Delete on the group.
     ///
     /// # Errors
     /// As [`describe`](Self::describe).

@@ -94,7 +94,8 @@ impl Transactions {
         let hook = match &writes {
             Ok(Some(writes)) if writes.staged.is_none() => match &writes.parallel {
                 Some(parallel) => parallel.hook(),
-                // The decision checks itself. Only other writes need a check before them.
+                // The decision validates the request itself. Only other writes need an earlier
+                // check.
                 None => return Ok(Some(self.decide(&place, &owner, end).await?.into())),
             },
             _ => None,

@@ -89,8 +89,8 @@ impl CheckedBatch {
     /// Ties the batch to the owner that its request names.
     ///
     /// # Errors
-    /// The batch is transactional and there is no owner, or the other way round; what the caller
-    /// may not do.
+    /// The batch is transactional and there is no owner, or the other way round; missing
+    /// permission.
     pub(crate) fn owned_by(
         mut self,
         caller: &Caller,

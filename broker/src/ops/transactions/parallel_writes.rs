@@ -1,6 +1,6 @@
 //! Sends the batches and the coordinator's entry of a parallel commit.
 //!
-//! They can leave only when the coordinator has checked the commit and told the transaction's
+//! They can leave only when the coordinator has checked the commit and returned the transaction's
 //! number. The coordinator's shard sends small ones itself, at the end of that check. This saves a
 //! hand-over to the request's thread and back, and what is for that shard arrives in one turn and
 //! so shares one sync.

@@ -1,4 +1,4 @@
-//! Gives another broker the frames that a replica of its own needs.
+//! Sends log frames to a replica on another broker that copies the log.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::raft::{GroupId, LogCopyProgress, ReplicaId, Source, SourceRefusal};
 const PIECE_BYTES: u64 = 2 << 20;
 /// Pieces that are read while others are sent.
 const PIECES_AHEAD: usize = 2;
-/// How often the leader hears that its follower is copying the log, however slowly: well within the
-/// time after which it would take the log copy for lost.
+/// Interval at which the leader learns that its follower is still copying the log, however slowly.
+/// Well below the leader's timeout for a log copy.
 const SIGN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is answered.
+/// The response stream.
 pub(in crate::peer) type Given = Pin<Box<dyn Stream<Item = Result<SeedResponse, Status>> + Send>>;
 
-/// One pull as the giving broker sees it.
+/// The sender's state of one log copy.
 struct Giving {
     shared: Arc<Shared>,
     groups: Arc<dyn Groups>,
@@ -94,7 +94,7 @@ pub(in crate::peer) async fn give(
     Ok(ahead(stream::try_unfold(giving, Giving::next_piece)))
 }
 
-/// Gets pieces ready before they are asked for.
+/// Reads pieces ahead.
 fn ahead(pieces: impl Stream<Item = Result<SeedResponse, Status>> + Send + 'static) -> Given {
     let (ready, given) = mpsc::channel(PIECES_AHEAD);
     let reading = tokio::spawn(async move {
@@ -232,7 +232,7 @@ impl Giving {
         }
     }
 
-    /// Leaves disk and processor to what else is written here.
+    /// Throttles the copy, to leave disk and CPU for other writes.
     async fn make_way(&self, bytes: usize) {
         let written_bytes = self.groups.written_bytes();
         let throttle = &self.shared.giving;

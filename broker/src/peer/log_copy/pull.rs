@@ -1,4 +1,4 @@
-//! Pulls what replicas of this broker need.
+//! Pulls logs for this broker's replicas.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,13 +29,13 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// still needed.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
 
-/// What [`Pulls`] works with.
+/// The dependencies and limits of [`Pulls`].
 pub(in crate::peer) struct PullsSpec {
     pub(in crate::peer) peers: Peers,
     pub(in crate::peer) groups: Arc<dyn Groups>,
     /// Pulls at once; the others wait.
     pub(in crate::peer) at_once: usize,
-    /// Bytes per second of all together beside what else is written; 0: as fast as they come.
+    /// Bytes per second for all pulls together while other data is written; 0: no limit.
     pub(in crate::peer) bytes_per_second: u64,
     /// The largest message that is taken.
     pub(in crate::peer) message_bytes: usize,
@@ -53,11 +53,11 @@ pub(in crate::peer) struct Pulls {
 
 /// Why a pull stopped.
 enum Ended {
-    /// All is there.
+    /// The copy is complete.
     Done,
-    /// It is worth to try again.
+    /// A retry may succeed.
     Again(String),
-    /// It is of no use.
+    /// A retry cannot succeed.
     Never(String),
 }
 
@@ -72,7 +72,7 @@ impl Pulls {
         }
     }
 
-    /// Carries out what is wanted until `stop`.
+    /// Runs the requested pulls until `stop`.
     pub(in crate::peer) async fn run(
         self,
         mut wanted: mpsc::Receiver<Pull>,
@@ -303,7 +303,7 @@ impl Pulls {
         }
     }
 
-    /// What came is from no correct broker, or was damaged on its way.
+    /// Refuses data that no correct broker would send, or that was corrupted in transit.
     fn refuse(&self, reason: &str) -> Ended {
         let refused = &self.peers.shared.metrics.refused;
         refused.with_label_values(&["seeding"]).inc();
@@ -316,7 +316,7 @@ impl Pulls {
 struct Syncing(Option<JoinHandle<Result<(), StorageError>>>);
 
 impl Syncing {
-    /// Begins to sync what was written, once that of before is synced.
+    /// Starts syncing the written data after the previous sync has finished.
     async fn go_on(&mut self, unsynced: Unsynced) -> Result<(), Ended> {
         self.end().await?;
         self.0 = Some(tokio::task::spawn_blocking(move || unsynced.sync()));

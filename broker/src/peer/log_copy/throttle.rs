@@ -8,9 +8,8 @@ use crate::mutex::lock;
 /// Without a write for so long, a broker counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
-/// Spreads the bytes of copies over time while other things are written to this broker's logs;
-/// while nothing is, copies may have all there is. Time that was not used is not saved up. Copies
-/// of one direction share one.
+/// Limits the rate of copies while other data is written to this broker's logs. Otherwise copies
+/// run at full speed. Unused time does not accumulate. Copies in one direction share a throttle.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     /// 0: unlimited, regardless of other traffic.
@@ -25,7 +24,7 @@ struct State {
     /// After this time `written_bytes` is too old to show whether later writes are recent.
     known_until: Option<Instant>,
     busy_until: Option<Instant>,
-    /// When what was taken so far is paid for.
+    /// When the bytes charged so far are paid off.
     free_at: Option<Instant>,
 }
 
@@ -37,13 +36,13 @@ impl Throttle {
         }
     }
 
-    /// Takes so many bytes of a copy. `written_bytes` is what this broker wrote to its logs since
-    /// it started, copies apart. How long to wait before the next are taken.
+    /// Charges `bytes` of a copy, and returns the wait before the next bytes. `written_bytes`
+    /// counts this broker's log writes since startup, excluding copies.
     pub(crate) fn take(&self, bytes: usize, written_bytes: u64, now: Instant) -> Duration {
         if self.bytes_per_second == 0 {
             return Duration::ZERO;
         }
-        // A panic while the lock was held leaves points in time.
+        // A panic while the lock was held leaves the state valid.
         let mut state = lock(&self.state);
         let before = std::mem::replace(&mut state.written_bytes, written_bytes);
         let is_known = state.known_until.is_some_and(|until| now < until);
@@ -80,7 +79,7 @@ mod tests {
     fn where_nothing_is_written_any_more_nobody_waits() {
         let throttle = Throttle::new(1000);
         let begin = Instant::now();
-        // How long ago it was that so much was written is not known.
+        // The age of these writes is unknown.
         assert_eq!(throttle.take(500, 3, begin), Duration::ZERO);
         assert_eq!(throttle.take(500, 7, begin), Duration::from_millis(500));
         let soon = begin + IDLE_AFTER / 2;

@@ -132,11 +132,11 @@ async fn a_new_leader_is_known_everywhere_and_to_who_connects_later() {
     let mut a = a;
     a.apply([register.clone()]);
     b.apply([register]);
-    // It has no image yet: whom it does not know it believes.
+    // It has no image yet, so it trusts unknown senders.
     assert_eq!(c.image().brokers().len(), 0);
     c.knows_leader(group, replica).await;
 
-    // Of a replica that is elsewhere nobody takes it.
+    // A message in the name of another broker's replica is refused.
     let (other, own) = b.replicas_on(b.id()).pop_last().unwrap();
     b.peers.transport().announce(vec![
         leadership(group, 6, replica),

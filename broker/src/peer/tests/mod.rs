@@ -34,7 +34,7 @@ use crate::raft::{
 };
 use crate::trusted_clock::{LastTime, TrustedClock};
 
-/// Only what never happens takes so long.
+/// A timeout that only a failing test reaches.
 const PATIENCE: Duration = Duration::from_secs(20);
 const CLUSTER: Uuid = Uuid::from_u128(99);
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
@@ -93,7 +93,7 @@ impl Groups for Arc<Recorder> {
     fn log_copy_failed(&self, _group: GroupId, _to: ReplicaId) {}
 }
 
-/// A broker without anything but its way to the others.
+/// A broker that has only its peer layer.
 struct TestBroker {
     peers: Peers,
     groups: Arc<Recorder>,
@@ -107,7 +107,7 @@ struct TestBroker {
     stop: DropGuard,
 }
 
-/// How a test broker is.
+/// The settings of a test broker.
 #[derive(Clone, Debug)]
 struct Spec {
     id: u32,
@@ -202,7 +202,7 @@ impl TestBroker {
         self.view.image()
     }
 
-    /// Has this broker's image take in what `commands` do.
+    /// Applies `commands` to this broker's image.
     fn apply(&mut self, commands: impl IntoIterator<Item = Command>) {
         for command in commands {
             let next = RaftIndex(self.applied + 1);
@@ -313,7 +313,7 @@ fn registration(id: u32, address: &Address) -> Registration {
     }
 }
 
-/// What makes a cluster of these brokers, with a topic on all of them.
+/// The commands that create a cluster of these brokers, with a topic on all of them.
 fn commands(brokers: &[&TestBroker]) -> Vec<Command> {
     let register = |broker: &&TestBroker| registration(broker.id().0, &broker.address);
     let mut registrations = brokers.iter().map(register);

@@ -1,4 +1,4 @@
-//! What others than brokers of the cluster say, and brokers that are not known yet.
+//! Tests messages from senders outside the cluster, and from brokers that are not known yet.
 
 use bytes::Bytes;
 use highwater_proto::internal::v1;
@@ -260,7 +260,7 @@ async fn a_message_full_of_empty_ones_is_refused_before_it_is_decoded() {
 
     let (a, b) = pair().await;
     let hello = first(hello(2)).encode_to_vec();
-    // Two bytes make a message of some hundred, and of an entry inside of one.
+    // Two bytes decode to a message, or to an entry in one, of some hundred bytes.
     let messages = [0x12, 0].repeat(1 << 20);
     let mut message = v1::RaftMessage::default().encode_to_vec();
     message.extend([0x6a, 0].repeat(1 << 20));

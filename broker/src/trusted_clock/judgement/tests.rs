@@ -45,7 +45,7 @@ impl Scene {
         }
     }
 
-    /// Time passes, with a look each second. Why the clock is in doubt in the end.
+    /// Advances the time, with a check each second. Returns the final doubt, if any.
     fn pass(&mut self, ms: i64) -> Option<Doubt> {
         let until_ms = self.passed_ms + ms.unsigned_abs();
         loop {
@@ -87,7 +87,7 @@ fn a_start_a_month_ahead_is_doubted_until_an_hour_without_a_jump() {
     assert_eq!((doubt.cause, doubt.vote), (cause, Vote::Unheard));
     assert_eq!(doubt.ends_in_ms, Some(ALONE_MS - 4_000));
     assert!(!scene.is_trusted_after(HOUR_MS - 10_000));
-    // Nobody has set it right: the broker was off for a month.
+    // The clock was not corrected: the broker really was off for a month.
     assert!(scene.is_trusted_after(10_000));
 }
 

@@ -83,7 +83,7 @@ impl Levels {
     }
 }
 
-/// Moves a counter to what another counted.
+/// Advances a counter to a value counted elsewhere.
 fn follow(counter: &IntCounter, counted: u64) {
     counter.inc_by(counted.saturating_sub(counter.get()));
 }

@@ -70,7 +70,7 @@ fn answered(id: u32, change: impl FnOnce(&mut Answer)) -> (u32, Seen) {
     (id, Seen::Answered(answer))
 }
 
-/// Decides where nobody has called.
+/// Decides for a broker that has received no calls.
 fn decide(me: &Myself, seen: &BTreeMap<BrokerId, Seen>) -> Decision {
     super::decide(me, seen, &[])
 }
@@ -312,8 +312,8 @@ fn any_seen(id: u32) -> impl Strategy<Value = Seen> {
 }
 
 proptest! {
-    /// Whatever the seeds are like: of all brokers that look at them, only one founds, and only
-    /// where each seed is there, is itself, and is empty.
+    /// For any state of the seeds, at most one broker founds a cluster, and only if each seed
+    /// answers, has the expected identity and is empty.
     #[test]
     fn nobody_founds_but_the_first_and_only_over_empty_seeds(
         one in any_seen(1),
