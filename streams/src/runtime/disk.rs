@@ -23,7 +23,7 @@ use crate::state::{Change, Checkpoint, Store, Visit};
 /// This and [`REPLACEMENT`] are the only parts of the state folder that are ever deleted.
 const DATABASE: &str = "highwater-checkpoints-1";
 /// Takes over from a database with a stuck write, which may still write to its old paths. The next
-/// process renames it.
+/// owner of the folder renames it.
 const REPLACEMENT: &str = "highwater-checkpoints-1.new";
 /// A write has at most 64 MiB, so one that takes this long is stuck.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,11 +31,26 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const HEADER_KEY: &[u8] = &[0xff];
 
 pub(super) struct Disk {
-    folder: PathBuf,
+    folder: Arc<Folder>,
     current: Mutex<Current>,
+}
+
+/// The state folder. It stays locked while the copy runs, and until an abandoned write ends.
+struct Folder {
+    path: PathBuf,
     /// Whether a write to the current database has timed out.
-    is_stuck: Arc<AtomicBool>,
+    is_stuck: AtomicBool,
     _lock: File,
+}
+
+impl Folder {
+    fn stuck(&self) -> Error {
+        Error::Store {
+            folder: self.path.clone(),
+            problem: format!("a write did not end within {WRITE_TIMEOUT:?}"),
+            is_damaged: true,
+        }
+    }
 }
 
 struct Current {
@@ -78,13 +93,15 @@ impl Disk {
             Err(TryLockError::Error(error)) => return Err(unusable(folder, &error)),
         }
         Ok(Some(Self {
-            folder: folder.to_owned(),
+            folder: Arc::new(Folder {
+                path: folder.to_owned(),
+                is_stuck: AtomicBool::new(false),
+                _lock: file,
+            }),
             current: Mutex::new(Current {
                 path: folder.join(DATABASE),
                 database: None,
             }),
-            is_stuck: Arc::default(),
-            _lock: file,
         }))
     }
 
@@ -93,8 +110,12 @@ impl Disk {
     }
 
     fn with_database<T>(&self, call: impl FnOnce(&Database) -> fjall::Result<T>) -> Result<T> {
+        // A session that ends for another reason drops the error of the write.
+        if self.folder.is_stuck.load(Ordering::Relaxed) {
+            return Err(self.folder.stuck());
+        }
         let Current { path, database } = &mut *self.current();
-        guarded(&self.folder, || match database {
+        guarded(&self.folder.path, || match database {
             Some(open) => call(open),
             None => call(database.insert(Database::builder(path).worker_threads(1).open()?)),
         })
@@ -123,11 +144,10 @@ impl Disk {
                 written_at: wall_clock(),
             });
             let saved = Saved {
-                folder: self.folder.clone(),
+                folder: Arc::clone(&self.folder),
                 database: database.clone(),
                 keyspace,
                 written_at,
-                is_stuck: Arc::clone(&self.is_stuck),
             };
             Ok((saved, offset))
         })
@@ -150,16 +170,16 @@ impl Disk {
         let mut current = self.current();
         current.database = None;
         let removed = fs::remove_dir_all(&current.path);
-        if self.is_stuck.swap(false, Ordering::Relaxed) {
-            // The stuck write may have added a file meanwhile. The next process deletes the rest.
-            current.path = self.folder.join(REPLACEMENT);
+        if self.folder.is_stuck.swap(false, Ordering::Relaxed) {
+            // The stuck write may have added a file meanwhile. See `adopt_replacement`.
+            current.path = self.folder.path.join(REPLACEMENT);
             return Ok(());
         }
-        removed.map_err(|error| unusable(&self.folder, &error))
+        removed.map_err(|error| unusable(&self.folder.path, &error))
     }
 }
 
-/// Puts the replacement that an earlier process made, if any, in place of the database.
+/// Puts the replacement that an earlier copy made, if any, in place of the database.
 fn adopt_replacement(folder: &Path) -> io::Result<()> {
     let (database, replacement) = (folder.join(DATABASE), folder.join(REPLACEMENT));
     if !replacement.try_exists()? {
@@ -178,11 +198,10 @@ struct Header {
 }
 
 struct Saved {
-    folder: PathBuf,
+    folder: Arc<Folder>,
     database: Database,
     keyspace: Keyspace,
     written_at: Time,
-    is_stuck: Arc<AtomicBool>,
 }
 
 impl Saved {
@@ -192,32 +211,28 @@ impl Saved {
         timeout: Duration,
         write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
     ) -> Result<()> {
-        let (folder, keyspace) = (self.folder.clone(), self.keyspace.clone());
+        let (folder, keyspace) = (Arc::clone(&self.folder), self.keyspace.clone());
         // Closing a stuck database could block too, so the writer keeps it open.
         let database = self.database.clone();
         let (report, ended) = mpsc::channel();
         let writer = move || {
-            let written = guarded(&folder, || write(&keyspace));
-            drop((keyspace, database));
+            let written = guarded(&folder.path, || write(&keyspace));
+            drop((keyspace, database, folder));
             drop(report.send(written));
         };
         let thread = std::thread::Builder::new().name("highwater-store".to_owned());
         let spawned = thread.spawn(writer);
         spawned.map_err(|error| Error::Invalid(format!("cannot start a thread: {error}")))?;
         ended.recv_timeout(timeout).unwrap_or_else(|_| {
-            self.is_stuck.store(true, Ordering::Relaxed);
-            Err(Error::Store {
-                folder: self.folder.clone(),
-                problem: format!("a write did not end within {timeout:?}"),
-                is_damaged: true,
-            })
+            self.folder.is_stuck.store(true, Ordering::Relaxed);
+            Err(self.folder.stuck())
         })
     }
 }
 
 impl Checkpoint for Saved {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        guarded(&self.folder, || {
+        guarded(&self.folder.path, || {
             Ok(self.keyspace.get(key)?.map(|value| value.to_vec()))
         })
     }
@@ -228,7 +243,7 @@ impl Checkpoint for Saved {
 
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<()> {
         let mut entries = self.keyspace.prefix(prefix).map(fjall::Guard::into_inner);
-        while let Some((key, value)) = guarded(&self.folder, || entries.next().transpose())? {
+        while let Some((key, value)) = guarded(&self.folder.path, || entries.next().transpose())? {
             visit(&key, &value)?;
         }
         Ok(())
@@ -292,7 +307,7 @@ fn unusable(folder: &Path, error: &io::Error) -> Error {
     let problem = format!(
         "{error}. It holds {} MiB, and must be writable with room for twice the state. Repair \
          that, or choose another place with `App::state`",
-        bytes_in(&folder.join(DATABASE)) >> 20
+        bytes_in(folder) >> 20
     );
     Error::Store {
         folder: folder.to_owned(),
@@ -316,31 +331,33 @@ mod tests {
     #[test]
     fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
         let folder = tempfile::tempdir().unwrap();
-        let start = || Disk::lock(folder.path()).unwrap().unwrap();
+        let start = || Disk::lock(folder.path()).unwrap();
         let (resume, stuck) = mpsc::channel::<()>();
-        let (report, ended) = mpsc::channel::<()>();
 
-        let disk = start();
+        let disk = start().unwrap();
         let (saved, _) = disk.checkpoint("task").unwrap();
         let abandoned = saved.write_within(Duration::ZERO, move |keyspace| {
-            let (_report, _) = (report, stuck.recv());
+            stuck.recv().unwrap_err();
             let mut ingestion = keyspace.start_ingestion()?;
             ingestion.write("key", "stale")?;
             ingestion.finish()
         });
-        assert!(matches!(abandoned, Err(Error::Store { is_damaged, .. }) if is_damaged));
         drop(saved);
+        for refused in [abandoned, disk.checkpoint("task").map(drop)] {
+            assert!(matches!(refused, Err(Error::Store { is_damaged, .. }) if is_damaged));
+        }
         disk.discard().unwrap();
 
         let (mut saved, offset) = disk.checkpoint("task").unwrap();
         assert_eq!(offset, 0);
         let change = (b"key"[..].into(), Some(b"rebuilt"[..].into()));
         saved.write(vec![change], 7).unwrap();
-        drop(resume);
-        ended.recv().unwrap_err();
         drop((saved, disk));
+        assert!(start().is_none(), "the stuck write holds the folder");
 
-        let (saved, offset) = start().checkpoint("task").unwrap();
+        drop(resume);
+        let disk = std::iter::repeat_with(start).flatten().next().unwrap();
+        let (saved, offset) = disk.checkpoint("task").unwrap();
         assert_eq!(saved.get(b"key").unwrap().unwrap(), b"rebuilt");
         assert_eq!(offset, 7);
         assert!(!folder.path().join(REPLACEMENT).exists());
