@@ -11,10 +11,11 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 PRODUCER = {
     "transaction.timeout.ms": 10_000,
-    # When all connections are cut, librdkafka 2.16 would bootstrap again and drop its brokers, but
-    # keep the dropped one as the group's coordinator: `send_offsets_to_transaction` never returns.
+    # librdkafka 2.16 keeps a broker that it has dropped as the group's coordinator, and waits for
+    # it until the call times out. Bootstrapping again after a cut would drop all brokers.
     "metadata.recovery.strategy": "none",
 }
+CALL_TIMEOUT_S = 20
 CONSUMER = {
     "group.id": "copy",
     "session.timeout.ms": 6_000,
@@ -42,8 +43,8 @@ def copy(bootstrap: str, transactional_id: str) -> None:
             producer.produce("output", record.value(), record.key())
             # Keeps the transaction open, so that most faults hit one.
             time.sleep(0.02)
-            producer.send_offsets_to_transaction(offsets, member)
-            producer.commit_transaction()
+            producer.send_offsets_to_transaction(offsets, member, CALL_TIMEOUT_S)
+            producer.commit_transaction(CALL_TIMEOUT_S)
             print("copied", flush=True)
 
 

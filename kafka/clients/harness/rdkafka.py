@@ -2,7 +2,7 @@
 
 import threading
 import uuid
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from typing import Any, Self
@@ -50,6 +50,19 @@ def error_name(futures: dict[Any, Future[Any]]) -> str | None:
     except KafkaException as error:
         return str(error.args[0].name())
     return None
+
+
+def retried(question: Callable[[], int]) -> int:
+    """Asks until the answer is positive: admin requests fail during a failover."""
+
+    def attempt() -> int:
+        try:
+            return max(question(), 0)
+        except KafkaException as error:
+            print(f"Asking again after {error}")
+            return 0
+
+    return wait_for("a positive answer", attempt)
 
 
 def values(messages: Iterable[Message]) -> list[str]:
@@ -160,7 +173,8 @@ class Client:
         return sum(partition.offset for partition in found.topic_partitions)
 
     def describe_group(self, group: str) -> Any:
-        return result(self.admin.describe_consumer_groups([group]))
+        admin = self._new_admin()
+        return result(admin.describe_consumer_groups([group]))
 
 
 class Member:

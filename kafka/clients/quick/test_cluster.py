@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaException, Message
+from confluent_kafka import Message
 from confluent_kafka.admin import NewTopic
 
 from harness.brokers import Highwater, write_properties
 from harness.java import tool, tool_command
 from harness.processes import Process, wait_for
-from harness.rdkafka import GROUP_PROTOCOLS, Client, Member, result, values
+from harness.rdkafka import GROUP_PROTOCOLS, Client, Member, result, retried, values
 
 KEYS = 30
 
@@ -66,19 +66,6 @@ def client(cluster: Highwater) -> Client:
     client = Client(cluster.bootstrap)
     client.wait_for_brokers(3)
     return client
-
-
-def retried(question: Callable[[], int]) -> int:
-    """Asks until the answer is positive: admin requests fail during a failover."""
-
-    def attempt() -> int:
-        try:
-            return max(question(), 0)
-        except KafkaException as error:
-            print(f"Asking again after {error}")
-            return 0
-
-    return wait_for("a positive answer", attempt)
 
 
 def in_sync(client: Client, topic: str) -> bool:

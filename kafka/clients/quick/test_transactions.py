@@ -3,6 +3,7 @@
 import os
 import signal
 import sys
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -12,9 +13,10 @@ from harness.brokers import Highwater
 from harness.java import java, tool
 from harness.processes import SOURCES, Process, wait_for
 from harness.proxy import Proxy
-from harness.rdkafka import Client, result, values
+from harness.rdkafka import Client, retried, values
 
 PRODUCE, END_TXN, TXN_OFFSET_COMMIT = 0, 26, 28
+INPUT_INTERVAL_S = 10
 
 
 def test_a_commit_leaves_no_lag(highwater: Highwater, client: Client, topic: str) -> None:
@@ -46,14 +48,22 @@ def test_each_record_is_copied_exactly_once(tmp_path: Path, library: str) -> Non
             log = tmp_path / f"{name}.log"
             return stack.enter_context(Process(log, *program, proxy.bootstrap, name))
 
-        def members() -> int:
-            return len(result(client.admin.describe_consumer_groups(["copy"])).members)
+        def has_two_members() -> bool:
+            return len(client.describe_group("copy").members) == 2
 
         def make_busy(copier: Process) -> None:
-            before = copier.output().count("copied")
-            texts.extend([f"{len(texts) + number:04}" for number in range(16)])
-            client.produce("input", texts[-16:])
-            wait_for("a commit", lambda: copier.output().count("copied") > before)
+            before, input_due = copier.output().count("copied"), 0.0
+
+            def has_committed() -> bool:
+                nonlocal input_due
+                # In a rebalance, the other member may copy all of it.
+                if time.monotonic() > input_due:
+                    texts.extend([f"{len(texts) + number:04}" for number in range(16)])
+                    client.produce("input", texts[-16:])
+                    input_due = time.monotonic() + INPUT_INTERVAL_S
+                return copier.output().count("copied") > before
+
+            wait_for("a commit", has_committed)
 
         first = start("first")
         make_busy(first)
@@ -72,7 +82,7 @@ def test_each_record_is_copied_exactly_once(tmp_path: Path, library: str) -> Non
         second = start("second")
         make_busy(second)
         os.kill(first.pid, signal.SIGCONT)
-        wait_for("the frozen member to come back", lambda: members() == 2)
+        retried(has_two_members)
         make_busy(first)
         wait_for("all offsets", lambda: cluster.cli_json("group describe copy")[0]["lag"] == 0)
         wait_for("all copies", lambda: len(set(values(client.read("output")))) == len(texts))
