@@ -31,6 +31,12 @@ CLASSES = f"{INSTALLED}/kafka/classes:{INSTALLED}/kafka/jars/*"
 JAVA_CLIENT = ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", CLASSES]
 # Those of Kafka's start script.
 SERVER_OPTIONS = ["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
+# A topic at this limit frees as much page cache as it takes, like any topic that has run for long.
+RETENTION = {"retention.bytes": str(256 << 20), "segment.bytes": str(64 << 20)}
+PROMPT_RETENTION = [
+    "--override=log.retention.check.interval.ms=100",
+    "--override=log.initial.task.delay.ms=0",
+]
 
 
 @dataclass
@@ -93,13 +99,26 @@ def report(name: str, ours: list[float], theirs: list[float]) -> None:
     print(f"| {name} | {spread(ours)} | {spread(theirs)} | {spread(ratios)} |", flush=True)
 
 
-def compare(brokers: list[Broker], pairs: int, workloads: dict[str, Workload]) -> None:
+def new_topic(broker: Broker, config: dict[str, str]) -> str:
+    admin, topic = AdminClient({"bootstrap.servers": broker.address}), f"t{time.time_ns()}"
+    config = {"file.delete.delay.ms": "0", **config}
+    admin.create_topics([NewTopic(topic, 1, config=config)])[topic].result()
+    return topic
+
+
+def delete_topic(broker: Broker, topic: str) -> None:
+    admin = AdminClient({"bootstrap.servers": broker.address})
+    admin.delete_topics([topic])[topic].result()
+
+
+def compare(
+    brokers: list[Broker], pairs: int, workloads: dict[str, Workload], keep: list[str] | None = None
+) -> None:
+    """Each run has a new topic, unless `keep` names one for each broker."""
     figures: dict[str, list[list[float]]] = defaultdict(lambda: [[], []])
     for _ in range(1 + pairs):
         for side, broker in enumerate(brokers):
-            admin, topic = AdminClient({"bootstrap.servers": broker.address}), f"t{time.time_ns()}"
-            config = {"file.delete.delay.ms": "0"}
-            admin.create_topics([NewTopic(topic, 1, config=config)])[topic].result()
+            topic = keep[side] if keep else new_topic(broker, {})
             for name, workload in workloads.items():
                 cpu_seconds = broker.process.cpu_seconds()
                 figures[f"{name}, MB/s"][side].append(workload(broker.address, topic))
@@ -107,7 +126,8 @@ def compare(brokers: list[Broker], pairs: int, workloads: dict[str, Workload]) -
                 figures[f"{name}, broker s/GB"][side].append(used / MEGABYTES * 1000)
                 # What one run left in the page cache must not slow the next one down.
                 os.sync()
-            admin.delete_topics([topic])[topic].result()
+            if not keep:
+                delete_topic(broker, topic)
     for name, (ours, theirs) in figures.items():
         # The first pair warms up.
         report(name, ours[1:], theirs[1:])
@@ -168,11 +188,16 @@ def main(folder: Path, pairs: int) -> None:
         ours = Broker(address, process)
         print(f"{IDLE_CONNECTIONS} idle connections: {idle_kib(ours):.1f} KiB each")
         compare_protocols(ours, grpc, pairs)
-        with kafka_server(folder) as kafka:
+        with kafka_server(folder, *PROMPT_RETENTION) as kafka:
             both = [ours, kafka]
             compare(both, pairs, {"Java, produce": java_producer, "Java, consume": java_consumer})
             verbs = ("produce", "consume")
             compare(both, pairs, {f"librdkafka, {verb}": librdkafka(verb) for verb in verbs})
+            producers = {
+                "Java, produce at retention": java_producer,
+                "librdkafka, produce at retention": librdkafka("produce"),
+            }
+            compare(both, pairs, producers, [new_topic(one, RETENTION) for one in both])
 
 
 if __name__ == "__main__":
