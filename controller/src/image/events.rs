@@ -1,0 +1,203 @@
+//! How each event changes the image.
+
+use std::sync::Arc;
+
+use highwater_proto::{BrokerId, ProducerId, TopicId};
+use highwater_storage::RaftIndex;
+use highwater_topic::config_keys;
+use uuid::Uuid;
+
+use super::{Broker, ClusterImage, DeletedTopic, FOUNDING_REPLICA, Topic, no_topic};
+use crate::event::Event;
+use crate::name::folded;
+use crate::partition::Partition;
+
+impl ClusterImage {
+    /// Applies the events of the entry at `index`. The error says why they are invalid; the image
+    /// is then unusable.
+    pub(crate) fn apply(&mut self, index: RaftIndex, events: &[Event]) -> Result<(), String> {
+        for event in events {
+            self.apply_one(event)?;
+            if matches!(event, Event::PolicyChanged { .. }) {
+                self.policy_index = index;
+            }
+            if event.changes_metadata() {
+                self.metadata_version = index;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_one(&mut self, event: &Event) -> Result<(), String> {
+        match event {
+            Event::ClusterFounded { cluster_id } => self.found_cluster(*cluster_id)?,
+            Event::FeatureLevelSet { level } => self.raise_feature_level(*level)?,
+            Event::BrokerRegistered(broker) => self.register_broker(broker)?,
+            Event::TopicCreated(topic) => self.create_topic(topic)?,
+            Event::TopicConfigsAltered {
+                topic_id,
+                overrides,
+            } => {
+                self.change_topic(*topic_id, |topic| {
+                    topic.overrides.clone_from(overrides);
+                    topic.config = Arc::new(config_keys::resolve(overrides));
+                })?;
+            }
+            Event::PartitionsAdded {
+                topic_id,
+                partitions,
+            } => self.add_partitions(*topic_id, partitions)?,
+            Event::TopicDeleted { topic_id } => self.delete_topic(*topic_id)?,
+            Event::TopicDeletionReported { topic_id, broker } => {
+                self.report_deletion(*topic_id, *broker)?;
+            }
+            Event::ProducerIdsGranted { first, count, .. } => {
+                self.grant_producers(*first, *count)?
+            }
+            Event::ReassignmentStarted {
+                topic_id,
+                partition,
+                target,
+            } => self.start_reassignment(*topic_id, *partition, target)?,
+            Event::ReassignmentCancelled {
+                topic_id,
+                partition,
+            } => self.cancel_reassignment(*topic_id, *partition)?,
+            Event::ReassignmentEnded {
+                topic_id,
+                partition,
+                is_done,
+            } => self.end_reassignment(*topic_id, *partition, *is_done)?,
+            Event::ReplicaRemovalReported { replica } => self.report_removal(*replica)?,
+            Event::ReplicationFactorSet {
+                topic_id,
+                replication_factor,
+            } => self.set_replication_factor(*topic_id, *replication_factor)?,
+            Event::PartitionRecovered {
+                topic_id,
+                partition,
+                group,
+                survivor,
+                recovery,
+            } => self.recover_partition(*topic_id, *partition, *group, *survivor, recovery)?,
+            Event::RecoveryReported {
+                topic_id,
+                partition,
+            } => self.report_recovery(*topic_id, *partition)?,
+            Event::BrokerStateSet { broker, state } => self.set_broker_state(*broker, *state)?,
+            Event::BrokerRemoved { broker } => self.remove_broker(*broker)?,
+            Event::BrokerSetBack { broker } => self.set_back_broker(*broker)?,
+            Event::ClusterSucceeded { cluster_id } => self.change_cluster_id(*cluster_id)?,
+            Event::PolicyChanged { delta, .. } => Arc::make_mut(&mut self.policy).apply(delta),
+        }
+        Ok(())
+    }
+
+    fn found_cluster(&mut self, cluster_id: Uuid) -> Result<(), String> {
+        if let Some(founded) = self.cluster_id {
+            return Err(format!("cluster {founded} is founded a second time"));
+        }
+        self.cluster_id = Some(cluster_id);
+        Ok(())
+    }
+
+    fn raise_feature_level(&mut self, level: u32) -> Result<(), String> {
+        let current = self.feature_level;
+        if level < current {
+            return Err(format!("feature level {level} is below {current}"));
+        }
+        self.feature_level = level;
+        Ok(())
+    }
+
+    fn add_partitions(&mut self, id: TopicId, partitions: &[Partition]) -> Result<(), String> {
+        self.use_ids(partitions)?;
+        self.partition_count += partitions.len();
+        self.change_topic(id, |topic| topic.partitions.extend_from_slice(partitions))
+    }
+
+    fn set_replication_factor(&mut self, id: TopicId, factor: u32) -> Result<(), String> {
+        self.change_topic(id, |topic| topic.replication_factor = factor)?;
+        self.settle_recoveries(id)
+    }
+
+    fn register_broker(&mut self, broker: &Broker) -> Result<(), String> {
+        let replica = broker.controller_replica;
+        let known = self.broker(broker.id).cloned();
+        if known
+            .as_ref()
+            .is_none_or(|known| known.controller_replica != replica)
+        {
+            let is_founding = replica == FOUNDING_REPLICA && self.brokers.is_empty();
+            if !is_founding {
+                self.use_replica(replica)?;
+            }
+        }
+        Arc::make_mut(&mut self.brokers).insert(broker.id, Arc::new(broker.clone()));
+        let replaced = known.filter(|known| known.incarnation_id != broker.incarnation_id);
+        if let Some(replaced) = replaced {
+            Arc::make_mut(&mut self.retired).insert(replaced.incarnation_id, broker.id);
+            self.lose_replicas(broker.id);
+        }
+        Ok(())
+    }
+
+    fn create_topic(&mut self, topic: &Arc<Topic>) -> Result<(), String> {
+        if let Some(other) = self.topic_colliding(&topic.name) {
+            return Err(format!("topic {} collides with {}", topic.id, other.id));
+        }
+        if self.topic(topic.id).is_some() || self.deleted.contains_key(&topic.id) {
+            return Err(format!("topic {} is created a second time", topic.id));
+        }
+        self.use_ids(&topic.partitions)?;
+        self.partition_count += topic.partitions.len();
+        let topics = Arc::make_mut(&mut self.topics);
+        topics
+            .by_folded_name
+            .insert(folded(&topic.name), Arc::clone(topic));
+        topics.by_id.insert(topic.id, Arc::clone(topic));
+        Ok(())
+    }
+
+    fn delete_topic(&mut self, id: TopicId) -> Result<(), String> {
+        let topics = Arc::make_mut(&mut self.topics);
+        let topic = topics.by_id.remove(&id).ok_or_else(|| no_topic(id))?;
+        topics.by_folded_name.remove(&folded(&topic.name));
+        self.partition_count -= topic.partitions.len();
+        let replicas = topic.partitions.iter().flat_map(Partition::everybody);
+        let waiting = replicas.map(|replica| replica.broker).collect();
+        if !self.reassigned.is_empty() {
+            Arc::make_mut(&mut self.reassigned).retain(|(topic, _)| *topic != id);
+        }
+        let deleted = Arc::new(DeletedTopic { topic, waiting });
+        Arc::make_mut(&mut self.deleted).insert(id, deleted);
+        Ok(())
+    }
+
+    pub(super) fn report_deletion(&mut self, id: TopicId, broker: BrokerId) -> Result<(), String> {
+        let all = Arc::make_mut(&mut self.deleted);
+        let entry = all.get_mut(&id).ok_or_else(|| no_topic(id))?;
+        let deleted = Arc::make_mut(entry);
+        if !deleted.waiting.remove(&broker) {
+            return Err(format!(
+                "broker {broker} reports the deletion of {id} a second time"
+            ));
+        }
+        if deleted.waiting.is_empty() {
+            all.remove(&id);
+        }
+        Ok(())
+    }
+
+    fn grant_producers(&mut self, first: ProducerId, count: u32) -> Result<(), String> {
+        if first != self.next.producer {
+            return Err(format!(
+                "producer id {first} is granted, {} is next",
+                self.next.producer
+            ));
+        }
+        let next = first.0.checked_add(i64::from(count));
+        self.next.producer = ProducerId(next.ok_or("producer ids are exhausted")?);
+        Ok(())
+    }
+}
