@@ -41,7 +41,7 @@ pub struct Options {
     #[serde(flatten)]
     records: records::Options,
 
-    /// Fill a topic that is new with so many bytes of values
+    /// Fill a new topic with this many bytes of values
     #[arg(
         long,
         value_name = "BYTES",
@@ -50,7 +50,7 @@ pub struct Options {
     )]
     fill_size: Size,
 
-    /// Number of consumers; partitions are dealt out to them
+    /// Number of consumers; they share the partitions
     #[arg(
         long,
         value_name = "COUNT",

@@ -56,8 +56,7 @@ pub struct Options {
     )]
     producers: u32,
 
-    /// Batches that each producer keeps unacknowledged; at most 16 of one partition are on their
-    /// way at a time
+    /// Batches that each producer keeps unacknowledged; at most 16 of one partition are in flight
     #[arg(
         long,
         value_name = "COUNT",
@@ -67,13 +66,11 @@ pub struct Options {
     )]
     in_flight: u32,
 
-    /// Let 64 batches of a partition be on their way, by producers whose repetitions brokers do not
-    /// recognise
+    /// Use producers that are not idempotent, which allows 64 batches of a partition in flight
     #[arg(long, help_heading = "Load")]
     no_idempotence: bool,
 
-    /// Send so many records per second altogether, by the clock [default: as fast as --in-flight
-    /// allows]
+    /// Send this many records per second in total [default: as fast as --in-flight allows]
     #[arg(
         long,
         value_name = "RECORDS",

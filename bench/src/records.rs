@@ -18,7 +18,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BYTES", default_value = "1024")]
     pub(crate) record_size: Size,
 
-    /// Most bytes of a batch
+    /// Maximum size of a batch
     #[arg(long, value_name = "BYTES", default_value = "64KiB")]
     pub(crate) batch_size: Size,
 
@@ -27,12 +27,12 @@ pub(crate) struct Options {
     #[serde(serialize_with = "name")]
     pub(crate) compression: Compression,
 
-    /// How long is measured
+    /// Duration of the measurement
     #[arg(long, value_name = "TIME", default_value = "10s")]
     #[serde(rename = "duration_seconds")]
     pub(crate) duration: Time,
 
-    /// How long it runs before, unmeasured
+    /// Duration of the warm-up, which is not measured
     #[arg(long, value_name = "TIME", default_value = "2s")]
     #[serde(rename = "warmup_seconds")]
     pub(crate) warmup: Time,

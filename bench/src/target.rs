@@ -33,7 +33,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR", requires = "embedded")]
     pub(crate) data_dir: Option<PathBuf>,
 
-    /// Do not measure the limits of the disk and of loopback before
+    /// Do not measure the limits of the disk and of loopback first
     #[arg(long, requires = "embedded")]
     #[serde(skip)]
     pub(crate) no_probe: bool,

@@ -14,13 +14,13 @@ use crate::target::Target;
 #[group(id = "topic_options")]
 #[command(next_help_heading = "Topic")]
 pub(crate) struct Options {
-    /// Use this topic; it is made, and deleted afterwards, when it is not there [default: one with
-    /// a random name]
+    /// Use this topic; if it does not exist, it is created and deleted afterwards [default: a
+    /// random name]
     #[arg(long)]
     #[serde(skip)]
     topic: Option<String>,
 
-    /// Keep the topic that was made
+    /// Keep the topic that was created
     #[arg(long)]
     #[serde(skip)]
     keep_topic: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) write_caching: bool,
 
-    /// Let old segments of a partition go beyond so many bytes (retention.bytes): they are recycled
+    /// Limit each partition to this size (retention.bytes), so that segments are recycled
     #[arg(long, value_name = "BYTES")]
     retention_bytes: Option<Size>,
 

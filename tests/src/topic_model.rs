@@ -2,7 +2,7 @@
 //!
 //! An acknowledged change happened, a refused one did not, and of one whose outcome is unknown both
 //! must be reckoned with: the model follows every state that is possible and drops those that an
-//! observation contradicts. When none is left, the broker broke a promise (invariants I7, I21).
+//! observation contradicts. When none is left, the broker broke a promise.
 //!
 //! Left out: several administrators at once. The operations on one topic are taken to come one
 //! after the other.

@@ -21,15 +21,15 @@ pub(crate) use sync::SyncRate;
 #[group(id = "probe_options")]
 #[command(next_help_heading = "Probe of the machine")]
 pub(crate) struct Options {
-    /// How long each size of write is synced, and loopback asked
+    /// Duration of each probe of syncs, and of the loopback probe
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) probe_time: Time,
 
-    /// How long a write is synced each millisecond, for the disk's own tail [default: --probe-time]
+    /// Duration of the probe of the disk's own tail: one sync each ms [default: --probe-time]
     #[arg(long, value_name = "TIME")]
     pub(crate) probe_tail_time: Option<Time>,
 
-    /// How much is written and read in one go
+    /// Size of the file that is written and read sequentially
     #[arg(long, value_name = "BYTES", default_value = "1GiB")]
     pub(crate) probe_size: Size,
 }

@@ -56,7 +56,7 @@ pub(super) enum Course {
 /// are missing. Reports the reason for waiting in the log and in `readiness`.
 pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) -> Course {
     let began = Instant::now();
-    let mut told = SeedReply::default();
+    let mut told = ObstacleLog::default();
     loop {
         let seeds = me.seeds.iter().map(|seed| see(peers, seed));
         let seen: BTreeMap<_, _> = join_all(seeds).await.into_iter().collect();
@@ -81,12 +81,12 @@ pub(super) async fn settle(peers: &Peers, me: &Myself, readiness: &Readiness) ->
 
 /// The obstacles that were last reported.
 #[derive(Default)]
-struct SeedReply {
+struct ObstacleLog {
     last: Vec<Obstacle>,
     at: Option<Instant>,
 }
 
-impl SeedReply {
+impl ObstacleLog {
     /// Reports the reason for waiting when it changes, and periodically.
     fn tell(&mut self, obstacles: Vec<Obstacle>, readiness: &Readiness) {
         let is_due = self.at.is_none_or(|at| at.elapsed() >= REMINDER);

@@ -1,4 +1,4 @@
-//! What the log holds (invariants I1, I8, I11, I16, I17, I18).
+//! What the log holds.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};

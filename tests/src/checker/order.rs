@@ -1,4 +1,4 @@
-//! In which order records stand (invariants I13, I14).
+//! In which order records stand.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What never goes back (invariants I10, I19).
+//! What never goes back.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,4 +1,4 @@
-//! The shape of each answer to a reader (invariants I11, I15, I19).
+//! The shape of each answer to a reader.
 
 use highwater_proto::Offset;
 

@@ -1,5 +1,4 @@
-//! A simulated producer: batches of its own, in order. From the oldest that is not done up to the
-//! newest they are five at most: what lies further back a partition need not remember.
+//! A simulated producer that sends its batches in order, with at most five in flight.
 
 use std::collections::VecDeque;
 

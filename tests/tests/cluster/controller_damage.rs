@@ -239,7 +239,7 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     let nobody = offline_recover(&scene, 1, &["--accept-loss"]).unwrap_err();
     assert!(nobody.contains("cannot ask"), "{nobody}");
     let done = offline_recover(&scene, 1, &["--accept-loss", "--yes"]).unwrap();
-    let cluster = done.split("goes on as ").nth(1).unwrap();
+    let cluster = done.split("continues as ").nth(1).unwrap();
     let cluster = cluster.split('.').next().unwrap().to_owned();
 
     scene.cluster.start(1).unwrap();

@@ -246,12 +246,5 @@ impl Myself {
     }
 }
 
-impl Obstacle {
-    /// Whether it resolves without an operator as the other brokers proceed.
-    pub(in crate::node) fn is_expected(&self) -> bool {
-        matches!(self, Self::NotFirst { .. } | Self::NoCluster)
-    }
-}
-
 #[cfg(test)]
 mod tests;

@@ -70,3 +70,10 @@ pub(in crate::node) enum Obstacle {
     )]
     Called { by: BrokerId, cluster_id: Uuid },
 }
+
+impl Obstacle {
+    /// Whether it resolves without an operator as the other brokers proceed.
+    pub(in crate::node) fn is_expected(&self) -> bool {
+        matches!(self, Self::NotFirst { .. } | Self::NoCluster)
+    }
+}

@@ -88,7 +88,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     let part = Part::Begins;
     store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
     println!(
-        "start the broker: the cluster goes on as {cluster}. For each other broker that is to \
+        "start the broker: the cluster continues as {cluster}. For each other broker that is to \
          take part, stop it, and run `highwater-broker recover --data-dir DIR --follow {cluster}` \
          before it starts again"
     );
