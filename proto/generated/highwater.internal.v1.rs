@@ -213,7 +213,7 @@ pub struct ClassicProtocol {
     /// Its name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// What the member tells the leader if this protocol is chosen.
+    /// The metadata that the group leader gets if this protocol is chosen.
     #[prost(bytes = "bytes", tag = "2")]
     pub metadata: ::prost::bytes::Bytes,
 }
@@ -310,7 +310,7 @@ pub mod controller_event {
         /// What every broker must understand.
         #[prost(message, tag = "2")]
         FeatureLevelSet(super::FeatureLevelSet),
-        /// A broker, or what changed of it.
+        /// A new or changed broker.
         #[prost(message, tag = "3")]
         BrokerRegistered(super::Broker),
         /// A topic.
@@ -331,37 +331,37 @@ pub mod controller_event {
         /// Producer ids that are in use from now on.
         #[prost(message, tag = "9")]
         ProducerIdsGranted(super::ProducerIdsGranted),
-        /// The replicas of a partition are changed from now on.
+        /// A reassignment starts.
         #[prost(message, tag = "10")]
         ReassignmentStarted(super::ReassignmentStarted),
-        /// A change of replicas is to be undone.
+        /// A reassignment is cancelled.
         #[prost(message, tag = "11")]
         ReassignmentCancelled(super::ReassignmentCancelled),
-        /// A change of replicas is over.
+        /// A reassignment ends.
         #[prost(message, tag = "12")]
         ReassignmentEnded(super::ReassignmentEnded),
         /// A broker holds nothing of a removed replica any more.
         #[prost(message, tag = "13")]
         ReplicaRemovalReported(super::ReplicaRemovalReported),
-        /// Replicas that partitions of a topic have from now on.
+        /// A topic's new replication factor.
         #[prost(message, tag = "14")]
         ReplicationFactorSet(super::ReplicationFactorSet),
-        /// What is to become of a broker.
+        /// A broker's new lifecycle state.
         #[prost(message, tag = "15")]
         BrokerStateSet(super::BrokerStateSet),
-        /// A broker is gone for good.
+        /// A broker is permanently removed.
         #[prost(message, tag = "16")]
         BrokerRemoved(super::BrokerRemoved),
-        /// A partition begins again with one of its replicas.
+        /// A partition is recovered from one of its replicas.
         #[prost(message, tag = "17")]
         PartitionRecovered(super::PartitionRecovered),
-        /// A partition has durably begun again.
+        /// A partition's recovery is durable.
         #[prost(message, tag = "18")]
         RecoveryReported(super::RecoveryReported),
-        /// The data directory of a broker was set back.
+        /// A broker's data directory is a stale copy.
         #[prost(message, tag = "19")]
         BrokerSetBack(super::BrokerSetBack),
-        /// The cluster goes on as another one.
+        /// The cluster continues under a new id.
         #[prost(message, tag = "20")]
         ClusterSucceeded(super::ClusterSucceeded),
         /// Users, rules or quotas changed.
@@ -392,16 +392,16 @@ pub struct Broker {
     /// UUID of its data directory, 16 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub incarnation_id: ::prost::bytes::Bytes,
-    /// Where it is reached.
+    /// Its addresses.
     #[prost(message, repeated, tag = "3")]
     pub listeners: ::prost::alloc::vec::Vec<Listener>,
-    /// Where it stands; empty: not said.
+    /// Its rack; empty: none.
     #[prost(string, tag = "4")]
     pub rack: ::prost::alloc::string::String,
     /// Its replica of the controller group; never used again. 0, which older versions wrote: that of the founding broker, 1.
     #[prost(uint64, tag = "5")]
     pub controller_replica_id: u64,
-    /// What is to become of it.
+    /// Whether it stays, is decommissioned, or is replaced.
     #[prost(enumeration = "BrokerState", tag = "6")]
     pub state: i32,
     /// Number of its last start: its data directory counts them. 0: not known, which older versions wrote.
@@ -414,7 +414,7 @@ pub struct Broker {
     /// which.
     #[prost(uint64, optional, tag = "9")]
     pub lost_controller_replica_id: ::core::option::Option<u64>,
-    /// In a registration only: whether the data directory was set back to an old copy.
+    /// In a registration only: whether the data directory is a stale copy.
     #[prost(bool, tag = "10")]
     pub is_set_back: bool,
     /// The highest feature level that its program understands. 0: not known, because a program of level 1 sent, forwarded or stored this.
@@ -468,26 +468,27 @@ pub struct Partition {
     /// Counts the changes of its replicas and of their reassignment.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
-    /// Those of its replicas whose data is lost for good, in order.
+    /// Its replicas whose data is permanently lost, in order.
     #[prost(uint64, repeated, tag = "5")]
     pub lost_replica_ids: ::prost::alloc::vec::Vec<u64>,
-    /// What its replicas are changed to.
+    /// The target of its reassignment.
     #[prost(message, optional, tag = "6")]
     pub reassignment: ::core::option::Option<Reassignment>,
-    /// What was given up when it began again with one replica, until it has all of its replicas again.
+    /// What its recovery from one replica abandoned; kept until it has all its replicas again.
     #[prost(message, optional, tag = "7")]
     pub recovery: ::core::option::Option<Recovery>,
 }
-/// The majority of a partition's replicas was gone for good, and it began again with the one that held most.
+/// A partition permanently lost the majority of its replicas, and was recovered from the one that
+/// held most.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Recovery {
-    /// The brokers whose replicas were given up, in order.
+    /// The brokers whose replicas were abandoned, in order.
     #[prost(uint32, repeated, tag = "1")]
     pub lost_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Where the log ended that is left.
+    /// The end of the remaining log.
     #[prost(uint64, tag = "2")]
     pub log_end_offset: u64,
-    /// Whether the replica has durably begun again.
+    /// Whether the recovery is durable.
     #[prost(bool, tag = "3")]
     pub has_begun: bool,
 }
@@ -514,7 +515,7 @@ pub struct Replica {
 /// A config.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfigValue {
-    /// Kafka's name of it.
+    /// Its name, as in Kafka.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Its value.
@@ -571,7 +572,7 @@ pub struct ProducerIdsGranted {
     #[prost(uint32, tag = "3")]
     pub broker_id: u32,
 }
-/// The replicas of a partition are changed from now on.
+/// A reassignment starts.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReassignmentStarted {
     /// UUID of the topic, 16 bytes.
@@ -584,7 +585,7 @@ pub struct ReassignmentStarted {
     #[prost(message, repeated, tag = "3")]
     pub target: ::prost::alloc::vec::Vec<Replica>,
 }
-/// A change of replicas is to be undone. It still ends as it was meant where the group's voters are changed already.
+/// A reassignment is cancelled. It still completes if the group's voters have already changed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReassignmentCancelled {
     /// UUID of the topic, 16 bytes.
@@ -594,8 +595,8 @@ pub struct ReassignmentCancelled {
     #[prost(uint32, tag = "2")]
     pub partition: u32,
 }
-/// A change of replicas is over. Those that are no replicas of the partition any more, or never became ones, are deleted by
-/// their brokers, which report that.
+/// A reassignment ends. Brokers delete the replicas that were removed or never joined the partition,
+/// and report that.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReassignmentEnded {
     /// UUID of the topic, 16 bytes.
@@ -615,7 +616,7 @@ pub struct ReplicaRemovalReported {
     #[prost(uint64, tag = "1")]
     pub replica_id: u64,
 }
-/// Replicas that partitions of a topic have from now on.
+/// A topic's new replication factor.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicationFactorSet {
     /// UUID of the topic, 16 bytes.
@@ -625,7 +626,7 @@ pub struct ReplicationFactorSet {
     #[prost(uint32, tag = "2")]
     pub replication_factor: u32,
 }
-/// What is to become of a broker.
+/// A broker's new lifecycle state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerStateSet {
     /// The broker.
@@ -635,15 +636,15 @@ pub struct BrokerStateSet {
     #[prost(enumeration = "BrokerState", tag = "2")]
     pub state: i32,
 }
-/// A broker is gone for good. Its data directory is never taken for one of the cluster again.
+/// A broker is permanently removed. The cluster never accepts its data directory again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerRemoved {
     /// The broker.
     #[prost(uint32, tag = "1")]
     pub broker_id: u32,
 }
-/// A partition begins again with one of its replicas, as another group. The other replicas are given up: whatever is left of
-/// them is kept where it is, and belongs to nothing.
+/// A partition is recovered from one of its replicas, as a new Raft group. The other replicas are
+/// abandoned: their remaining data stays on disk and belongs to no group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionRecovered {
     /// UUID of the topic, 16 bytes.
@@ -658,11 +659,11 @@ pub struct PartitionRecovered {
     /// The replica that is left.
     #[prost(uint64, tag = "4")]
     pub survivor_replica_id: u64,
-    /// What was given up.
+    /// What the recovery abandoned.
     #[prost(message, optional, tag = "5")]
     pub recovery: ::core::option::Option<Recovery>,
 }
-/// A partition has durably begun again.
+/// A partition's recovery is durable.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveryReported {
     /// UUID of the topic, 16 bytes.
@@ -672,23 +673,24 @@ pub struct RecoveryReported {
     #[prost(uint32, tag = "2")]
     pub partition: u32,
 }
-/// The data directory of a broker was set back to an old copy: its replicas lack what they acknowledged since, and are lost where others
-/// hold their partitions.
+/// A broker's data directory was replaced by an old copy. Its replicas lack the entries that they
+/// acknowledged after the copy, and count as lost if other brokers hold their partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerSetBack {
     /// The broker.
     #[prost(uint32, tag = "1")]
     pub broker_id: u32,
 }
-/// The controller lost its majority for good, and begins again with one broker, as another cluster. Ids that the lost entries may have given
-/// out are left out, and a replica of a partition that is not where it should be begins without members.
+/// The controller permanently lost its majority, and restarts with one broker under a new cluster
+/// id. Ids that the lost entries may have allocated are skipped. A partition replica that is missing
+/// from its broker starts without members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterSucceeded {
     /// UUID of the cluster from now on, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
 }
-/// What is to become of a broker.
+/// A broker's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum BrokerState {
@@ -696,7 +698,7 @@ pub enum BrokerState {
     Unspecified = 0,
     /// Its replicas go to others, and then it is removed.
     Draining = 1,
-    /// Its data directory is lost: the next one that comes with its id takes its place.
+    /// Its data directory is lost. The next directory that registers with its id replaces it.
     Replaceable = 2,
 }
 impl BrokerState {
@@ -817,10 +819,10 @@ pub struct ExamineReplicaRequest {
     #[prost(uint32, tag = "5")]
     pub asking_broker_id: u32,
 }
-/// How a replica fares.
+/// The health of a replica.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExamineReplicaResponse {
-    /// Why it is of no use; empty where it is well, or may be once it has started.
+    /// Why it is unusable; empty if it is healthy, or may be once it has started.
     #[prost(string, tag = "1")]
     pub failure: ::prost::alloc::string::String,
 }
@@ -875,13 +877,13 @@ pub mod execute_request {
         /// Give the partitions of a topic more replicas, or fewer.
         #[prost(message, tag = "10")]
         SetReplicationFactor(super::SetReplicationFactorCommand),
-        /// Give a partition a new replica in place of one that is of no use, on the same broker.
+        /// Replace an unusable replica with a new one on the same broker.
         #[prost(message, tag = "11")]
         ReplaceReplica(super::ReplaceReplicaCommand),
         /// Undo changes of replicas that are under way.
         #[prost(message, tag = "12")]
         CancelMoves(super::CancelMovesCommand),
-        /// What the group of a partition consists of.
+        /// The membership of a partition's Raft group.
         #[prost(message, tag = "13")]
         ReportMembers(super::ReportMembersCommand),
         /// A broker holds nothing of a removed replica any more.
@@ -890,7 +892,7 @@ pub mod execute_request {
         /// Move everything off a broker, so that it can be removed.
         #[prost(message, tag = "15")]
         Decommission(super::DecommissionCommand),
-        /// Let a broker stay that is being decommissioned.
+        /// Cancel the decommissioning of a broker.
         #[prost(message, tag = "16")]
         CancelDecommission(super::CancelDecommissionCommand),
         /// The data directory of a broker is lost: let the next one that comes with its id take its place.
@@ -902,10 +904,10 @@ pub mod execute_request {
         /// Remove a broker that is being decommissioned and holds nothing any more.
         #[prost(message, tag = "19")]
         RemoveBroker(super::RemoveBrokerCommand),
-        /// The majority of a partition's replicas is gone for good: let it begin again with one that is left.
+        /// Recover a partition that permanently lost its majority from one remaining replica.
         #[prost(message, tag = "21")]
         RecoverPartition(super::RecoverPartitionCommand),
-        /// A partition has begun again, durably.
+        /// A partition's recovery is durable.
         #[prost(message, tag = "22")]
         ReportRecovery(super::ReportRecoveryCommand),
         /// Raise the feature level, if every broker understands the new one.
@@ -1023,7 +1025,7 @@ pub struct GrantProducerIdsCommand {
     #[prost(uint32, tag = "1")]
     pub broker_id: u32,
 }
-/// Other replicas for partitions; all of it or nothing.
+/// Reassigns the replicas of partitions, atomically.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MoveReplicasCommand {
     /// Each partition once.
@@ -1077,11 +1079,11 @@ pub struct ReplaceReplicaCommand {
     /// Number of the partition.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The replica that is of no use.
+    /// The unusable replica.
     #[prost(uint64, tag = "3")]
     pub replica_id: u64,
 }
-/// A partition that is to begin again with one of its replicas.
+/// A partition to recover from one of its replicas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverPartitionCommand {
     /// Name of the topic.
@@ -1096,17 +1098,17 @@ pub struct RecoverPartitionCommand {
     /// The partition's epoch when it was looked at.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
-    /// The replica that it begins again with.
+    /// The replica to recover from.
     #[prost(uint64, tag = "5")]
     pub survivor_replica_id: u64,
-    /// The brokers whose replicas are given up.
+    /// The brokers whose replicas are abandoned.
     #[prost(uint32, repeated, tag = "6")]
     pub lost_broker_ids: ::prost::alloc::vec::Vec<u32>,
     /// Where the survivor's log ended when it was looked at.
     #[prost(uint64, tag = "7")]
     pub log_end_offset: u64,
 }
-/// A partition that has begun again.
+/// A recovered partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportRecoveryCommand {
     /// UUID of the topic, 16 bytes.
@@ -1125,11 +1127,11 @@ pub struct CancelMovesCommand {
     /// Of this topic; absent: of all.
     #[prost(string, optional, tag = "1")]
     pub topic: ::core::option::Option<::prost::alloc::string::String>,
-    /// Of this partition of it; absent: of all.
+    /// Only this partition of the topic; absent: all.
     #[prost(uint32, optional, tag = "2")]
     pub partition: ::core::option::Option<u32>,
 }
-/// What the group of a partition consists of, by a leader that surely led when it looked.
+/// The membership of a partition's Raft group, reported by a confirmed leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportMembersCommand {
     /// UUID of the topic, 16 bytes.
@@ -1168,7 +1170,7 @@ pub struct DecommissionCommand {
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
 }
-/// Let a broker stay.
+/// Cancel the decommissioning of a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDecommissionCommand {
     /// The broker.
@@ -1201,13 +1203,13 @@ pub struct ExecuteResponse {
     /// Version of the metadata that shows the change.
     #[prost(uint64, tag = "1")]
     pub metadata_version: u64,
-    /// What came of it.
+    /// The outcome.
     #[prost(oneof = "execute_response::Result", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub result: ::core::option::Option<execute_response::Result>,
 }
 /// Nested message and enum types in `ExecuteResponse`.
 pub mod execute_response {
-    /// What came of it.
+    /// The outcome.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Result {
         /// Nothing more to say.
@@ -1228,7 +1230,7 @@ pub mod execute_response {
         /// These changes of replicas begin, or are undone, or would be.
         #[prost(message, tag = "7")]
         Moves(super::MovesResult),
-        /// The broker is not registered: a later start of it is known.
+        /// The registration is refused: the controller knows a later start of the broker.
         #[prost(message, tag = "8")]
         Superseded(super::SupersededResult),
         /// Users, rules or quotas are as requested.
@@ -1255,7 +1257,7 @@ pub struct PlannedMove {
     /// The brokers that hold its replicas, the preferred leader first.
     #[prost(uint32, repeated, tag = "3")]
     pub from_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Those that will, or that would have where it is undone.
+    /// The target brokers, even if the move is cancelled.
     #[prost(uint32, repeated, tag = "4")]
     pub to_broker_ids: ::prost::alloc::vec::Vec<u32>,
 }
@@ -1269,7 +1271,7 @@ pub struct BrokerRegisteredResult {
     #[prost(uint64, tag = "1")]
     pub controller_replica_id: u64,
 }
-/// The broker is not registered: its data directory has begun fewer starts than are known of it.
+/// The registration is refused: the data directory's start count is lower than the recorded one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SupersededResult {
     /// Number of the last start that is known.
@@ -1345,8 +1347,8 @@ pub struct JoinResponse {
     /// All brokers of the cluster, this one among them, with their addresses and replicas of the controller group.
     #[prost(message, repeated, tag = "3")]
     pub brokers: ::prost::alloc::vec::Vec<Broker>,
-    /// Number of the last start of the broker that is known, where that is not this one: then it is not registered, and no replica is
-    /// named. 0: it is this one.
+    /// 0 if this start is registered. Otherwise the number of the broker's last known start: the
+    /// registration is then refused, and no replica is named.
     #[prost(uint64, tag = "4")]
     pub superseded_by_start_number: u64,
 }
@@ -1469,8 +1471,8 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Answers how new an image of the cluster must be to show everything that was acknowledged before the call. Only the
-        /// active controller can say; another broker answers NOT_CONTROLLER.
+        /// Returns the metadata version that includes everything acknowledged before the call. Only the
+        /// active controller does; another broker answers NOT_CONTROLLER.
         pub async fn barrier(
             &mut self,
             request: impl tonic::IntoRequest<super::BarrierRequest>,
@@ -1497,7 +1499,7 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Takes a broker into the cluster that is in none yet. Every broker of the cluster does.
+        /// Adds a broker that belongs to no cluster yet. Any broker of the cluster accepts this call.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
@@ -1521,7 +1523,8 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Answers whether a replica of a partition on this broker is of use. Asked before it is given up.
+        /// Reports whether a partition's replica on this broker is usable. Called before the replica is
+        /// abandoned.
         pub async fn examine_replica(
             &mut self,
             request: impl tonic::IntoRequest<super::ExamineReplicaRequest>,
@@ -1661,18 +1664,19 @@ pub mod controller_service_server {
             &self,
             request: tonic::Request<super::ExecuteRequest>,
         ) -> std::result::Result<tonic::Response<super::ExecuteResponse>, tonic::Status>;
-        /// Answers how new an image of the cluster must be to show everything that was acknowledged before the call. Only the
-        /// active controller can say; another broker answers NOT_CONTROLLER.
+        /// Returns the metadata version that includes everything acknowledged before the call. Only the
+        /// active controller does; another broker answers NOT_CONTROLLER.
         async fn barrier(
             &self,
             request: tonic::Request<super::BarrierRequest>,
         ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>;
-        /// Takes a broker into the cluster that is in none yet. Every broker of the cluster does.
+        /// Adds a broker that belongs to no cluster yet. Any broker of the cluster accepts this call.
         async fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
-        /// Answers whether a replica of a partition on this broker is of use. Asked before it is given up.
+        /// Reports whether a partition's replica on this broker is usable. Called before the replica is
+        /// abandoned.
         async fn examine_replica(
             &self,
             request: tonic::Request<super::ExamineReplicaRequest>,
@@ -2287,10 +2291,10 @@ pub mod coordinator_event {
         /// A member is gone.
         #[prost(message, tag = "4")]
         MemberRemoved(super::MemberRemoved),
-        /// What a member is to have in the end.
+        /// A member's target assignment.
         #[prost(message, tag = "5")]
         MemberTargetSet(super::MemberTargetSet),
-        /// What a member has.
+        /// A member's current assignment.
         #[prost(message, tag = "6")]
         MemberHeldSet(super::MemberHeldSet),
         /// Offsets are committed.
@@ -2299,7 +2303,7 @@ pub mod coordinator_event {
         /// Committed offsets are forgotten.
         #[prost(message, tag = "8")]
         OffsetsRemoved(super::OffsetsRemoved),
-        /// Offsets of a group without members that nobody committed for too long are forgotten.
+        /// The offsets of an empty group expire after the retention time without commits.
         #[prost(message, tag = "9")]
         OffsetsExpired(super::OffsetsExpired),
         /// The group and all its offsets are gone.
@@ -2355,7 +2359,7 @@ pub struct GroupEpochSet {
     #[prost(message, repeated, tag = "3")]
     pub topics: ::prost::alloc::vec::Vec<SeenTopic>,
 }
-/// What a member says of itself.
+/// The metadata that a member reports.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CoordinatedMember {
     /// Its id.
@@ -2370,7 +2374,7 @@ pub struct CoordinatedMember {
     /// The name of its client.
     #[prost(string, tag = "4")]
     pub client_id: ::prost::alloc::string::String,
-    /// How long it may take to let partitions go.
+    /// How long it may take to revoke partitions.
     #[prost(uint32, tag = "5")]
     pub rebalance_timeout_ms: u32,
     /// How long the coordinator waits for it to be heard.
@@ -2453,7 +2457,7 @@ pub struct MemberRemoved {
     #[prost(int64, tag = "2")]
     pub at_ms: i64,
 }
-/// What a member is to have in the end.
+/// A member's target assignment.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberTargetSet {
     /// Which member.
@@ -2463,7 +2467,7 @@ pub struct MemberTargetSet {
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<IndexesOfTopic>,
 }
-/// A partition that a member has or is to let go.
+/// A partition that a member owns or must revoke.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldPartition {
     /// UUID of the topic, 16 bytes.
@@ -2476,7 +2480,7 @@ pub struct HeldPartition {
     #[prost(uint64, tag = "3")]
     pub since_epoch: u64,
 }
-/// What a member has.
+/// A member's current assignment.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberHeldSet {
     /// Which member.
@@ -2494,7 +2498,7 @@ pub struct MemberHeldSet {
     /// What it may read.
     #[prost(message, repeated, tag = "5")]
     pub assigned: ::prost::alloc::vec::Vec<HeldPartition>,
-    /// What it is to let go and has not yet.
+    /// The partitions that it has yet to revoke.
     #[prost(message, repeated, tag = "6")]
     pub revoking: ::prost::alloc::vec::Vec<HeldPartition>,
 }
@@ -2591,7 +2595,7 @@ pub struct CoordinatedTransaction {
     /// The state.
     #[prost(enumeration = "coordinated_transaction::Phase", tag = "7")]
     pub phase: i32,
-    /// Who needs a marker.
+    /// The participants that need a marker.
     #[prost(message, optional, tag = "8")]
     pub participants: ::core::option::Option<TransactionParticipants>,
     /// The batches of a parallel commit.
@@ -2762,13 +2766,13 @@ pub struct CoordinatedGroup {
 /// A member, and what it has.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CoordinatedMemberState {
-    /// What it says of itself.
+    /// The metadata that it reports.
     #[prost(message, optional, tag = "1")]
     pub member: ::core::option::Option<CoordinatedMember>,
-    /// What it is to have in the end.
+    /// Its target assignment.
     #[prost(message, optional, tag = "2")]
     pub target: ::core::option::Option<MemberTargetSet>,
-    /// What it has.
+    /// Its current assignment.
     #[prost(message, optional, tag = "3")]
     pub held: ::core::option::Option<MemberHeldSet>,
 }
@@ -2860,7 +2864,8 @@ pub struct PartitionSnapshot {
     /// Idempotent producers, by id.
     #[prost(message, repeated, tag = "4")]
     pub producers: ::prost::alloc::vec::Vec<ProducerState>,
-    /// When the records were in the log; absent where a program wrote the snapshot that does not keep it.
+    /// When the records were in the log; absent if the version that wrote the snapshot does not track
+    /// that.
     #[prost(message, optional, tag = "5")]
     pub time_marks: ::core::option::Option<TimeMarks>,
     /// Absent if nothing is remembered of transactions.
@@ -2896,7 +2901,7 @@ pub struct TimeMark {
     /// The offset.
     #[prost(uint64, tag = "1")]
     pub next_offset: u64,
-    /// Milliseconds since the Unix epoch, by the clock of who led then.
+    /// Milliseconds since the Unix epoch, by the clock of the leader at that time.
     #[prost(int64, tag = "2")]
     pub timestamp_ms: i64,
 }
@@ -2919,7 +2924,7 @@ pub struct ProducerState {
     #[prost(message, repeated, tag = "5")]
     pub batches: ::prost::alloc::vec::Vec<StoredBatch>,
 }
-/// Where a producer's batch stands.
+/// The position of a producer's batch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredBatch {
     /// Sequence of its first record.
@@ -2987,7 +2992,7 @@ pub struct ProducerFence {
     #[prost(int64, optional, tag = "3")]
     pub noted_ms: ::core::option::Option<i64>,
 }
-/// Asks a broker who it is.
+/// Asks for a broker's identity.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeRequest {
     /// The number of the broker that asks; 0: it does not say.
@@ -2997,7 +3002,7 @@ pub struct DescribeRequest {
     #[prost(bytes = "bytes", tag = "2")]
     pub asking_incarnation_id: ::prost::bytes::Bytes,
 }
-/// Who a broker is.
+/// A broker's identity.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeResponse {
     /// UUID of its cluster, 16 bytes; empty: it belongs to none yet.
@@ -3032,7 +3037,8 @@ pub struct DescribeResponse {
     /// had the number of the broker that asks.
     #[prost(bool, tag = "10")]
     pub is_start_of_directory: bool,
-    /// While it belongs to no cluster: UUID of a cluster, 16 bytes, of which a broker has called it; empty: none has.
+    /// While it belongs to no cluster: the cluster UUID, 16 bytes, of a broker that has called it;
+    /// empty if none has.
     #[prost(bytes = "bytes", tag = "11")]
     pub heard_cluster_id: ::prost::bytes::Bytes,
     /// The number of that broker.
@@ -3041,15 +3047,15 @@ pub struct DescribeResponse {
     /// Whether it called just now, and not only some time ago.
     #[prost(bool, tag = "13")]
     pub is_hearing: bool,
-    /// What this start of it asks to be registered with, so that others can confirm what is passed on for it. Absent before it asks, and from
-    /// older versions.
+    /// The registration that this start of the broker requests, so that other brokers can verify a
+    /// forwarded one. Absent before it registers, and from older versions.
     #[prost(message, optional, tag = "14")]
     pub registration: ::core::option::Option<Broker>,
     /// How it authenticates clients, as text to compare and to show; empty: it does not.
     #[prost(string, tag = "15")]
     pub client_auth: ::prost::alloc::string::String,
 }
-/// Who sends on this stream, and to whom.
+/// The sender and the receiver of this stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     /// UUID of the sender's cluster, 16 bytes.
@@ -3103,7 +3109,7 @@ pub struct DataResponse {}
 /// Asks for frames.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SeedRequest {
-    /// Who asks.
+    /// The caller.
     #[prost(message, optional, tag = "1")]
     pub hello: ::core::option::Option<Hello>,
     /// The group.
@@ -3112,7 +3118,7 @@ pub struct SeedRequest {
     /// The replica that is asked.
     #[prost(uint64, tag = "3")]
     pub from_replica_id: u64,
-    /// The replica that is seeded, on the broker that asks.
+    /// The replica that copies the log, on the broker that asks.
     #[prost(uint64, tag = "4")]
     pub to_replica_id: u64,
     /// The first index that is wanted; 0: from where the log begins.
@@ -3121,7 +3127,7 @@ pub struct SeedRequest {
     /// The last index that is wanted.
     #[prost(uint64, tag = "6")]
     pub upto_index: u64,
-    /// Bytes that the replica has already, for who watches.
+    /// Bytes that the replica already has, for progress reports.
     #[prost(uint64, tag = "7")]
     pub staged_bytes: u64,
     /// `CleanedLog.version` of those bytes. A source with another version sends its log from the beginning.
@@ -3131,8 +3137,8 @@ pub struct SeedRequest {
 /// A piece of what is asked for. Pieces come in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SeedResponse {
-    /// Where the log begins: in the first piece, and again where it begins above what comes next by now. Frames below are of
-    /// no use then.
+    /// The log start. Sent in the first piece, and again if the start has passed the next entry to
+    /// send; earlier frames are then obsolete.
     #[prost(message, optional, tag = "1")]
     pub beginning: ::core::option::Option<SeedBeginning>,
     /// Index of the first entry.
@@ -3154,7 +3160,7 @@ pub struct SeedBeginning {
     /// The term of the entry before; 0: there was none.
     #[prost(uint64, tag = "3")]
     pub term_before: u64,
-    /// Bytes of the whole log, for who watches.
+    /// Bytes of the whole log, for progress reports.
     #[prost(uint64, tag = "4")]
     pub log_bytes: u64,
     /// Absent: the log was never compacted.
@@ -3207,11 +3213,12 @@ pub struct Heartbeat {
     /// The sender refuses records because its disk has no room for them, or did so a moment ago: others that have room should lead.
     #[prost(bool, tag = "8")]
     pub is_full: bool,
-    /// The other brokers that the sender heard lately. What only one of them can still reach is not taken for lost.
+    /// The other brokers that the sender heard from recently. A broker that any other can still reach
+    /// does not count as lost.
     #[prost(uint32, repeated, tag = "10")]
     pub heard_broker_ids: ::prost::alloc::vec::Vec<u32>,
 }
-/// Whether a shard goes on.
+/// Whether a shard makes progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardPulse {
     /// Turns made since the start.
@@ -3221,8 +3228,8 @@ pub struct ShardPulse {
     #[prost(bool, tag = "2")]
     pub is_ticking: bool,
 }
-/// A replica that leads its group and serves. Of two, the one with the higher term is the newer, and in one term the one that
-/// was said later.
+/// A replica that leads its group and serves. Of two reports, the one with the higher term is newer;
+/// within a term, the later one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Leadership {
     /// The Raft group.
@@ -3231,7 +3238,7 @@ pub struct Leadership {
     /// The term that it leads.
     #[prost(uint64, tag = "2")]
     pub term: u64,
-    /// Who leads.
+    /// The leader.
     #[prost(uint64, tag = "3")]
     pub replica_id: u64,
     /// The voters that keep up with the leader, the leader among them, in order.
@@ -3274,7 +3281,7 @@ pub struct RaftMessage {
     /// Where a refused leader may try next.
     #[prost(uint64, tag = "11")]
     pub reject_hint: u64,
-    /// What an answer brings back as it came, up to 256 bytes; of a request for a vote, why it is made.
+    /// Up to 256 bytes that the response echoes. In a vote request: the reason for the election.
     #[prost(bytes = "bytes", tag = "12")]
     pub context: ::prost::bytes::Bytes,
     /// Entries of an append: the first stands at `index` + 1, each next one behind it.
@@ -3284,7 +3291,7 @@ pub struct RaftMessage {
     #[prost(message, optional, tag = "14")]
     pub snapshot: ::core::option::Option<RaftSnapshot>,
 }
-/// A group's state as of one applied index: all of it, members included, is of that index.
+/// A group's state, including its members, as of one applied index.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftSnapshot {
     /// The index.
@@ -3339,7 +3346,7 @@ pub enum RaftMessageType {
     Unspecified = 0,
     /// Entries, or the place in the log up to which the leader committed.
     Append = 1,
-    /// The answer: up to where they are on disk, or where to go on instead.
+    /// The response: the index up to which the entries are on disk, or where to continue instead.
     AppendResponse = 2,
     /// Asks for a vote.
     RequestVote = 3,
@@ -3412,7 +3419,7 @@ pub enum LogEntryKind {
     MemberChange = 3,
     /// Events of the group's machine.
     Events = 4,
-    /// What stands where records were lost.
+    /// A placeholder for lost records.
     Lost = 5,
     /// A run of entries that compaction removed; only in a log copy. Its data is the index of the last of them (8 bytes) and
     /// the number of their offsets (4 bytes), little-endian.
@@ -3542,7 +3549,7 @@ pub mod peer_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Who this broker is. Answered to everybody, also before the broker belongs to a cluster.
+        /// Returns this broker's identity to any caller, even before the broker belongs to a cluster.
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeRequest>,
@@ -3569,8 +3576,9 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// What is small and must not wait. The first message holds a hello, later ones none. Ends with PERMISSION_DENIED for a broker
-        /// of another cluster, with FAILED_PRECONDITION for a message to another broker.
+        /// Small, latency-sensitive messages. The first message holds a hello, later ones none. Ends with
+        /// PERMISSION_DENIED for a broker of another cluster, with FAILED_PRECONDITION for a message to
+        /// another broker.
         pub async fn control(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ControlRequest>,
@@ -3595,7 +3603,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("highwater.internal.v1.PeerService", "Control"));
             self.inner.streaming(req, path, codec).await
         }
-        /// What is large: entries of logs. As with Control.
+        /// Large messages: log entries. Otherwise like Control.
         pub async fn data(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::DataRequest>,
@@ -3620,9 +3628,10 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("highwater.internal.v1.PeerService", "Data"));
             self.inner.streaming(req, path, codec).await
         }
-        /// The frames of a replica's log, for another replica of its group that begins anew: from where the log begins, or from the
-        /// index where an earlier call ended, up to the index of a snapshot. As with Control for who may ask; ends with
-        /// UNAVAILABLE where it is worth to ask again, with OUT_OF_RANGE where the log begins above that index.
+        /// Streams the frames of a replica's log to another replica of its group that copies the log. The
+        /// stream starts at the log start, or at the index where an earlier call ended, and ends at the
+        /// index of a snapshot. Callers are checked as for Control. Ends with UNAVAILABLE if a retry may
+        /// succeed, and with OUT_OF_RANGE if the log starts above that index.
         pub async fn seed(
             &mut self,
             request: impl tonic::IntoRequest<super::SeedRequest>,
@@ -3662,7 +3671,7 @@ pub mod peer_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
     #[async_trait]
     pub trait PeerService: std::marker::Send + std::marker::Sync + 'static {
-        /// Who this broker is. Answered to everybody, also before the broker belongs to a cluster.
+        /// Returns this broker's identity to any caller, even before the broker belongs to a cluster.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeRequest>,
@@ -3676,8 +3685,9 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// What is small and must not wait. The first message holds a hello, later ones none. Ends with PERMISSION_DENIED for a broker
-        /// of another cluster, with FAILED_PRECONDITION for a message to another broker.
+        /// Small, latency-sensitive messages. The first message holds a hello, later ones none. Ends with
+        /// PERMISSION_DENIED for a broker of another cluster, with FAILED_PRECONDITION for a message to
+        /// another broker.
         async fn control(
             &self,
             request: tonic::Request<tonic::Streaming<super::ControlRequest>>,
@@ -3688,7 +3698,7 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// What is large: entries of logs. As with Control.
+        /// Large messages: log entries. Otherwise like Control.
         async fn data(
             &self,
             request: tonic::Request<tonic::Streaming<super::DataRequest>>,
@@ -3699,9 +3709,10 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The frames of a replica's log, for another replica of its group that begins anew: from where the log begins, or from the
-        /// index where an earlier call ended, up to the index of a snapshot. As with Control for who may ask; ends with
-        /// UNAVAILABLE where it is worth to ask again, with OUT_OF_RANGE where the log begins above that index.
+        /// Streams the frames of a replica's log to another replica of its group that copies the log. The
+        /// stream starts at the log start, or at the index where an earlier call ended, and ends at the
+        /// index of a snapshot. Callers are checked as for Control. Ends with UNAVAILABLE if a retry may
+        /// succeed, and with OUT_OF_RANGE if the log starts above that index.
         async fn seed(
             &self,
             request: tonic::Request<super::SeedRequest>,

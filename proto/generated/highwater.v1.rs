@@ -14,7 +14,7 @@ pub struct AlterAccessResponse {
     /// Brokers that are down or behind. They apply the change when they catch up.
     #[prost(uint32, repeated, tag = "4")]
     pub pending_on: ::prost::alloc::vec::Vec<u32>,
-    /// Things that the caller should know, for a person.
+    /// Human-readable notes for the caller.
     #[prost(string, repeated, tag = "5")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -105,7 +105,8 @@ pub mod alter_user_request {
         #[prost(uint64, tag = "2")]
         pub grace_ms: u64,
     }
-    /// Changes single mechanisms, as Kafka's tools do. Creates the user, or deletes one of which nothing is left.
+    /// Changes single mechanisms, as Kafka's tools do. Creates the user, or deletes it if nothing is
+    /// left.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct EditVerifiers {
         /// These replace the verifiers of their mechanisms.
@@ -250,7 +251,7 @@ pub struct ExplainAccessRequest {
     #[prost(string, tag = "6")]
     pub resource_name: ::prost::alloc::string::String,
 }
-/// A decision and its ground.
+/// A decision and its reason.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainAccessResponse {
     /// The decision.
@@ -259,14 +260,15 @@ pub struct ExplainAccessResponse {
     /// The rule that decides, if one does.
     #[prost(message, optional, tag = "2")]
     pub rule: ::core::option::Option<AccessRule>,
-    /// Where no rule allows it: up to three that differ only in name, operation or host.
+    /// If no rule allows it: up to three rules that differ only in name, operation or host.
     #[prost(message, repeated, tag = "3")]
     pub closest: ::prost::alloc::vec::Vec<AccessRule>,
     /// Whether the broker that answers refuses what the rules do not allow.
     #[prost(bool, tag = "4")]
     pub is_enforced: bool,
 }
-/// Whom a quota limits: a user, a client id, both, or an address. An empty name is the default for all names.
+/// The entity that a quota limits: a user, a client id, both, or an address. An empty name is the
+/// default for all names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QuotaEntity {
     /// The user's name.
@@ -292,7 +294,7 @@ pub struct QuotaLimit {
 /// The limits of an entity.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Quota {
-    /// Whom they limit.
+    /// The entity that they limit.
     #[prost(message, optional, tag = "1")]
     pub entity: ::core::option::Option<QuotaEntity>,
     /// The limits.
@@ -502,7 +504,7 @@ impl RuleEffect {
         }
     }
 }
-/// The ground of a decision.
+/// The reason for a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum AccessVerdict {
@@ -1330,13 +1332,13 @@ pub struct Broker {
     /// Port.
     #[prost(uint32, tag = "3")]
     pub port: u32,
-    /// Rack, where configured.
+    /// Rack, if configured.
     #[prost(string, tag = "4")]
     pub rack: ::prost::alloc::string::String,
     /// Whether the cluster believes that it is up.
     #[prost(bool, tag = "5")]
     pub alive: bool,
-    /// Whether it stays.
+    /// Whether it stays in the cluster.
     #[prost(enumeration = "BrokerState", tag = "6")]
     pub state: i32,
 }
@@ -1384,12 +1386,13 @@ pub struct ClusterMetadata {
     /// The topics asked for that exist, by name.
     #[prost(message, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<TopicMetadata>,
-    /// Grows with each change of what this message may hold: brokers, topics, leaders, leader epochs, across restarts of
-    /// the broker, too. An answer holds every change up to its version. Versions of two brokers do not compare.
+    /// Increases with each change of brokers, topics, leaders or leader epochs, also across restarts
+    /// of the broker. A response includes every change up to its version. Versions from different
+    /// brokers are not comparable.
     #[prost(uint64, tag = "5")]
     pub version: u64,
-    /// Grows with each change of brokers and topics, and is the same on all brokers: of two answers, from whichever
-    /// brokers, the one with the higher number knows more of these.
+    /// Increases with each change of brokers and topics, and is comparable across brokers: the
+    /// response with the higher number has the newer brokers and topics.
     #[prost(uint64, tag = "6")]
     pub image_version: u64,
     /// The names asked for that the caller may not describe, whether or not such topics exist.
@@ -1402,10 +1405,11 @@ pub struct GetMetadataRequest {
     /// Names; empty: every topic. A name that does not exist is left out of the answer.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Answer with every change of brokers and topics that was acknowledged before this call, from whichever broker: the
-    /// controller is asked what those are, and NOT_CONTROLLER is answered while nobody leads it. Without it the broker answers
-    /// at once what it knows by itself, which is what finds the way to records: it may not have heard yet of a change that
-    /// another broker has acknowledged. Who leads partitions, and which brokers are up, is as this broker knows it either way.
+    /// True: include every change of brokers and topics that any broker acknowledged before this call.
+    /// The broker asks the controller, and fails with NOT_CONTROLLER while the controller has no
+    /// leader. False: the broker answers immediately from its local metadata, which is enough to route
+    /// requests but may lack a change that another broker has acknowledged. In both cases, partition
+    /// leaders and broker liveness are this broker's own view.
     #[prost(bool, tag = "2")]
     pub linearizable: bool,
 }
@@ -1436,7 +1440,7 @@ pub struct DescribeClusterRequest {}
 /// A health finding.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealthFinding {
-    /// How bad.
+    /// Severity.
     #[prost(enumeration = "HealthState", tag = "1")]
     pub state: i32,
     /// Stable name, such as DISK_FULL, LOG_DAMAGED, UNKNOWN_DIRECTORY.
@@ -1445,8 +1449,9 @@ pub struct HealthFinding {
     /// What, where, and what to do, for people.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
-    /// When the broker first found it, in milliseconds since the Unix epoch; absent where it does not keep that. What was there
-    /// already when the broker started was found then.
+    /// When the broker first detected it, in milliseconds since the Unix epoch; absent if the broker
+    /// does not track that. A problem that predates the broker's start counts as detected at the
+    /// start.
     #[prost(int64, optional, tag = "4")]
     pub since_ms: ::core::option::Option<i64>,
 }
@@ -1477,7 +1482,7 @@ pub struct DescribeClusterResponse {
     /// Worst of the findings.
     #[prost(enumeration = "HealthState", tag = "8")]
     pub health: i32,
-    /// What the answering broker knows.
+    /// The answering broker's findings.
     #[prost(message, repeated, tag = "9")]
     pub findings: ::prost::alloc::vec::Vec<HealthFinding>,
     /// Broker that answered.
@@ -1495,7 +1500,8 @@ pub struct DescribeClusterResponse {
     /// Bytes that they may hold (requests.memory_bytes); beyond it requests wait or are refused.
     #[prost(uint64, tag = "14")]
     pub request_memory_limit_bytes: u64,
-    /// Brokers that are down as the answering broker sees it. Brokers of older versions say nothing here.
+    /// Brokers that are down as the answering broker sees it. Brokers of older versions leave this
+    /// empty.
     #[prost(message, repeated, tag = "21")]
     pub missing: ::prost::alloc::vec::Vec<MissingBroker>,
 }
@@ -1505,14 +1511,15 @@ pub struct MissingBroker {
     /// Which.
     #[prost(uint32, tag = "1")]
     pub broker_id: u32,
-    /// For how long the answering broker has not heard it, in milliseconds, counted from its own start where it never did.
+    /// Milliseconds since the answering broker last heard from it, or since the answering broker's
+    /// start if it never did.
     #[prost(uint64, tag = "2")]
     pub unheard_ms: u64,
     /// Why it counts as down, for people, such as "its disk finishes no sync".
     #[prost(string, tag = "3")]
     pub cause: ::prost::alloc::string::String,
 }
-/// What is to become of a broker.
+/// Whether a broker stays in the cluster, leaves it, or is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum BrokerState {
@@ -1520,9 +1527,9 @@ pub enum BrokerState {
     Unspecified = 0,
     /// It stays.
     Active = 1,
-    /// It is being decommissioned: its replicas go to others, and then it is removed.
+    /// It is being decommissioned: its replicas move to other brokers, and then it is removed.
     Draining = 2,
-    /// Its data directory is lost: the next one that comes with its id takes its place.
+    /// Its data directory is lost. The next directory that registers with its id replaces it.
     Replaceable = 3,
 }
 impl BrokerState {
@@ -1549,13 +1556,13 @@ impl BrokerState {
         }
     }
 }
-/// How a part of the system fares.
+/// The health of a part of the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum HealthState {
     /// Not known.
     Unspecified = 0,
-    /// All is well.
+    /// Healthy.
     Ok = 1,
     /// It works, but needs attention.
     Warning = 2,
@@ -1678,7 +1685,7 @@ pub mod cluster_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The cluster as this broker sees it, or with all that was acknowledged.
+        /// Returns this broker's view of the cluster, optionally with every acknowledged change.
         pub async fn get_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
@@ -1703,7 +1710,8 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetMetadata"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same now, and again in full after each change that concerns it: of brokers, topics, leaders or leader epochs.
+        /// Streams the same metadata: immediately, and again in full after each relevant change of
+        /// brokers, topics, leaders or leader epochs.
         pub async fn watch_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchMetadataRequest>,
@@ -1770,7 +1778,7 @@ pub mod cluster_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
     #[async_trait]
     pub trait ClusterService: std::marker::Send + std::marker::Sync + 'static {
-        /// The cluster as this broker sees it, or with all that was acknowledged.
+        /// Returns this broker's view of the cluster, optionally with every acknowledged change.
         async fn get_metadata(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
@@ -1784,7 +1792,8 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The same now, and again in full after each change that concerns it: of brokers, topics, leaders or leader epochs.
+        /// Streams the same metadata: immediately, and again in full after each relevant change of
+        /// brokers, topics, leaders or leader epochs.
         async fn watch_metadata(
             &self,
             request: tonic::Request<super::WatchMetadataRequest>,
@@ -2055,8 +2064,9 @@ pub mod cluster_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Names a partition. At least one of `topic` and `topic_id` must be given; where both are, they must name one topic.
-/// The id is the safe form: it never matches a topic that was deleted and created again under the same name.
+/// Names a partition. At least one of `topic` and `topic_id` must be given; if both are, they must
+/// name the same topic. The id is the safe form: it never matches a topic that was deleted and
+/// created again under the same name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicPartition {
     /// Name of the topic.
@@ -2140,11 +2150,14 @@ pub struct Error {
 pub enum Acks {
     /// Same as ACKS_QUORUM.
     Unspecified = 0,
-    /// After a majority of the replicas has the batch on disk, and as many as the topic's `min.insync.replicas` wants.
+    /// After a majority of the replicas, and at least the topic's `min.insync.replicas`, have the
+    /// batch on disk.
     Quorum = 1,
-    /// After the leader has the batch on its own disk. It is lost when another broker takes over that never had it.
+    /// After the leader has the batch on its own disk. The batch is lost if a broker without it
+    /// becomes the leader.
     Leader = 2,
-    /// Before anything is stored: nobody hears of what is lost. The offset that is answered is where the batch should stand.
+    /// Before anything is stored. Losses are not reported. The returned offset is the one that the
+    /// batch is expected to get.
     None = 3,
 }
 impl Acks {
@@ -2246,15 +2259,15 @@ pub struct DescribeTopicRequest {
     /// Name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Answer what the broker knows by itself, at once: it may not have heard yet of a change that another broker has
-    /// acknowledged, and it answers also while the controller has no leader.
+    /// Answer immediately from the broker's local metadata, even while the controller has no leader.
+    /// The answer may lack a change that another broker has acknowledged.
     #[prost(bool, tag = "2")]
     pub as_known_here: bool,
 }
 /// A topic config.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicConfig {
-    /// Kafka's name of it.
+    /// Its name, as in Kafka.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Its value in force.
@@ -2294,8 +2307,8 @@ pub struct PartitionDescription {
     /// Present: what is wrong with it.
     #[prost(message, optional, tag = "8")]
     pub error: ::core::option::Option<Error>,
-    /// Brokers whose replica keeps up with the leader, the leader's among them, as it said last; none while it is not known
-    /// who leads.
+    /// Brokers with an in-sync replica, including the leader, as last reported by the leader. Empty
+    /// while the leader is unknown.
     #[prost(uint32, repeated, tag = "9")]
     pub in_sync_broker_ids: ::prost::alloc::vec::Vec<u32>,
     /// The replica on the answering broker; absent: it has none.
@@ -2305,10 +2318,11 @@ pub struct PartitionDescription {
 /// A replica in detail.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaDescription {
-    /// Where it stands.
+    /// Its state.
     #[prost(enumeration = "ReplicaStanding", tag = "1")]
     pub standing: i32,
-    /// What is wrong with it, and what is or can be done. One that is damaged and the only one stays readable.
+    /// Its problem, and the repair that is under way or possible. A damaged replica stays readable if
+    /// it is the only one.
     #[prost(message, optional, tag = "2")]
     pub finding: ::core::option::Option<HealthFinding>,
     /// The first offset that it does not know to be committed.
@@ -2317,8 +2331,8 @@ pub struct ReplicaDescription {
     /// The largest timestamp of its records, in milliseconds since the Unix epoch; absent: it has none with a time.
     #[prost(int64, optional, tag = "4")]
     pub newest_timestamp_ms: ::core::option::Option<i64>,
-    /// For how long it has known no leader, in milliseconds, counted from its start where it has known none since; absent: it
-    /// leads, or knows who does, or failed.
+    /// Milliseconds since it last knew a leader, or since its start if it never knew one. Absent if it
+    /// leads, knows the leader, or has failed.
     #[prost(uint64, optional, tag = "5")]
     pub leaderless_ms: ::core::option::Option<u64>,
     /// Absent: the topic is not compacted, or the broker has not looked at the replica since its start.
@@ -2331,7 +2345,7 @@ pub struct CompactionStatus {
     /// What the cleaner does or waits for, such as `CLEAN`, `CLEANING`, `DIRTY_RATIO` or `FAILED`. New codes may be added.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// The same for people, with what can be done about it.
+    /// The same in human-readable form, with advice.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
     /// Below this offset no key occurs twice.
@@ -2453,7 +2467,7 @@ pub struct TrimPartitionsRequest {
     #[prost(bool, tag = "2")]
     pub override_owner: bool,
 }
-/// What became of one item.
+/// The outcome of one item.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrimOutcome {
     /// Which.
@@ -2506,11 +2520,11 @@ impl ConfigSource {
         }
     }
 }
-/// Where a replica stands.
+/// The state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplicaStanding {
-    /// Not said.
+    /// Not set.
     Unspecified = 0,
     /// It leads and serves.
     Leading = 1,
@@ -2522,7 +2536,7 @@ pub enum ReplicaStanding {
     Leaderless = 4,
     /// It failed or is damaged: it takes no records and does not vote.
     Failed = 5,
-    /// It is to be here, and is not started yet.
+    /// It is assigned to this broker and has not started yet.
     Starting = 6,
 }
 impl ReplicaStanding {
@@ -2647,9 +2661,10 @@ pub mod admin_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Creates a topic, and waits until its partitions have leaders, for `admin.leader_wait_ms` or most of the call's
-        /// deadline, whichever is shorter. The topic exists after that wait also where some have none yet: they get theirs as
-        /// soon as it is possible, and until then requests to them are answered with the retriable LEADER_NOT_AVAILABLE.
+        /// Creates a topic, and waits until its partitions have leaders, for `admin.leader_wait_ms` or
+        /// most of the call's deadline, whichever is shorter. The topic exists after that wait even if
+        /// some partitions have no leader yet. Until they elect one, requests to them fail with the
+        /// retriable LEADER_NOT_AVAILABLE.
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTopicRequest>,
@@ -2814,9 +2829,10 @@ pub mod admin_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServiceServer.
     #[async_trait]
     pub trait AdminService: std::marker::Send + std::marker::Sync + 'static {
-        /// Creates a topic, and waits until its partitions have leaders, for `admin.leader_wait_ms` or most of the call's
-        /// deadline, whichever is shorter. The topic exists after that wait also where some have none yet: they get theirs as
-        /// soon as it is possible, and until then requests to them are answered with the retriable LEADER_NOT_AVAILABLE.
+        /// Creates a topic, and waits until its partitions have leaders, for `admin.leader_wait_ms` or
+        /// most of the call's deadline, whichever is shorter. The topic exists after that wait even if
+        /// some partitions have no leader yet. Until they elect one, requests to them fail with the
+        /// retriable LEADER_NOT_AVAILABLE.
         async fn create_topic(
             &self,
             request: tonic::Request<super::CreateTopicRequest>,
@@ -3390,9 +3406,10 @@ pub mod auth_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// A SASL exchange, with one response for each request. The last response has a session token, which this broker accepts as
-        /// `authorization: Bearer TOKEN` while the stream stays open. Another exchange on the same stream extends the session, so that its
-        /// calls go on. A failed exchange ends the stream with AUTHENTICATION_FAILED.
+        /// A SASL exchange, with one response for each request. The last response has a session token,
+        /// which this broker accepts as `authorization: Bearer TOKEN` while the stream stays open. Another
+        /// exchange on the same stream extends the session, so that its calls continue. A failed exchange
+        /// ends the stream with AUTHENTICATION_FAILED.
         pub async fn login(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::LoginRequest>,
@@ -3417,7 +3434,7 @@ pub mod auth_service_client {
                 .insert(GrpcMethod::new("highwater.v1.AuthService", "Login"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Who the broker takes the caller for.
+        /// Returns the caller's identity as the broker sees it.
         pub async fn who_am_i(
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
@@ -3460,14 +3477,15 @@ pub mod auth_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// A SASL exchange, with one response for each request. The last response has a session token, which this broker accepts as
-        /// `authorization: Bearer TOKEN` while the stream stays open. Another exchange on the same stream extends the session, so that its
-        /// calls go on. A failed exchange ends the stream with AUTHENTICATION_FAILED.
+        /// A SASL exchange, with one response for each request. The last response has a session token,
+        /// which this broker accepts as `authorization: Bearer TOKEN` while the stream stays open. Another
+        /// exchange on the same stream extends the session, so that its calls continue. A failed exchange
+        /// ends the stream with AUTHENTICATION_FAILED.
         async fn login(
             &self,
             request: tonic::Request<tonic::Streaming<super::LoginRequest>>,
         ) -> std::result::Result<tonic::Response<Self::LoginStream>, tonic::Status>;
-        /// Who the broker takes the caller for.
+        /// Returns the caller's identity as the broker sees it.
         async fn who_am_i(
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
@@ -3690,7 +3708,7 @@ pub struct TrustClockRequest {}
 /// It is trusted from now on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrustClockResponse {
-    /// The time that it says, in milliseconds since the Unix epoch.
+    /// The clock's time, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "1")]
     pub time_ms: i64,
 }
@@ -3705,7 +3723,8 @@ pub mod clock_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// A broker's clock. While it is in doubt the broker removes nothing by its age; the finding CLOCK_SKEW of DescribeCluster says why.
+    /// A broker's clock. While the broker does not trust its clock, it deletes nothing by age; the
+    /// finding CLOCK_SKEW of DescribeCluster says why.
     #[derive(Debug, Clone)]
     pub struct ClockServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3786,8 +3805,8 @@ pub mod clock_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Says that the clock of the broker that is asked is right, so that it is trusted at once. POLICY_VIOLATION while the other brokers
-        /// disagree: then one of the clocks has to be set.
+        /// Declares the answering broker's clock correct, so that the broker trusts it immediately. Fails
+        /// with POLICY_VIOLATION while the other brokers disagree: set the wrong clock instead.
         pub async fn trust_clock(
             &mut self,
             request: impl tonic::IntoRequest<super::TrustClockRequest>,
@@ -3827,8 +3846,8 @@ pub mod clock_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ClockServiceServer.
     #[async_trait]
     pub trait ClockService: std::marker::Send + std::marker::Sync + 'static {
-        /// Says that the clock of the broker that is asked is right, so that it is trusted at once. POLICY_VIOLATION while the other brokers
-        /// disagree: then one of the clocks has to be set.
+        /// Declares the answering broker's clock correct, so that the broker trusts it immediately. Fails
+        /// with POLICY_VIOLATION while the other brokers disagree: set the wrong clock instead.
         async fn trust_clock(
             &self,
             request: tonic::Request<super::TrustClockRequest>,
@@ -3837,7 +3856,8 @@ pub mod clock_service_server {
             tonic::Status,
         >;
     }
-    /// A broker's clock. While it is in doubt the broker removes nothing by its age; the finding CLOCK_SKEW of DescribeCluster says why.
+    /// A broker's clock. While the broker does not trust its clock, it deletes nothing by age; the
+    /// finding CLOCK_SKEW of DescribeCluster says why.
     #[derive(Debug)]
     pub struct ClockServiceServer<T> {
         inner: Arc<T>,
@@ -4387,8 +4407,8 @@ pub struct FetchRequest {
     /// How to return records.
     #[prost(enumeration = "RecordFormat", tag = "5")]
     pub format: i32,
-    /// Take what a follower has, up to the high watermark that it knows of, where the broker that is asked does not lead.
-    /// Only a leader answers OFFSET_OUT_OF_RANGE; a follower names the leader instead.
+    /// Allow a follower to serve the fetch, up to the high watermark that it knows. Only a leader
+    /// returns OFFSET_OUT_OF_RANGE; a follower names the leader instead.
     #[prost(bool, tag = "6")]
     pub allow_follower: bool,
     /// Which records of transactions to return.
@@ -4478,7 +4498,7 @@ pub mod subscribe_request {
 /// offset. Batches that were already on their way carry the old `assignment_id`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeAssign {
-    /// The client's number for this assignment; stands in every response that follows from it.
+    /// The client's number for this assignment. Every response to the assignment carries it.
     #[prost(uint64, tag = "1")]
     pub assignment_id: u64,
     /// Each partition once.
@@ -4496,9 +4516,10 @@ pub struct SubscribeAssign {
     /// As in FetchRequest. An item without data is sent when only `next_offset` has advanced.
     #[prost(bool, tag = "6")]
     pub accepts_gaps: bool,
-    /// Report when a partition has been read to its end, which is `last_stable_offset`, or `high_watermark` with
-    /// ISOLATION_UNCOMMITTED. The report is an item whose `next_offset` has reached the end. If no item with data says so, as when
-    /// the assignment starts at the end, one without data is sent, which uses no credit. So is one when a transaction opens there.
+    /// Report when a partition has been read to its end, which is `last_stable_offset`, or
+    /// `high_watermark` with ISOLATION_UNCOMMITTED. The report is an item whose `next_offset` has
+    /// reached the end. If no item with data says so, as when the assignment starts at the end, one
+    /// without data is sent, which uses no credit. The same happens when a transaction opens there.
     #[prost(bool, tag = "7")]
     pub report_end: bool,
 }
@@ -4512,7 +4533,7 @@ pub struct SubscribeCredit {
 /// Pushed records.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
-    /// Assignment this follows from.
+    /// The assignment that this response belongs to.
     #[prost(uint64, tag = "1")]
     pub assignment_id: u64,
     /// What was read. An item with an error ends its partition until it is assigned again.
@@ -4948,7 +4969,7 @@ pub struct TopicPartitions {
     #[prost(uint32, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<u32>,
 }
-/// What a member wants to read. Topics that do not exist yet count from when they do.
+/// A member's subscription. A topic that does not exist yet is included once it is created.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscription {
     /// Names of topics.
@@ -5009,25 +5030,25 @@ pub struct HeartbeatRequest {
     /// The group.
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// The member: a UUID that it drew itself, the same in all its calls.
+    /// The member id: a UUID that the member generates, the same in all its calls.
     #[prost(string, tag = "2")]
     pub member_id: ::prost::alloc::string::String,
-    /// 0: join. The epoch that was answered last: stay. -1: leave. -2: leave for a while, with an instance id: the partitions
-    /// stay with the instance until it is back or its session ends.
+    /// 0: join. The epoch of the last response: stay. -1: leave. -2: leave temporarily (static members
+    /// only); the instance keeps its partitions until it returns or its session expires.
     #[prost(int64, tag = "3")]
     pub member_epoch: i64,
     /// Empty, or the name of a static member: one that comes back under a new member id with its old partitions. The same in
     /// all calls.
     #[prost(string, tag = "4")]
     pub instance_id: ::prost::alloc::string::String,
-    /// Empty, or the rack of the member: partitions with a replica there are preferred for it. As all that follows up to
-    /// `session_timeout_ms`, it is taken when the member joins.
+    /// Empty, or the rack of the member: partitions with a replica there are preferred for it. This
+    /// field and those up to `session_timeout_ms` are read when the member joins.
     #[prost(string, tag = "5")]
     pub rack: ::prost::alloc::string::String,
     /// Name of the client, for people.
     #[prost(string, tag = "6")]
     pub client_id: ::prost::alloc::string::String,
-    /// How long the member may take to let partitions go after it was told to, in milliseconds; it is fenced then. 0: the
+    /// How long the member may take to revoke partitions before it is fenced, in milliseconds. 0: the
     /// broker's default.
     #[prost(uint32, tag = "7")]
     pub rebalance_timeout_ms: u32,
@@ -5038,17 +5059,18 @@ pub struct HeartbeatRequest {
     /// What it wants to read. Needed to join; afterwards absent means unchanged.
     #[prost(message, optional, tag = "9")]
     pub subscription: ::core::option::Option<Subscription>,
-    /// How partitions are shared out: `uniform` (each member as many as the others, moving as few as possible) or `range`
-    /// (neighbours together, the same partitions of several topics to the same member), or `task` (see Stage).
-    /// Empty: what the group has, at first
-    /// `uniform`. The group uses what most of its members want. Taken together with `subscription`.
+    /// The assignor: `uniform` (equal shares, moving as few partitions as possible), `range` (adjacent
+    /// partitions together, and the same partitions of several topics to the same member) or `task`
+    /// (see Stage). Empty: the group's current assignor, initially `uniform`. The group uses the one
+    /// that most members request. Read together with `subscription`.
     #[prost(string, tag = "10")]
     pub assignor: ::prost::alloc::string::String,
-    /// All partitions that the member owns at the moment, by topic id: reads or has not finished with.
+    /// All partitions that the member currently owns, by topic id: those that it reads or has not
+    /// finished with.
     #[prost(message, repeated, tag = "11")]
     pub owned: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// How long the coordinator may wait with an answer that says nothing new, in milliseconds; at most the heartbeat
-    /// interval. With it, a member hears of changes at once.
+    /// How long the coordinator may hold back a response without changes, in milliseconds; at most the
+    /// heartbeat interval. This long poll lets a member learn of changes immediately.
     #[prost(uint32, tag = "12")]
     pub max_wait_ms: u32,
     /// Those of `owned` that the member does not read at the moment because its user paused them. Only shown to people.
@@ -5058,7 +5080,7 @@ pub struct HeartbeatRequest {
     #[prost(message, repeated, tag = "14")]
     pub task_states: ::prost::alloc::vec::Vec<TaskState>,
 }
-/// What a member is told.
+/// The coordinator's response to a heartbeat.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatResponse {
     /// Its epoch: the one to send next, and to commit with.
@@ -5067,7 +5089,8 @@ pub struct HeartbeatResponse {
     /// When to send the next heartbeat at the latest, in milliseconds.
     #[prost(uint32, tag = "2")]
     pub heartbeat_interval_ms: u32,
-    /// What it is to own from now on; absent where that is exactly what it owns. What it owns beyond is to be let go.
+    /// The member's new assignment; absent if it equals `owned`. The member must revoke all other
+    /// partitions.
     #[prost(message, optional, tag = "3")]
     pub assignment: ::core::option::Option<Assignment>,
     /// The session timeout in force, in milliseconds.
@@ -5087,7 +5110,7 @@ pub struct Assignment {
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartitions>,
 }
-/// An offset to keep.
+/// An offset to commit.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OffsetToCommit {
     /// Of which partition.
@@ -5099,34 +5122,36 @@ pub struct OffsetToCommit {
     /// Leader epoch of the record before it, as fetched; absent: not known.
     #[prost(uint64, optional, tag = "3")]
     pub leader_epoch: ::core::option::Option<u64>,
-    /// A text kept beside it.
+    /// Free text stored with the offset.
     #[prost(string, tag = "4")]
     pub metadata: ::prost::alloc::string::String,
 }
-/// Keeps offsets.
+/// Commits offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitOffsetsRequest {
     /// The group.
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// The member that commits; empty: nobody's member, which is taken only while the group has no members. This is how an
-    /// operator sets offsets, and how clients that assign partitions themselves keep theirs.
+    /// The committing member. Empty: a commit from outside the group, accepted only while the group
+    /// has no members. Operators use this to set offsets, and so do clients that assign partitions
+    /// themselves.
     #[prost(string, tag = "2")]
     pub member_id: ::prost::alloc::string::String,
-    /// The member's epoch. It counts for partitions that the member has owned since that epoch or before.
+    /// The member's epoch. It is valid for partitions that the member has owned since that epoch or
+    /// before.
     #[prost(int64, tag = "3")]
     pub member_epoch: i64,
     /// The offsets. Each partition at most once.
     #[prost(message, repeated, tag = "4")]
     pub offsets: ::prost::alloc::vec::Vec<OffsetToCommit>,
 }
-/// What became of one offset.
+/// The outcome for one offset.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommittedOffsetResult {
     /// Which partition.
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<TopicPartition>,
-    /// Present: it was not kept, for this reason.
+    /// Present: the operation failed for this partition, for this reason.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
 }
@@ -5143,10 +5168,10 @@ pub struct FetchOffsetsRequest {
     /// The group.
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// Of which partitions; none: of all that there are any of.
+    /// The partitions; empty: all that have a committed offset.
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// The member that asks; empty: anybody. A member is answered only in its epoch.
+    /// The calling member; empty if the caller is not a member. A member must send its current epoch.
     #[prost(string, tag = "3")]
     pub member_id: ::prost::alloc::string::String,
     /// The member's epoch.
@@ -5165,13 +5190,13 @@ pub struct CommittedOffset {
     /// The offset of the next record to read; absent: none was committed.
     #[prost(uint64, optional, tag = "3")]
     pub offset: ::core::option::Option<u64>,
-    /// Leader epoch of the record before it; absent: it was not said.
+    /// Leader epoch of the record before it; absent: the commit did not include it.
     #[prost(uint64, optional, tag = "4")]
     pub leader_epoch: ::core::option::Option<u64>,
-    /// The text kept beside it.
+    /// Free text stored with the offset.
     #[prost(string, tag = "5")]
     pub metadata: ::prost::alloc::string::String,
-    /// When it was committed, in milliseconds since the Unix epoch; 0 where there is none.
+    /// When it was committed, in milliseconds since the Unix epoch; 0 if no offset was committed.
     #[prost(int64, tag = "6")]
     pub committed_at_ms: i64,
 }
@@ -5182,7 +5207,7 @@ pub struct FetchOffsetsResponse {
     #[prost(message, repeated, tag = "1")]
     pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
 }
-/// Forgets committed offsets.
+/// Deletes committed offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteOffsetsRequest {
     /// The group.
@@ -5205,31 +5230,31 @@ pub struct GroupMember {
     /// Its id.
     #[prost(string, tag = "1")]
     pub member_id: ::prost::alloc::string::String,
-    /// Its instance id; empty: it is no static member.
+    /// Its instance id; empty if it is not a static member.
     #[prost(string, tag = "2")]
     pub instance_id: ::prost::alloc::string::String,
     /// The name that its client gave itself.
     #[prost(string, tag = "3")]
     pub client_id: ::prost::alloc::string::String,
-    /// Its rack; empty: not said.
+    /// Its rack; empty if it gave none.
     #[prost(string, tag = "4")]
     pub rack: ::prost::alloc::string::String,
     /// Its epoch.
     #[prost(int64, tag = "5")]
     pub member_epoch: i64,
-    /// Where it stands.
+    /// Its state.
     #[prost(enumeration = "MemberState", tag = "6")]
     pub state: i32,
-    /// What it wants to read.
+    /// Its subscription.
     #[prost(message, optional, tag = "7")]
     pub subscription: ::core::option::Option<Subscription>,
-    /// What it owns or may take.
+    /// Its current assignment: the partitions that it owns or may take.
     #[prost(message, repeated, tag = "8")]
     pub assigned: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// What it is to let go and has not yet.
+    /// The partitions that it has yet to revoke.
     #[prost(message, repeated, tag = "9")]
     pub revoking: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// What it is to have in the end.
+    /// Its target assignment.
     #[prost(message, repeated, tag = "10")]
     pub target: ::prost::alloc::vec::Vec<TopicPartitions>,
     /// Its session timeout in milliseconds.
@@ -5238,16 +5263,16 @@ pub struct GroupMember {
     /// The assignor that it wants; empty: any.
     #[prost(string, tag = "12")]
     pub assignor: ::prost::alloc::string::String,
-    /// How long it may take to let partitions go, in milliseconds.
+    /// How long it may take to revoke partitions, in milliseconds.
     #[prost(uint32, tag = "13")]
     pub rebalance_timeout_ms: u32,
-    /// What the coordinator's own clocks say of it; absent where the coordinator has only just begun to lead.
+    /// Its timers on the coordinator; absent if the coordinator has only just become the leader.
     #[prost(message, optional, tag = "14")]
     pub clock: ::core::option::Option<MemberClock>,
-    /// Of what it has, what it said last that it does not read because its user paused it.
+    /// The partitions that it last reported as paused by its user.
     #[prost(message, repeated, tag = "15")]
     pub paused: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// The same partitions, each with for how long the coordinator has been told so.
+    /// The same partitions, each with the duration of its pause.
     #[prost(message, repeated, tag = "16")]
     pub paused_for: ::prost::alloc::vec::Vec<PausedPartition>,
     /// Several connections send heartbeats with this member id. Each of them reads all of its partitions.
@@ -5260,30 +5285,32 @@ pub struct PausedPartition {
     /// The partition.
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<TopicPartition>,
-    /// Time since the member first said so, in milliseconds. A new coordinator begins to count with the next heartbeat.
+    /// Milliseconds since the member first reported the pause. A new coordinator restarts the count at
+    /// the next heartbeat.
     #[prost(uint64, tag = "2")]
     pub told_ms_ago: u64,
 }
-/// Where a member stands in time. A new coordinator begins to count anew, in the member's favour.
+/// A member's timers. A new coordinator restarts them, in the member's favour.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberClock {
     /// Time since its last heartbeat, or since the coordinator began to lead, in milliseconds.
     #[prost(uint64, tag = "1")]
     pub heard_ms_ago: u64,
-    /// Time until it is removed unless it is heard, in milliseconds.
+    /// Milliseconds until it is removed unless it sends a heartbeat.
     #[prost(uint64, tag = "2")]
     pub session_ends_in_ms: u64,
-    /// Present while it is to let partitions go: time until it is removed unless it does, in milliseconds.
+    /// Present while it must revoke partitions: milliseconds until it is removed unless it revokes
+    /// them.
     #[prost(uint64, optional, tag = "3")]
     pub revoke_ends_in_ms: ::core::option::Option<u64>,
 }
-/// A member that the coordinator removed against its will, and that has not come back under its id.
+/// A member that the coordinator evicted, and that has not rejoined under its id.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FencedMember {
     /// Its id.
     #[prost(string, tag = "1")]
     pub member_id: ::prost::alloc::string::String,
-    /// Its instance id; empty: it was no static member.
+    /// Its instance id; empty if it was not a static member.
     #[prost(string, tag = "2")]
     pub instance_id: ::prost::alloc::string::String,
     /// The name that its client gave itself.
@@ -5295,7 +5322,7 @@ pub struct FencedMember {
     /// When, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "5")]
     pub fenced_at_ms: i64,
-    /// What it had then.
+    /// The partitions that it had then.
     #[prost(message, repeated, tag = "6")]
     pub had: ::prost::alloc::vec::Vec<TopicPartitions>,
 }
@@ -5308,13 +5335,13 @@ pub struct DescribedGroup {
     /// Present: it could not be described, for this reason.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
-    /// Where it stands.
+    /// Its state.
     #[prost(enumeration = "GroupState", tag = "3")]
     pub state: i32,
     /// Its epoch, which grows with each change of members, subscriptions or topics.
     #[prost(int64, tag = "4")]
     pub epoch: i64,
-    /// How partitions are shared out.
+    /// Its assignor.
     #[prost(string, tag = "5")]
     pub assignor: ::prost::alloc::string::String,
     /// Its members, by id.
@@ -5323,10 +5350,11 @@ pub struct DescribedGroup {
     /// The broker that coordinates it.
     #[prost(uint32, tag = "7")]
     pub coordinator_broker_id: u32,
-    /// Since when it has no members, in milliseconds since the Unix epoch; absent while it has some.
+    /// When it became empty, in milliseconds since the Unix epoch; absent while it has members.
     #[prost(int64, optional, tag = "8")]
     pub empty_since_ms: ::core::option::Option<i64>,
-    /// Members that were removed lately, the last one first: as far as the coordinator that leads now did it, and remembers.
+    /// Recently evicted members, newest first. Includes only evictions that the current coordinator
+    /// made and still remembers.
     #[prost(message, repeated, tag = "9")]
     pub fenced: ::prost::alloc::vec::Vec<FencedMember>,
     /// Present: the group uses Kafka's classic protocol with this protocol type, such as `consumer` or
@@ -5338,7 +5366,7 @@ pub struct DescribedGroup {
 /// Asks about groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeGroupsRequest {
-    /// Which. All must have the same coordinator, or each that has another is answered with NOT_COORDINATOR.
+    /// The groups. A group that another broker coordinates gets NOT_COORDINATOR.
     #[prost(string, repeated, tag = "1")]
     pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -5358,7 +5386,7 @@ pub struct ListedGroup {
     /// Its id.
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// Where it stands.
+    /// Its state.
     #[prost(enumeration = "GroupState", tag = "2")]
     pub state: i32,
     /// Number of members.
@@ -5371,7 +5399,7 @@ pub struct ListedGroup {
     #[prost(string, optional, tag = "5")]
     pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// A share of all groups that another broker coordinates, or nobody at the moment.
+/// A share of all groups that another broker coordinates, or that currently has no coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ElsewhereCoordinated {
     /// Number of the share.
@@ -5381,7 +5409,8 @@ pub struct ElsewhereCoordinated {
     #[prost(uint32, optional, tag = "2")]
     pub broker_id: ::core::option::Option<u32>,
 }
-/// The groups that the broker coordinates. The list is complete when every share was asked for where it is.
+/// The groups that the broker coordinates. For a complete list, also ask the coordinator of each
+/// missing share.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGroupsResponse {
     /// Groups, by id.
@@ -5404,15 +5433,15 @@ pub struct DeleteGroupRequest {
 /// The group is deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupResponse {}
-/// Where a group stands.
+/// The state of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum GroupState {
-    /// Not said.
+    /// Not set.
     Unspecified = 0,
     /// It has no members; it may have offsets.
     Empty = 1,
-    /// Members are on their way to the assignment.
+    /// Members are converging on the target assignment.
     Reconciling = 2,
     /// Every member has what it is assigned.
     Stable = 3,
@@ -5441,17 +5470,17 @@ impl GroupState {
         }
     }
 }
-/// Where a member stands.
+/// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum MemberState {
-    /// Not said.
+    /// Not set.
     Unspecified = 0,
     /// It owns what it is assigned.
     Stable = 1,
-    /// It is to let partitions go and has not said yet that it did.
+    /// It must revoke partitions and has not confirmed that yet.
     Revoking = 2,
-    /// It waits for partitions that others have not let go yet.
+    /// It waits for partitions that other members have not revoked yet.
     Waiting = 3,
     /// It is a static member that left and may be back.
     Away = 4,
@@ -5486,11 +5515,11 @@ impl MemberState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum RemovalReason {
-    /// Not said.
+    /// Not set.
     Unspecified = 0,
     /// It sent no heartbeat within its session timeout.
     Session = 1,
-    /// It did not let partitions go within its rebalance timeout.
+    /// It did not revoke partitions within its rebalance timeout.
     Rebalance = 2,
 }
 impl RemovalReason {
@@ -5526,23 +5555,27 @@ pub mod groups_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Consumer groups: who reads which partitions of a group, and how far each has come.
+    /// Consumer groups: partition assignment and committed offsets.
     ///
-    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go. Every broker answers these
-    /// calls: one that does not coordinate the group refuses with NOT_COORDINATOR and says who does in `coordinator_broker_id`,
-    /// so that a client begins anywhere and finds the address in the cluster's metadata. Where the coordinator is being elected the
-    /// refusal is COORDINATOR_NOT_AVAILABLE: try again. No call is answered from what a coordinator may have missed: an offset
-    /// that was committed is never answered as absent or as an older one.
+    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go.
+    /// Every broker answers these calls: one that does not coordinate the group refuses with
+    /// NOT_COORDINATOR and names the coordinator in `coordinator_broker_id`. A client can therefore
+    /// start at any broker and look up the address in the cluster's metadata. While the coordinator is
+    /// being elected the refusal is COORDINATOR_NOT_AVAILABLE: try again. Reads are never stale: after a
+    /// commit, no call reports the offset as absent or returns an older one.
     ///
     /// The protocol is that of KIP-848: the coordinator computes the assignment, and members follow it one by one without
     /// stopping the others. A member
     ///
-    /// 1. draws a member id (a random UUID) and sends Heartbeat with member epoch 0 and everything that it wants;
-    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has let partitions go, with the epoch
-    ///   that it was given last and all partitions that it owns at the moment;
-    /// 1. on an answer with an assignment, stops reading what it owns and is not assigned, commits, and says so in its next
-    ///   Heartbeat by no longer owning it; reads what it did not own before from the committed offset on;
-    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID gives everything up (its partitions may belong to others already) and begins at 1;
+    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 and its
+    ///   subscription and settings;
+    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has revoked
+    ///   partitions, with its latest epoch and all partitions that it currently owns;
+    /// 1. on an answer with an assignment, stops reading the partitions that are no longer assigned,
+    ///   commits, and omits them from `owned` in its next Heartbeat; reads new partitions from their
+    ///   committed offsets;
+    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID drops all its partitions (they may belong to
+    ///   others already) and restarts at step 1;
     /// 1. leaves with Heartbeat and member epoch -1 (or -2: a member with an instance id that will be back).
     #[derive(Debug, Clone)]
     pub struct GroupsServiceClient<T> {
@@ -5649,7 +5682,8 @@ pub mod groups_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupsService", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
-        /// Keeps offsets for the group. The answer comes when they are durable on a majority of the coordinator's replicas.
+        /// Commits offsets for the group. The answer comes when they are durable on a majority of the
+        /// coordinator's replicas.
         pub async fn commit_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
@@ -5674,7 +5708,7 @@ pub mod groups_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupsService", "CommitOffsets"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answers offsets that were committed.
+        /// Returns committed offsets.
         pub async fn fetch_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
@@ -5699,7 +5733,7 @@ pub mod groups_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupsService", "FetchOffsets"));
             self.inner.unary(req, path, codec).await
         }
-        /// Forgets committed offsets of partitions that no member of the group is subscribed to.
+        /// Deletes committed offsets of partitions that no member of the group is subscribed to.
         pub async fn delete_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteOffsetsRequest>,
@@ -5724,7 +5758,7 @@ pub mod groups_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupsService", "DeleteOffsets"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tells members, assignment and state of groups.
+        /// Describes the members, assignment and state of groups.
         pub async fn describe_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupsRequest>,
@@ -5822,7 +5856,8 @@ pub mod groups_service_server {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         >;
-        /// Keeps offsets for the group. The answer comes when they are durable on a majority of the coordinator's replicas.
+        /// Commits offsets for the group. The answer comes when they are durable on a majority of the
+        /// coordinator's replicas.
         async fn commit_offsets(
             &self,
             request: tonic::Request<super::CommitOffsetsRequest>,
@@ -5830,7 +5865,7 @@ pub mod groups_service_server {
             tonic::Response<super::CommitOffsetsResponse>,
             tonic::Status,
         >;
-        /// Answers offsets that were committed.
+        /// Returns committed offsets.
         async fn fetch_offsets(
             &self,
             request: tonic::Request<super::FetchOffsetsRequest>,
@@ -5838,7 +5873,7 @@ pub mod groups_service_server {
             tonic::Response<super::FetchOffsetsResponse>,
             tonic::Status,
         >;
-        /// Forgets committed offsets of partitions that no member of the group is subscribed to.
+        /// Deletes committed offsets of partitions that no member of the group is subscribed to.
         async fn delete_offsets(
             &self,
             request: tonic::Request<super::DeleteOffsetsRequest>,
@@ -5846,7 +5881,7 @@ pub mod groups_service_server {
             tonic::Response<super::DeleteOffsetsResponse>,
             tonic::Status,
         >;
-        /// Tells members, assignment and state of groups.
+        /// Describes the members, assignment and state of groups.
         async fn describe_groups(
             &self,
             request: tonic::Request<super::DescribeGroupsRequest>,
@@ -5871,23 +5906,27 @@ pub mod groups_service_server {
             tonic::Status,
         >;
     }
-    /// Consumer groups: who reads which partitions of a group, and how far each has come.
+    /// Consumer groups: partition assignment and committed offsets.
     ///
-    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go. Every broker answers these
-    /// calls: one that does not coordinate the group refuses with NOT_COORDINATOR and says who does in `coordinator_broker_id`,
-    /// so that a client begins anywhere and finds the address in the cluster's metadata. Where the coordinator is being elected the
-    /// refusal is COORDINATOR_NOT_AVAILABLE: try again. No call is answered from what a coordinator may have missed: an offset
-    /// that was committed is never answered as absent or as an older one.
+    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go.
+    /// Every broker answers these calls: one that does not coordinate the group refuses with
+    /// NOT_COORDINATOR and names the coordinator in `coordinator_broker_id`. A client can therefore
+    /// start at any broker and look up the address in the cluster's metadata. While the coordinator is
+    /// being elected the refusal is COORDINATOR_NOT_AVAILABLE: try again. Reads are never stale: after a
+    /// commit, no call reports the offset as absent or returns an older one.
     ///
     /// The protocol is that of KIP-848: the coordinator computes the assignment, and members follow it one by one without
     /// stopping the others. A member
     ///
-    /// 1. draws a member id (a random UUID) and sends Heartbeat with member epoch 0 and everything that it wants;
-    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has let partitions go, with the epoch
-    ///   that it was given last and all partitions that it owns at the moment;
-    /// 1. on an answer with an assignment, stops reading what it owns and is not assigned, commits, and says so in its next
-    ///   Heartbeat by no longer owning it; reads what it did not own before from the committed offset on;
-    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID gives everything up (its partitions may belong to others already) and begins at 1;
+    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 and its
+    ///   subscription and settings;
+    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has revoked
+    ///   partitions, with its latest epoch and all partitions that it currently owns;
+    /// 1. on an answer with an assignment, stops reading the partitions that are no longer assigned,
+    ///   commits, and omits them from `owned` in its next Heartbeat; reads new partitions from their
+    ///   committed offsets;
+    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID drops all its partitions (they may belong to
+    ///   others already) and restarts at step 1;
     /// 1. leaves with Heartbeat and member epoch -1 (or -2: a member with an instance id that will be back).
     #[derive(Debug)]
     pub struct GroupsServiceServer<T> {
@@ -6335,7 +6374,7 @@ pub mod offset_spec {
         /// The first offset that the partition holds.
         #[prost(message, tag = "1")]
         Earliest(super::EarliestOffset),
-        /// The high watermark: where the next acknowledged record will stand.
+        /// The high watermark: the offset of the next acknowledged record.
         #[prost(message, tag = "2")]
         Latest(super::LatestOffset),
         /// The first record whose timestamp is this or later, in milliseconds since the Unix epoch.
@@ -6387,7 +6426,8 @@ pub struct ListedOffset {
     /// The offset. For a time, or an offset, after the last record: absent.
     #[prost(uint64, optional, tag = "3")]
     pub offset: ::core::option::Option<u64>,
-    /// Timestamp of the record at `offset`, where asked for by time or `at_offset` and it has one; otherwise -1.
+    /// Timestamp of the record at `offset`, if the query was by time or `at_offset` and the record has
+    /// one; otherwise -1.
     #[prost(int64, tag = "4")]
     pub timestamp_ms: i64,
     /// Term of the leader that answered.
@@ -6726,7 +6766,7 @@ pub struct PlannedMove {
     /// The brokers that hold its replicas, the preferred leader first.
     #[prost(uint32, repeated, tag = "3")]
     pub from_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Those that will, or that would have where it is undone.
+    /// The target brokers; for a cancelled change, the abandoned target.
     #[prost(uint32, repeated, tag = "4")]
     pub to_broker_ids: ::prost::alloc::vec::Vec<u32>,
 }
@@ -6793,8 +6833,9 @@ pub struct ListMovesRequest {
     /// Of this topic; empty: of all.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// Asks for what the answering broker knows by itself: soon answered, also while the controller has no leader. What was begun
-    /// a moment ago may be missing. Brokers of older versions do not know this field, and ask the controller all the same.
+    /// Answer from the broker's local metadata: fast, and available while the controller has no
+    /// leader. A change that has just started may be missing. Brokers of older versions ignore this
+    /// field and ask the controller.
     #[prost(bool, tag = "2")]
     pub as_known_here: bool,
 }
@@ -6810,26 +6851,26 @@ pub struct Move {
     /// The brokers that hold its replicas, the preferred leader first.
     #[prost(uint32, repeated, tag = "3")]
     pub from_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Those that will.
+    /// The target brokers.
     #[prost(uint32, repeated, tag = "4")]
     pub to_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Brokers that get a new replica, also in place of one that they have.
+    /// Brokers that get a new replica, including one that replaces their current replica.
     #[prost(uint32, repeated, tag = "5")]
     pub adding_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Brokers whose replica goes.
+    /// Brokers whose replica is removed.
     #[prost(uint32, repeated, tag = "6")]
     pub removing_broker_ids: ::prost::alloc::vec::Vec<u32>,
     /// Whether it is being undone.
     #[prost(bool, tag = "7")]
     pub is_cancelled: bool,
-    /// Present where the answering broker leads the partition: how far the new replicas are.
+    /// The progress of the new replicas; present if the answering broker leads the partition.
     #[prost(message, optional, tag = "8")]
     pub progress: ::core::option::Option<CopyProgress>,
 }
-/// How far new replicas are.
+/// The progress of new replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyProgress {
-    /// Log entries that the new replica which is furthest behind has.
+    /// Log entries on the new replica that is furthest behind.
     #[prost(uint64, tag = "1")]
     pub entries_copied: u64,
     /// Log entries that the partition has.
@@ -6849,7 +6890,7 @@ pub struct TransferLeaderRequest {
     /// Which.
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<TopicPartition>,
-    /// The broker to lead, which has a replica that keeps up; absent: the one that keeps up best.
+    /// The new leader, which must have an in-sync replica; absent: the most up-to-date replica.
     #[prost(uint32, optional, tag = "2")]
     pub to_broker_id: ::core::option::Option<u32>,
 }
@@ -6869,7 +6910,7 @@ pub struct DecommissionBrokerRequest {
 /// What has to move.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DecommissionBrokerResponse {
-    /// As it looks now; where each goes is decided when its turn comes.
+    /// The current plan. Each replica's destination is decided when its move starts.
     #[prost(message, repeated, tag = "1")]
     pub moves: ::prost::alloc::vec::Vec<PlannedMove>,
 }
@@ -6911,8 +6952,9 @@ pub mod placement_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Which brokers hold the replicas of partitions, who leads them, and which brokers there are. Each change of replicas is
-    /// answered when it is durable on a majority of the controllers; it is carried out after that, and ListMoves shows how far it is.
+    /// Replica placement, partition leadership and broker membership. A reassignment is acknowledged
+    /// when it is durable on a majority of the controllers. It is carried out afterwards, and ListMoves
+    /// shows its progress.
     #[derive(Debug, Clone)]
     pub struct PlacementServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6993,7 +7035,7 @@ pub mod placement_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Gives partitions other replicas; all of it or nothing.
+        /// Reassigns the replicas of partitions, atomically: all requested changes start, or none.
         pub async fn move_replicas(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveReplicasRequest>,
@@ -7050,7 +7092,7 @@ pub mod placement_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Undoes changes of replicas that are under way. One that is as good as made is finished.
+        /// Cancels reassignments that are under way. One that is nearly complete finishes instead.
         pub async fn cancel_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelMovesRequest>,
@@ -7075,7 +7117,7 @@ pub mod placement_service_client {
                 .insert(GrpcMethod::new("highwater.v1.PlacementService", "CancelMoves"));
             self.inner.unary(req, path, codec).await
         }
-        /// The changes of replicas that are under way. How far one is, only the broker knows that leads the partition.
+        /// Lists the reassignments that are under way. Only a partition's leader knows the progress.
         pub async fn list_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::ListMovesRequest>,
@@ -7100,7 +7142,7 @@ pub mod placement_service_client {
                 .insert(GrpcMethod::new("highwater.v1.PlacementService", "ListMoves"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has another broker lead a partition. Asked of the broker that leads it.
+        /// Transfers the leadership of a partition to another broker. Send it to the current leader.
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
@@ -7157,7 +7199,7 @@ pub mod placement_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Lets a broker stay that is being decommissioned, and undoes what was begun for that.
+        /// Cancels the decommissioning of a broker, and the reassignments that it started.
         pub async fn cancel_decommission(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelDecommissionRequest>,
@@ -7187,8 +7229,8 @@ pub mod placement_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The data directory of a broker that is down is permanently lost: the next one that comes with its id takes its place, and
-        /// gets new replicas in place of those that were lost.
+        /// Declares the data directory of a broker that is down permanently lost. The next directory that
+        /// registers with its id replaces it, and gets new replicas for the lost ones.
         pub async fn replace_broker(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplaceBrokerRequest>,
@@ -7230,7 +7272,7 @@ pub mod placement_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PlacementServiceServer.
     #[async_trait]
     pub trait PlacementService: std::marker::Send + std::marker::Sync + 'static {
-        /// Gives partitions other replicas; all of it or nothing.
+        /// Reassigns the replicas of partitions, atomically: all requested changes start, or none.
         async fn move_replicas(
             &self,
             request: tonic::Request<super::MoveReplicasRequest>,
@@ -7246,7 +7288,7 @@ pub mod placement_service_server {
             tonic::Response<super::SetReplicationFactorResponse>,
             tonic::Status,
         >;
-        /// Undoes changes of replicas that are under way. One that is as good as made is finished.
+        /// Cancels reassignments that are under way. One that is nearly complete finishes instead.
         async fn cancel_moves(
             &self,
             request: tonic::Request<super::CancelMovesRequest>,
@@ -7254,7 +7296,7 @@ pub mod placement_service_server {
             tonic::Response<super::CancelMovesResponse>,
             tonic::Status,
         >;
-        /// The changes of replicas that are under way. How far one is, only the broker knows that leads the partition.
+        /// Lists the reassignments that are under way. Only a partition's leader knows the progress.
         async fn list_moves(
             &self,
             request: tonic::Request<super::ListMovesRequest>,
@@ -7262,7 +7304,7 @@ pub mod placement_service_server {
             tonic::Response<super::ListMovesResponse>,
             tonic::Status,
         >;
-        /// Has another broker lead a partition. Asked of the broker that leads it.
+        /// Transfers the leadership of a partition to another broker. Send it to the current leader.
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
@@ -7278,7 +7320,7 @@ pub mod placement_service_server {
             tonic::Response<super::DecommissionBrokerResponse>,
             tonic::Status,
         >;
-        /// Lets a broker stay that is being decommissioned, and undoes what was begun for that.
+        /// Cancels the decommissioning of a broker, and the reassignments that it started.
         async fn cancel_decommission(
             &self,
             request: tonic::Request<super::CancelDecommissionRequest>,
@@ -7286,8 +7328,8 @@ pub mod placement_service_server {
             tonic::Response<super::CancelDecommissionResponse>,
             tonic::Status,
         >;
-        /// The data directory of a broker that is down is permanently lost: the next one that comes with its id takes its place, and
-        /// gets new replicas in place of those that were lost.
+        /// Declares the data directory of a broker that is down permanently lost. The next directory that
+        /// registers with its id replaces it, and gets new replicas for the lost ones.
         async fn replace_broker(
             &self,
             request: tonic::Request<super::ReplaceBrokerRequest>,
@@ -7296,8 +7338,9 @@ pub mod placement_service_server {
             tonic::Status,
         >;
     }
-    /// Which brokers hold the replicas of partitions, who leads them, and which brokers there are. Each change of replicas is
-    /// answered when it is durable on a majority of the controllers; it is carried out after that, and ListMoves shows how far it is.
+    /// Replica placement, partition leadership and broker membership. A reassignment is acknowledged
+    /// when it is durable on a majority of the controllers. It is carried out afterwards, and ListMoves
+    /// shows its progress.
     #[derive(Debug)]
     pub struct PlacementServiceServer<T> {
         inner: Arc<T>,
@@ -7812,7 +7855,7 @@ pub struct MemberLane {
     #[prost(uint32, tag = "3")]
     pub lane: u32,
 }
-/// Whom a transaction belongs to. This determines its coordinator.
+/// The owner of a transaction. It determines the coordinator.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionOwner {
     /// Either.
@@ -7911,7 +7954,7 @@ pub struct ProduceResponse {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<ProduceOutcome>,
 }
-/// What became of one batch.
+/// The outcome of one batch.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceOutcome {
     /// Either.
@@ -7926,12 +7969,12 @@ pub mod produce_outcome {
         /// It is acknowledged.
         #[prost(message, tag = "1")]
         Ack(super::ProduceAck),
-        /// It is not; `definite` says whether it may be stored all the same.
+        /// It failed; `definite` says whether it may have been stored anyway.
         #[prost(message, tag = "2")]
         Error(super::Error),
     }
 }
-/// Where an acknowledged batch stands.
+/// The position of an acknowledged batch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProduceAck {
     /// Offset of its first record.
@@ -7966,7 +8009,7 @@ pub struct ProduceStreamRequest {
 /// A batch with the client's number for it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceStreamItem {
-    /// The client's own number; stands in the outcome. Need not be unique for the broker's sake.
+    /// The client's own number, returned in the outcome. The broker does not require it to be unique.
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
     /// The batch.
@@ -7980,7 +8023,7 @@ pub struct ProduceStreamResponse {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<ProduceStreamOutcome>,
 }
-/// What became of one batch of a stream.
+/// The outcome of one batch of a stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceStreamOutcome {
     /// The number the client gave.
@@ -8082,7 +8125,8 @@ pub mod produce_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Gives a producer its identity. Batches that carry it and number themselves are stored once, however often sent.
+        /// Gives a producer its identity. Batches that carry it and a sequence number are stored once,
+        /// however often they are sent.
         pub async fn init_producer_id(
             &mut self,
             request: impl tonic::IntoRequest<super::InitProducerIdRequest>,
@@ -8177,7 +8221,8 @@ pub mod produce_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ProduceServiceServer.
     #[async_trait]
     pub trait ProduceService: std::marker::Send + std::marker::Sync + 'static {
-        /// Gives a producer its identity. Batches that carry it and number themselves are stored once, however often sent.
+        /// Gives a producer its identity. Batches that carry it and a sequence number are stored once,
+        /// however often they are sent.
         async fn init_producer_id(
             &self,
             request: tonic::Request<super::InitProducerIdRequest>,
@@ -8488,29 +8533,31 @@ pub struct LeaderlessPartition {
     /// Brokers that should hold its replicas, the preferred leader first.
     #[prost(uint32, repeated, tag = "3")]
     pub replica_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// The replica of the broker that was asked; absent where it has none.
+    /// The answering broker's replica; absent if it has none.
     #[prost(message, optional, tag = "4")]
     pub replica: ::core::option::Option<ReplicaState>,
-    /// Brokers of its replicas that nobody hears at the moment, and that may be back.
+    /// Brokers of its replicas that no broker currently hears from, and that may return.
     #[prost(message, repeated, tag = "5")]
     pub silent: ::prost::alloc::vec::Vec<SilentBroker>,
-    /// Consumer groups that the replica coordinates, by id, where the partition is a coordinator: at most 1,000.
+    /// Ids of the consumer groups that the replica coordinates, if the partition is a coordinator; at
+    /// most 1,000.
     #[prost(string, repeated, tag = "6")]
     pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How many these are in all.
+    /// The total number of those groups.
     #[prost(uint32, tag = "7")]
     pub group_count: u32,
 }
-/// A broker that nobody hears. Its replicas can be given up once that has lasted long enough.
+/// A broker that no other broker hears from. Its replicas can be abandoned once it has been silent
+/// long enough.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SilentBroker {
     /// Its number.
     #[prost(uint32, tag = "1")]
     pub broker_id: u32,
-    /// For how long no broker has heard it, as far as the one that was asked knows.
+    /// Time since any broker heard from it, as far as the answering broker knows.
     #[prost(uint64, tag = "2")]
     pub silent_ms: u64,
-    /// After how long it counts as lost: sooner where its operator said that it is replaced or decommissioned.
+    /// The silence after which it counts as lost; shorter if it is being replaced or decommissioned.
     #[prost(uint64, tag = "3")]
     pub lost_after_ms: u64,
 }
@@ -8520,7 +8567,7 @@ pub struct ReplicaState {
     /// Its id.
     #[prost(uint64, tag = "1")]
     pub replica_id: u64,
-    /// Whether it votes, as it knows itself.
+    /// Whether it is a voter, according to its own state.
     #[prost(bool, tag = "2")]
     pub is_voter: bool,
     /// Term of its last entry.
@@ -8532,13 +8579,13 @@ pub struct ReplicaState {
     /// The first offset that it holds.
     #[prost(uint64, tag = "5")]
     pub log_start_offset: u64,
-    /// The offset behind the last that it holds.
+    /// The offset after the last one that it holds.
     #[prost(uint64, tag = "6")]
     pub log_end_offset: u64,
-    /// The offset behind the last that it knows to be committed.
+    /// The offset after the last one that it knows to be committed.
     #[prost(uint64, tag = "7")]
     pub high_watermark: u64,
-    /// Why it is unusable; empty where it is well.
+    /// Why it is unusable; empty if it is healthy.
     #[prost(string, tag = "8")]
     pub failure: ::prost::alloc::string::String,
 }
@@ -8548,20 +8595,20 @@ pub struct RecoverPartitionRequest {
     /// Which.
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<TopicPartition>,
-    /// Its epoch when it was looked at: where it has another one by now, nothing is done.
+    /// The partition's epoch when the caller inspected it. If the epoch has changed, nothing is done.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     /// The replica that it is recovered from.
     #[prost(uint64, tag = "3")]
     pub replica_id: u64,
-    /// The brokers whose replicas are given up.
+    /// The brokers whose replicas are abandoned.
     #[prost(uint32, repeated, tag = "4")]
     pub lost_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// Where the log of the replica ended when it was looked at, for whoever asks later what was lost.
+    /// The replica's log end when the caller inspected it. It is recorded to show later what was lost.
     #[prost(uint64, tag = "5")]
     pub log_end_offset: u64,
 }
-/// It begins again.
+/// The recovery is decided.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverPartitionResponse {}
 /// Generated client implementations.
@@ -8575,8 +8622,9 @@ pub mod recovery_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Partitions that cannot continue because a majority of their replicas is gone. While those may come back, waiting loses nothing;
-    /// once they are permanently lost, a person can let a partition begin again with one of the replicas that are left.
+    /// Partitions that are unavailable because a majority of their replicas is gone. While those
+    /// replicas may return, waiting loses nothing. Once they are permanently lost, an operator can
+    /// recover the partition from one remaining replica.
     #[derive(Debug, Clone)]
     pub struct RecoveryServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -8657,8 +8705,8 @@ pub mod recovery_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The partitions that nobody leads as far as the replica knows that the broker holds which is asked, with what that replica
-        /// holds, and those of which no broker is up. Each broker is asked.
+        /// Lists the partitions whose replica on the answering broker knows no leader, with that replica's
+        /// log position, and the partitions whose brokers are all down. Ask every broker.
         pub async fn describe_leaderless(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeLeaderlessRequest>,
@@ -8685,9 +8733,11 @@ pub mod recovery_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Recovers a partition from one replica; asked of the broker that holds it. What only the others held is permanently lost. Answered when the decision is
-        /// durable on a majority of the controllers; the partition is led again soon after. POLICY_VIOLATION where a broker whose replica would be given up is heard by any
-        /// other, or was until a moment ago, unless that replica is damaged.
+        /// Recovers a partition from one replica; send it to the broker that holds the replica. Records
+        /// that only the other replicas held are permanently lost. Responds when the decision is durable
+        /// on a majority of the controllers; the partition has a leader soon after. Fails with
+        /// POLICY_VIOLATION if any broker hears, or recently heard, from a broker whose replica would be
+        /// abandoned, unless that replica is damaged.
         pub async fn recover_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverPartitionRequest>,
@@ -8729,8 +8779,8 @@ pub mod recovery_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RecoveryServiceServer.
     #[async_trait]
     pub trait RecoveryService: std::marker::Send + std::marker::Sync + 'static {
-        /// The partitions that nobody leads as far as the replica knows that the broker holds which is asked, with what that replica
-        /// holds, and those of which no broker is up. Each broker is asked.
+        /// Lists the partitions whose replica on the answering broker knows no leader, with that replica's
+        /// log position, and the partitions whose brokers are all down. Ask every broker.
         async fn describe_leaderless(
             &self,
             request: tonic::Request<super::DescribeLeaderlessRequest>,
@@ -8738,9 +8788,11 @@ pub mod recovery_service_server {
             tonic::Response<super::DescribeLeaderlessResponse>,
             tonic::Status,
         >;
-        /// Recovers a partition from one replica; asked of the broker that holds it. What only the others held is permanently lost. Answered when the decision is
-        /// durable on a majority of the controllers; the partition is led again soon after. POLICY_VIOLATION where a broker whose replica would be given up is heard by any
-        /// other, or was until a moment ago, unless that replica is damaged.
+        /// Recovers a partition from one replica; send it to the broker that holds the replica. Records
+        /// that only the other replicas held are permanently lost. Responds when the decision is durable
+        /// on a majority of the controllers; the partition has a leader soon after. Fails with
+        /// POLICY_VIOLATION if any broker hears, or recently heard, from a broker whose replica would be
+        /// abandoned, unless that replica is damaged.
         async fn recover_partition(
             &self,
             request: tonic::Request<super::RecoverPartitionRequest>,
@@ -8749,8 +8801,9 @@ pub mod recovery_service_server {
             tonic::Status,
         >;
     }
-    /// Partitions that cannot continue because a majority of their replicas is gone. While those may come back, waiting loses nothing;
-    /// once they are permanently lost, a person can let a partition begin again with one of the replicas that are left.
+    /// Partitions that are unavailable because a majority of their replicas is gone. While those
+    /// replicas may return, waiting loses nothing. Once they are permanently lost, an operator can
+    /// recover the partition from one remaining replica.
     #[derive(Debug)]
     pub struct RecoveryServiceServer<T> {
         inner: Arc<T>,
@@ -9084,7 +9137,7 @@ pub mod slow_log_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists those that the broker that is asked remembers: 4,096 at most.
+        /// Lists the slow operations that the answering broker remembers: 4,096 at most.
         pub async fn list_slow_operations(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSlowOperationsRequest>,
@@ -9126,7 +9179,7 @@ pub mod slow_log_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SlowLogServiceServer.
     #[async_trait]
     pub trait SlowLogService: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists those that the broker that is asked remembers: 4,096 at most.
+        /// Lists the slow operations that the answering broker remembers: 4,096 at most.
         async fn list_slow_operations(
             &self,
             request: tonic::Request<super::ListSlowOperationsRequest>,
@@ -9442,9 +9495,9 @@ pub enum TransactionState {
     Empty = 1,
     /// Open.
     Ongoing = 2,
-    /// The commit is decided, and the partitions are being told.
+    /// The commit is decided, and markers are being written to the partitions.
     PrepareCommit = 3,
-    /// The abort is decided, and the partitions are being told.
+    /// The abort is decided, and markers are being written to the partitions.
     PrepareAbort = 4,
     /// Committed in all partitions.
     CompleteCommit = 5,
