@@ -193,11 +193,10 @@ def main(folder: Path, pairs: int) -> None:
             compare(both, pairs, {"Java, produce": java_producer, "Java, consume": java_consumer})
             verbs = ("produce", "consume")
             compare(both, pairs, {f"librdkafka, {verb}": librdkafka(verb) for verb in verbs})
-            producers = {
-                "Java, produce at retention": java_producer,
-                "librdkafka, produce at retention": librdkafka("produce"),
-            }
-            compare(both, pairs, producers, [new_topic(one, RETENTION) for one in both])
+            limited = [new_topic(one, RETENTION) for one in both]
+            compare(both, pairs, {"librdkafka, at retention": librdkafka("produce")}, limited)
+            unsynced = [new_topic(ours, {"write.caching": "true"}), new_topic(kafka, {})]
+            compare(both, pairs, {"Java, both unsynced": java_producer}, unsynced)
 
 
 if __name__ == "__main__":
