@@ -867,8 +867,8 @@ fn lines_stay_short() {
     assert!(wrong.is_empty(), "wrap them: {wrong:?}");
 }
 
-/// Stdout belongs to the program. The command line writes it through its context, which copes with a
-/// closed pipe.
+/// Stdout belongs to the program. The command line writes it through its context, which copes with
+/// a closed pipe.
 #[test]
 fn libraries_do_not_print() {
     let prints = |line: &str| {

@@ -267,7 +267,7 @@ const REFUSALS: &[(&str, &[u8], u64, &str)] = &[
     ("json", br#"{"value":NaN}"#, 1, "NaN"),
     ("json", br#"{"vaule":1}"#, 1, "no \"vaule\""),
     ("json", b"{\"value\":1}\n{\"id\":1}", 2, "--key-field"),
-    ("json", br#"{"value":1,"value":2}"#, 1, "two of"),
+    ("json", br#"{"value":1,"value":2}"#, 1, "twice"),
     ("json", br#"{"value":{"base64":"*"}}"#, 1, "not base64"),
     ("json", br#"{"headers":[["a","b"]]}"#, 1, "headers are"),
     ("json", br#"{"timestamp":"01/02/2026"}"#, 1, "not a time"),

@@ -178,7 +178,7 @@ async fn a_broker_can_ask_for_certificates_of_its_clients() {
 async fn files_that_hold_nothing_are_found_before_anybody_is_asked() {
     let (certificate, key) = Authority::new("test").issue("c", |_| {});
     for (tls, named) in [
-        (Tls::new().ca_pem(""), "authorities"),
+        (Tls::new().ca_pem(""), "CA file"),
         (Tls::new().identity_pem("", key.clone()), "certificate"),
         (Tls::new().identity_pem(certificate, "no key"), "key"),
     ] {
