@@ -69,7 +69,7 @@ def half(folder: Path, seconds: int) -> Figures:
     """At half of the most that the broker takes."""
     with cluster(folder) as broker:
         most = bench(broker, f"produce --topic t {RECYCLING}", 2)["records_per_second"]
-        return end_to_end(folder, broker, f"--topic t --rate {int(most / 2)}", seconds)
+        return end_to_end(folder, broker, f"--timeline --topic t --rate {int(most / 2)}", seconds)
 
 
 def replicated(folder: Path, seconds: int) -> Figures:
@@ -142,6 +142,11 @@ def java(folder: Path, seconds: int) -> Figures:
 CASES = {case.__name__: case for case in (steady, half, replicated, new, fair, cold, java)}
 
 
+def stolen_seconds() -> float:
+    """The CPU time that the host has withheld from this virtual machine."""
+    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 def main(runs: int, seconds: int, names: list[str]) -> None:
     for name in names or CASES:
         figures = defaultdict(list)
@@ -149,8 +154,11 @@ def main(runs: int, seconds: int, names: list[str]) -> None:
         with scratch() as folder:
             for number in range(runs):
                 (folder / str(number)).mkdir()
+                began, stolen = time.monotonic(), stolen_seconds()
                 for figure, value in CASES[name](folder / str(number), seconds).items():
                     figures[figure].append(value)
+                stolen = (stolen_seconds() - stolen) / (time.monotonic() - began)
+                figures["stolen by the host, % of a core"].append(100 * stolen)
                 os.sync()
         for figure, values in figures.items():
             print(f"| {name}: {figure} | {spread(values)} |", flush=True)
