@@ -140,12 +140,13 @@ impl Generator {
                 break;
             }
             let due = schedule.due_by(now - start).min(end) - first;
-            if due == 0 {
-                let next = start + schedule.due_at(first);
+            let wanted = schedule.records_per_wake_up().min(end - first);
+            if due < wanted {
+                let next = start + schedule.due_at(first + wanted - 1);
                 self.timer.sleep_until(next).await?;
                 continue;
             }
-            let records = due.min(MAX_GROUP_RECORDS);
+            let records = due.min(MAX_GROUP_RECORDS.max(wanted));
             let delivery = self.send_records(first, records, None).await?;
             let group = Group {
                 begin: Begin::Due { schedule, first },

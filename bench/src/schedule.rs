@@ -7,6 +7,9 @@
 use std::time::Duration;
 
 const NANOSECONDS_PER_SECOND: u128 = 1_000_000_000;
+/// The most often that a generator wakes up in a second. A timer for each record of a high rate
+/// would take a whole core, and keep the producer's own task from running.
+const MAX_WAKE_UPS_PER_SECOND: u64 = 10_000;
 
 /// Records at equal distances, `rate` of them per second: record 0 is due at time 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +49,12 @@ impl Schedule {
             .div_ceil(u128::from(self.generators));
         u64::try_from(due).unwrap_or(u64::MAX)
     }
+
+    /// How many records a generator waits for before it sends them. The wait counts as latency.
+    pub(crate) fn records_per_wake_up(&self) -> u64 {
+        self.rate
+            .div_ceil(self.generators * MAX_WAKE_UPS_PER_SECOND)
+    }
 }
 
 #[cfg(test)]
@@ -77,6 +86,13 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn only_high_rates_send_several_records_at_a_wake_up() {
+        let records = |rate, generators| Schedule::new(rate, 0, generators).records_per_wake_up();
+        assert_eq!([records(1, 1), records(10_000, 1)], [1, 1]);
+        assert_eq!([records(200_000, 1), records(200_000, 4)], [20, 5]);
     }
 
     #[test]
