@@ -44,7 +44,7 @@ mod wire;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -434,9 +434,7 @@ impl Peers {
 
     /// Runs the log copies that local replicas request, until `stop`.
     async fn pull(&self, groups: Arc<dyn Groups>, stop: CancellationToken) {
-        let wanted = self.wanted.lock();
-        let wanted = wanted.unwrap_or_else(PoisonError::into_inner).take();
-        let Some(wanted) = wanted else {
+        let Some(wanted) = crate::mutex::lock(&self.wanted).take() else {
             return;
         };
         let pulls = Pulls::new(PullsSpec {

@@ -47,6 +47,20 @@ async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_whose_first_batches_were_removed_is_copied() {
+    let mut cluster = with_table(3).await;
+    write(&cluster, "a=1").await.unwrap();
+    until_all_hold(&cluster, "0:a=1").await;
+    cluster.stop(&[3]).await;
+    for records in ["a=2", "a=3", "b=1", "a=4"] {
+        write(&cluster, records).await.unwrap();
+    }
+    until_all_hold(&cluster, "3:b=1 4:a=4").await;
+    cluster.start(&[3]).await;
+    until_all_hold(&cluster, "3:b=1 4:a=4").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_accepts_no_gaps_gets_runs_and_an_end_that_it_reaches() {
     let cluster = with_table(1).await;
     write(&cluster, "x=1 a=1 b=1 x=2 c=1 x=3").await.unwrap();

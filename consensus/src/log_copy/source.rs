@@ -1,6 +1,8 @@
 //! The source side of a log copy.
 
-use highwater_storage::{Error as StorageError, Frame, LogReader, RaftIndex, StagedFrom};
+use highwater_storage::{
+    Error as StorageError, Frame, FrameKind, LogReader, RaftIndex, StagedFrom,
+};
 use raft::eraftpb::Entry;
 
 use crate::entry;
@@ -45,7 +47,7 @@ impl Source {
     }
 
     /// The entries from `from` on that fit into `max_bytes` of payload, but at least one. Returns
-    /// none at the end. Blocks.
+    /// none at the end, or if the log lacks `from`. Blocks.
     ///
     /// # Errors
     /// [`StorageError::Compacted`] if the log start has advanced or the log was rewritten: ask for
@@ -61,6 +63,13 @@ impl Source {
                 index: from,
                 first: cleaned.rewritten_below,
             });
+        }
+        // A filler has the last of the indexes that it stands for.
+        let covers = |first: &Frame| {
+            first.index == from || (first.kind == FrameKind::Filler && first.index > from)
+        };
+        if !frames.first().is_some_and(covers) {
+            return Ok(Vec::new());
         }
         Ok(frames.into_iter().map(entry::from_frame).collect())
     }

@@ -57,7 +57,7 @@ impl<M: Machine> GroupReplica<M> {
             group = self.group_id.0,
             replica = self.id.0,
             index = %applied.index,
-            "copied the log"
+            "began to copy the log"
         );
         self.log_copy = Some(LogCopy {
             offer,

@@ -241,10 +241,7 @@ impl Giving {
     }
 
     fn piece(&mut self, entries: Vec<Entry>, bytes: usize) -> Result<SeedResponse, Status> {
-        let follows = entries
-            .first()
-            .is_some_and(|entry| entry.index == self.next.0);
-        let Some(last) = entries.last().filter(|_| follows).map(|entry| entry.index) else {
+        let Some(last) = entries.last().map(|entry| entry.index) else {
             return Err(Status::unavailable("the frames are not here"));
         };
         let first_index = self.next.0;

@@ -104,6 +104,7 @@ impl Pulls {
         let entry_bytes = self.peers.shared.message_limits.entry_bytes;
         let mut receiving = Receiving::new(pull, entry_bytes);
         let (mut wait, mut moved) = (FIRST_WAIT, Instant::now());
+        let mut warned_at = None;
         while !receiving.pull().is_over() {
             // A copy without a source must not hold a slot that another could use.
             let Ok(slot) = self.slots.acquire().await else {
@@ -129,6 +130,13 @@ impl Pulls {
             match ended {
                 Ended::Again(reason) if moved.elapsed() < GIVE_UP_AFTER => {
                     debug!(group, replica, reason, "copying the log continues later");
+                    if moved.elapsed() >= SILENCE && warned_at < Some(moved) {
+                        warned_at = Some(Instant::now());
+                        warn!(
+                            group,
+                            replica, reason, "copying the log makes no progress; retrying"
+                        );
+                    }
                 }
                 Ended::Done => return,
                 Ended::Again(reason) | Ended::Never(reason) => {
