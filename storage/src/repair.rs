@@ -6,6 +6,7 @@
 //! indexes and offsets in each gap, so that no offset ever means another record, and the log
 //! accepts records again.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::error::Result;
 use crate::fs::Fs;
 use crate::log::MissingFrames;
 use crate::store::{Opened, Store};
-use crate::{LogId, RaftIndex};
+use crate::{AppliedState, LogId, RaftIndex};
 
 /// A stopped data directory, read and not yet repaired. It is locked as long as this lives.
 #[derive(Debug)]
@@ -78,6 +79,17 @@ impl Repair {
     /// What is lost; nothing to repair when empty.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
+    }
+
+    /// Takes out the findings of the logs whose applied state `is_spared`. They stay damaged.
+    pub fn spare(&mut self, is_spared: impl Fn(LogId, &AppliedState) -> bool) -> Vec<Finding> {
+        let logs = self.opened.logs.iter();
+        let spared = logs.filter(|one| is_spared(one.log.id(), &one.applied));
+        let spared: BTreeSet<_> = spared.map(|one| one.log.id()).collect();
+        let findings = self
+            .findings
+            .extract_if(.., |one| spared.contains(&one.log));
+        findings.collect()
     }
 
     /// Accepts the loss of all findings, durably.

@@ -15,6 +15,7 @@ pub(crate) use recover::{Recover, recover};
 use super::command_line::config_variable;
 use crate::Config;
 use crate::config::{self, Layers};
+use crate::raft::Members;
 
 /// Which data directory, and how its broker is configured.
 #[derive(Debug, Args)]
@@ -45,6 +46,9 @@ pub(crate) struct AcceptLoss {
     /// Accept the loss; without this flag it is only shown
     #[arg(long)]
     accept_loss: bool,
+    /// Also in logs that have other replicas. Only if those are lost too: the replicas would differ
+    #[arg(long)]
+    include_replicated: bool,
     /// Do not ask
     #[arg(long, requires = "accept_loss")]
     yes: bool,
@@ -86,8 +90,20 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     let config = options.stopped.config()?;
     let fs = Arc::new(open_directory(&config.data_dir)?);
     let random = Box::new(rand::random::<u64>);
-    let plan = Repair::plan(fs, random, config.storage.to_storage())?;
+    let mut plan = Repair::plan(fs, random, config.storage.to_storage())?;
+    let spared = plan.spare(|log, applied| {
+        let voters = Members::as_of(applied).voters;
+        !options.include_replicated && voters.iter().any(|voter| voter.0 != log.0)
+    });
+    for finding in &spared {
+        println!("{finding}\n  it has other replicas, so it is not repaired here");
+    }
     if plan.findings().is_empty() {
+        anyhow::ensure!(
+            spared.is_empty(),
+            "nothing was changed: start the broker, and see in `highwater cluster health` how \
+             these logs are rebuilt. If their other replicas are lost too, add --include-replicated"
+        );
         println!("nothing is lost: there is nothing to repair");
         return Ok(());
     }

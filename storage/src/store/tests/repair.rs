@@ -35,6 +35,23 @@ fn goes_on(opened: &mut Opened) {
 }
 
 #[test]
+fn a_log_that_is_spared_stays_damaged() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    for index in 1..10 {
+        append_synced(&opened.store, &mut log, &[batch(index, 1, 300)]);
+    }
+    let fs = crash(&fs, CrashMode::PowerDropped);
+    super::damage::flip_in_journal(&fs, &batch(5, 1, 300).payload[30..]);
+    let mut repair = plan(&fs);
+    assert_eq!(repair.spare(|log, _| log.0 == 8), []);
+    assert_eq!(repair.spare(|log, _| log.0 == 7).len(), 1);
+    repair.execute().unwrap();
+    assert!(open(&fs).logs[0].damage.is_some());
+}
+
+#[test]
 fn hole_of_a_damaged_journal_is_filled_with_the_same_indexes_and_offsets() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
