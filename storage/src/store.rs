@@ -21,6 +21,9 @@ use crate::{LogId, Offset, checkpoint};
 
 const LOCK: &str = "lock";
 
+/// With so much written since the last checkpoint, requests are likely to arrive during the next.
+const BUSY_BYTES: u64 = 1 << 20;
+
 /// One data directory: its journal, its checkpoints and its logs. Shared by all threads.
 #[derive(Debug)]
 pub struct Store {
@@ -347,7 +350,7 @@ impl Store {
     }
 
     /// Closes segments unused since the last call, so that idle logs hold no files open. Segments
-    /// that no checkpoint has synced stay open.
+    /// that no checkpoint has synced stay open. Blocks.
     pub fn close_unused_segments(&self) {
         self.directory.files.close_unused();
     }
@@ -358,7 +361,8 @@ impl Store {
     /// [`Error::Invalid`] while another is running; [`Error::Poisoned`]; a retriable error.
     pub fn begin_checkpoint(&self) -> Result<Checkpoint> {
         self.directory.check()?;
-        let is_busy = self.checkpoint_pressure() > Pressure::None;
+        let is_busy = self.checkpoint_pressure() > Pressure::None
+            || self.written_bytes() >= self.progress.covered_bytes() + BUSY_BYTES;
         self.progress.begin()?;
         // Syncs wait while the checkpoint rolls the journal.
         let prepared = if is_busy {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_storage::Store;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -61,15 +61,17 @@ pub(super) async fn run(
                 }
             }
             _ = producers.tick() => expire_producers(&hosted, &clock).await,
-            _ = idle.tick() => rest(store, &shards),
+            _ = idle.tick() => rest(&health, &shards).await,
         }
     }
 }
 
 /// Closes idle files, and requests a checkpoint of everything changed since the last call.
-fn rest(store: &Store, shards: &Shards<GroupMachine>) {
-    store.close_unused_segments();
-    if store.is_behind() {
+async fn rest(health: &Arc<Health>, shards: &Shards<GroupMachine>) {
+    let closing = Arc::clone(health);
+    // Only a panic, which has been logged, makes it fail.
+    drop(spawn_blocking(move || closing.store().close_unused_segments()).await);
+    if health.store().is_behind() {
         shards.request_checkpoint();
     }
 }

@@ -20,6 +20,7 @@
 
 #[cfg(test)]
 mod conformance;
+mod discard;
 mod error;
 mod memory;
 mod mmap;
@@ -73,6 +74,12 @@ pub trait Fs: Debug + Send + Sync {
 
     /// Removes a file's name. Its bytes stay as long as a [`File`], [`Map`] or slice of it lives.
     fn remove_file(&self, path: &Path) -> Result<()>;
+
+    /// As [`Fs::remove_file`], but the space may become free a moment later, so that the caller
+    /// does not wait for a large file.
+    fn discard_file(&self, path: &Path) -> Result<()> {
+        self.remove_file(path)
+    }
 
     /// Removes an empty directory.
     fn remove_dir(&self, path: &Path) -> Result<()>;

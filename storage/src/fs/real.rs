@@ -10,6 +10,7 @@ use std::sync::Arc;
 use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::{Errno, retry_on_intr};
 
+use super::discard::Discard;
 use super::mmap::FileMap;
 use super::spares::Spares;
 use super::write_back::{Dirty, WriteBack};
@@ -28,6 +29,7 @@ pub struct RealFs {
     root: PathBuf,
     spares: Spares,
     write_back: WriteBack,
+    discard: Discard,
     slow_log: SlowLog,
 }
 
@@ -49,15 +51,13 @@ impl RealFs {
             let synced = fs::File::open(above).and_then(|directory| directory.sync_all());
             synced.map_err(|source| Error::new(FsOperation::SyncDir, above, source))?;
         }
-        let spares =
-            Spares::new(&root).map_err(|source| Error::new(FsOperation::Open, &root, source))?;
+        let failed = |source| Error::new(FsOperation::Open, &root, source);
         let slow_log = SlowLog::default();
-        let write_back = WriteBack::spawn(slow_log.clone())
-            .map_err(|source| Error::new(FsOperation::Open, &root, source))?;
         Ok(Self {
+            spares: Spares::new(&root).map_err(failed)?,
+            write_back: WriteBack::spawn(slow_log.clone()).map_err(failed)?,
+            discard: Discard::spawn().map_err(failed)?,
             root,
-            spares,
-            write_back,
             slow_log,
         })
     }
@@ -147,6 +147,12 @@ impl Fs for RealFs {
 
     fn remove_file(&self, path: &Path) -> Result<()> {
         self.run(FsOperation::RemoveFile, path, |full| fs::remove_file(full))
+    }
+
+    fn discard_file(&self, path: &Path) -> Result<()> {
+        self.run(FsOperation::RemoveFile, path, |full| {
+            self.discard.remove(full)
+        })
     }
 
     fn remove_dir(&self, path: &Path) -> Result<()> {

@@ -66,7 +66,7 @@ impl WriteBack {
     }
 }
 
-/// The run of adjacent writes to a file that neither a sync nor write-back has taken up.
+/// The run of adjacent or overlapping writes that neither a sync nor write-back has taken up.
 #[derive(Debug, Default)]
 pub(super) struct Dirty(Mutex<Option<Range<u64>>>);
 
@@ -75,14 +75,16 @@ impl Dirty {
     /// in the journal, where a sync follows at once.
     fn add(&self, written: Range<u64>, may_be_small: impl FnOnce() -> bool) -> Option<Range<u64>> {
         let mut dirty = self.run();
-        let Some(run) = dirty.as_mut().filter(|run| run.end == written.start) else {
+        let continues = |run: &&mut Range<u64>| (run.start..=run.end).contains(&written.start);
+        let Some(run) = dirty.as_mut().filter(continues) else {
             *dirty = Some(written);
             return None;
         };
-        run.end = written.end;
+        run.end = run.end.max(written.end);
         let floor = |position| position / SMALL_PIECE_BYTES * SMALL_PIECE_BYTES;
-        let piece = floor(run.start)..floor(run.end);
-        let bytes = piece.end - piece.start;
+        // The last page may end in padding, which the next write replaces.
+        let piece = floor(run.start)..floor(run.end.saturating_sub(1));
+        let bytes = piece.end.saturating_sub(piece.start);
         if bytes == 0 || (bytes < LARGE_PIECE_BYTES && !may_be_small()) {
             return None;
         }
@@ -137,5 +139,13 @@ mod tests {
         assert_eq!(pieces(5, true, false), [0..64, 64..128, 128..192]);
         assert_eq!(pieces(50, false, false), [0..1024, 1024..2048]);
         assert_eq!(pieces(50, true, true), []);
+    }
+
+    #[test]
+    fn writes_that_replace_padding_continue_their_run() {
+        let dirty = Dirty::default();
+        let writes = [0..61_440, 60_000..65_536, 62_000..63_000, 63_000..69_632];
+        let pieces = writes.map(|written| dirty.add(written, || true));
+        assert_eq!(pieces, [None, None, None, Some(0..65_536)]);
     }
 }

@@ -9,6 +9,10 @@ use super::sealed::SealedSegment;
 use super::{SegmentEnd, SegmentSpec};
 use crate::frame::{self, Decoded, EncodedFrame, FrameHeader};
 
+/// The kernel reads a page from the disk before it changes only a part of it.
+const PAGE_BYTES: u64 = 4096;
+static ZEROS: [u8; 4096] = [0; _];
+
 /// A segment that takes frames at its end. There is one writer.
 #[derive(Debug)]
 pub(crate) struct ActiveSegment {
@@ -60,9 +64,11 @@ impl ActiveSegment {
     /// [`ActiveSegment::fits`] first.
     pub(crate) fn append(&mut self, frames: &[EncodedFrame]) -> Result<u64> {
         let ends = self.ends_after(frames.iter().map(EncodedFrame::header));
+        let padding = ends.last().map(|end| self.padding(end.position));
         let parts = frames
             .iter()
             .flat_map(EncodedFrame::parts)
+            .chain(padding)
             .filter(|part| !part.is_empty());
         let mut parts: Vec<_> = parts.map(IoSlice::new).collect();
         self.segment.write(&ends, |file, position| {
@@ -136,6 +142,16 @@ impl ActiveSegment {
     /// Takes no more frames.
     pub(crate) fn seal(self) -> SealedSegment {
         SealedSegment::new(self.segment)
+    }
+
+    /// The zeros that fill a page which a write up to `end` is the first to enter. Without them
+    /// the writer would wait for the old contents of a recycled file.
+    fn padding(&self, end: u64) -> &'static [u8] {
+        if end <= self.end().position.next_multiple_of(PAGE_BYTES) {
+            return &[];
+        }
+        let page_end = end.next_multiple_of(PAGE_BYTES).min(self.spec().file_bytes);
+        &ZEROS[..usize::try_from(page_end - end).expect("less than a page")]
     }
 
     fn ends_after<'a>(

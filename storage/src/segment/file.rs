@@ -333,7 +333,9 @@ impl Segment {
         if self.is_dirty() {
             return false;
         }
-        lock(&self.place).opened = None;
+        // Unmapping a GiB takes 30 ms, so it happens outside the lock.
+        let opened = lock(&self.place).opened.take();
+        drop(opened);
         true
     }
 

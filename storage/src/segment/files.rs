@@ -257,15 +257,7 @@ impl SegmentFiles {
 
     /// How many files are open.
     pub(crate) fn open_count(&self) -> usize {
-        let opened = lock(&self.opened);
-        let mut open: Vec<_> = opened
-            .iter()
-            .filter(|segment| segment.upgrade().is_some_and(|segment| segment.is_open()))
-            .map(Weak::as_ptr)
-            .collect();
-        open.sort_unstable();
-        open.dedup();
-        open.len()
+        self.open_segments().len()
     }
 
     /// Counts uses, to tell which file was not used for long.
@@ -273,24 +265,21 @@ impl SegmentFiles {
         self.ticks.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Closes the files without unsynced bytes that were not used since the last call.
+    /// Closes the files without unsynced bytes that were not used since the last call. Blocks.
     pub(crate) fn close_unused(&self) {
         let since = self.unused_since.swap(self.tick(), Ordering::Relaxed);
-        let mut opened = lock(&self.opened);
-        let mut living = living(&mut opened);
-        living.retain(|segment| segment.last_used() > since || !segment.close_if_clean());
-        opened.extend(living.iter().map(Arc::downgrade));
+        for segment in self.open_segments() {
+            if segment.last_used() <= since {
+                segment.close_if_clean();
+            }
+        }
     }
 
     /// Closes all files without unsynced bytes, so that others can be opened. False when there were
     /// none.
     pub(crate) fn close_clean(&self) -> bool {
-        let mut opened = lock(&self.opened);
-        let mut living = living(&mut opened);
-        let open = living.len();
-        living.retain(|segment| !segment.close_if_clean());
-        opened.extend(living.iter().map(Arc::downgrade));
-        living.len() < open
+        let open = self.open_segments();
+        open.iter().filter(|one| one.close_if_clean()).count() > 0
     }
 
     /// Notes an open file, and closes others when too many are.
@@ -300,18 +289,27 @@ impl SegmentFiles {
         if opened.len() <= self.limits.open_files {
             return;
         }
-        let mut living = living(&mut opened);
-        living.sort_by_key(|segment| segment.last_used());
+        drop(opened);
+        let mut open = self.open_segments();
+        open.sort_by_cached_key(|segment| segment.last_used());
         // An eighth more than needed, so that the next opening does not have to look again.
-        let mut too_many =
-            (living.len() + self.limits.open_files / 8).saturating_sub(self.limits.open_files);
-        living.retain(|candidate| {
-            let close =
-                too_many > 0 && !Arc::ptr_eq(candidate, segment) && candidate.close_if_clean();
-            too_many -= usize::from(close);
-            !close
-        });
-        opened.extend(living.iter().map(Arc::downgrade));
+        let too_many =
+            (open.len() + self.limits.open_files / 8).saturating_sub(self.limits.open_files);
+        let closed = open
+            .iter()
+            .filter(|other| !Arc::ptr_eq(other, segment) && other.close_if_clean());
+        closed.take(too_many).for_each(drop);
+    }
+
+    /// The segments whose files are open. Forgets the others.
+    fn open_segments(&self) -> Vec<Arc<Segment>> {
+        let mut opened = lock(&self.opened);
+        let mut open: Vec<_> = opened.drain(..).filter_map(|one| one.upgrade()).collect();
+        open.sort_by_key(|segment| Arc::as_ptr(segment).addr());
+        open.dedup_by_key(|segment| Arc::as_ptr(segment).addr());
+        open.retain(|segment| segment.is_open());
+        opened.extend(open.iter().map(Arc::downgrade));
+        open
     }
 
     /// A file of the pool under its new name.
@@ -381,7 +379,7 @@ impl SegmentFiles {
                 return Ok(());
             }
         }
-        self.fs.remove_file(&path)
+        self.fs.discard_file(&path)
     }
 
     fn pool_path(&self) -> PathBuf {
@@ -389,18 +387,6 @@ impl SegmentFiles {
         pool.next_number += 1;
         Path::new(POOL_DIRECTORY).join(format!("{:020}.segment", pool.next_number))
     }
-}
-
-/// Takes the open segments out of `opened`.
-fn living(opened: &mut Vec<Weak<Segment>>) -> Vec<Arc<Segment>> {
-    let mut living: Vec<Arc<Segment>> = opened
-        .drain(..)
-        .filter_map(|segment| segment.upgrade())
-        .collect();
-    living.sort_by_key(|segment| Arc::as_ptr(segment).addr());
-    living.dedup_by_key(|segment| Arc::as_ptr(segment).addr());
-    living.retain(|segment| segment.is_open());
-    living
 }
 
 /// The name of a segment's file.

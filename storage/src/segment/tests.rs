@@ -250,6 +250,32 @@ fn cached_reads_do_not_wait_for_a_thread_that_opens_or_moves_the_file() {
 }
 
 #[test]
+fn only_the_end_of_an_active_segment_is_taken_to_be_in_memory() {
+    // The simulated disk confirms nothing.
+    let active = written(&files(&SimFs::new(1)), 8 << 20, 100, 60_000);
+    let segment = active.segment();
+    assert_eq!(are_cached(segment), [false; 2]);
+    let last = segment.read_records_cached(Offset(198), Offset(200), u64::MAX);
+    assert_eq!(last.unwrap().unwrap().len(), 1);
+}
+
+#[test]
+fn appends_to_a_recycled_file_write_whole_pages() {
+    let fs = SimFs::new(1);
+    let files = files(&fs);
+    let former = written(&files, 65536, 50, 1000).seal();
+    files.retire(former).unwrap();
+    let active = written(&files, 65536, 2, 100);
+    let (file, end) = (fs.open(&active.segment().path()).unwrap(), active.end());
+    let mut bytes = [0; 3 * 4096];
+    file.read_exact_at(&mut bytes, 0).unwrap();
+    let (page, next_page) = bytes.split_at(2 * 4096);
+    let padding = &page[usize::try_from(end.position).unwrap()..];
+    assert!(padding.iter().all(|byte| *byte == 0));
+    assert!(next_page.iter().any(|byte| *byte != 0), "not recycled");
+}
+
+#[test]
 fn cached_reads_never_open_the_file() {
     use super::walk::{Step, Touch, Walk};
 

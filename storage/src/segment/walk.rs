@@ -17,6 +17,9 @@ use crate::mutex::lock;
 /// Bytes of the segment that a walk looks at in one piece, at least.
 const WINDOW_BYTES: u64 = 64 * 1024;
 
+/// Bytes at the end of an active segment that are taken to be in memory.
+const RECENT_BYTES: u64 = 4 << 20;
+
 /// Where one byte cannot be read, the rest of its page cannot either.
 const UNREADABLE_BYTES: u64 = 4096;
 
@@ -25,10 +28,11 @@ const UNREADABLE_BYTES: u64 = 4096;
 pub(super) enum Touch {
     /// They are read, whatever it takes.
     Any,
-    /// Only bytes that were written or checked since the file was opened are looked at.
-    Cached,
-    /// As `Cached`, and the system must confirm that they are still in memory.
+    /// Only bytes that were written or checked since the file was opened are looked at, and the
+    /// system must confirm that they are still in memory.
     Resident,
+    /// As `Resident`, but the last [`RECENT_BYTES`] need no confirmation.
+    Cached,
 }
 
 /// A walk from a known place to the end of the segment.
@@ -161,8 +165,10 @@ impl<'a> Walk<'a> {
     pub(super) fn may_touch(&mut self, range: Range<u64>) -> bool {
         match self.touch {
             Touch::Any => true,
-            Touch::Cached => self.is_verified(&range),
-            Touch::Resident => self.is_verified(&range) && self.is_resident(range),
+            Touch::Cached if range.start + RECENT_BYTES >= self.end.position => {
+                self.is_verified(&range)
+            }
+            Touch::Cached | Touch::Resident => self.is_verified(&range) && self.is_resident(range),
         }
     }
 
