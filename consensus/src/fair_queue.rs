@@ -4,10 +4,12 @@
 //! in *rounds*. Each sender has a share of bytes in a round, and the rest of its requests wait
 //! here, in order. At most two rounds are not durable: one is synced while the next gathers.
 //!
-//! A sender that is alone is not limited, because large groups make the most of a slow disk.
+//! A sender that is alone is not limited, because large groups make the most of a slow disk. All
+//! shards write to one journal, so a sender is alone only if no shard has another.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use highwater_storage::Ticket;
@@ -41,6 +43,33 @@ pub(super) struct JournalProgress {
     pub(super) synced: Ticket,
 }
 
+/// Whether several senders write to the journal. Each shard has a clone.
+#[derive(Clone, Default)]
+pub(super) struct Contention(Arc<Mutex<RecentSenders>>);
+
+#[derive(Default)]
+struct RecentSenders {
+    /// The most recent sender, and when it sent.
+    last: Option<(SenderId, Instant)>,
+    contended_until: Option<Instant>,
+}
+
+impl Contention {
+    /// Notes the senders that have just sent, and says whether there are several.
+    fn observe(&self, senders: impl Iterator<Item = SenderId>, now: Instant) -> bool {
+        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for sender in senders {
+            let until = match recent.last.replace((sender, now)) {
+                Some((other, seen)) if sender < other => seen + ALONE_AFTER,
+                Some((other, seen)) if sender > other => seen + SUCCESSOR_ALONE_AFTER,
+                _ => continue,
+            };
+            recent.contended_until = recent.contended_until.max(Some(until));
+        }
+        recent.contended_until.is_some_and(|until| now < until)
+    }
+}
+
 /// The requests of one shard that exceed their senders' shares.
 pub(super) struct FairQueue<M: Machine> {
     share_bytes: usize,
@@ -49,9 +78,7 @@ pub(super) struct FairQueue<M: Machine> {
     /// The last ticket of the round before.
     previous_round: Ticket,
     round_ends: Instant,
-    /// The most recent sender, and when it sent.
-    last_sender: Option<(SenderId, Instant)>,
-    contended_until: Instant,
+    contention: Contention,
 }
 
 struct Sender<M: Machine> {
@@ -60,14 +87,13 @@ struct Sender<M: Machine> {
 }
 
 impl<M: Machine> FairQueue<M> {
-    pub(super) fn new(share_bytes: usize, now: Instant) -> Self {
+    pub(super) fn new(share_bytes: usize, contention: Contention, now: Instant) -> Self {
         Self {
             share_bytes,
             senders: BTreeMap::new(),
             previous_round: Ticket::default(),
             round_ends: now,
-            last_sender: None,
-            contended_until: now,
+            contention,
         }
     }
 
@@ -116,16 +142,9 @@ impl<M: Machine> FairQueue<M> {
     }
 
     /// A sender's share of a round in bytes, given the recent senders.
-    fn share(&mut self, arrived: &[Request<M>], now: Instant) -> usize {
-        for sender in arrived.iter().filter_map(|request| request.sender) {
-            let until = match self.last_sender.replace((sender, now)) {
-                Some((other, seen)) if sender < other => seen + ALONE_AFTER,
-                Some((other, seen)) if sender > other => seen + SUCCESSOR_ALONE_AFTER,
-                _ => continue,
-            };
-            self.contended_until = self.contended_until.max(until);
-        }
-        if now < self.contended_until {
+    fn share(&self, arrived: &[Request<M>], now: Instant) -> usize {
+        let senders = arrived.iter().filter_map(|request| request.sender);
+        if self.contention.observe(senders, now) {
             self.share_bytes
         } else {
             usize::MAX
@@ -166,7 +185,7 @@ mod tests {
         fn new() -> Self {
             let now = Instant::now();
             Self {
-                queue: FairQueue::new(20, now),
+                queue: FairQueue::new(20, Contention::default(), now),
                 submitted: 0,
                 now,
             }
@@ -218,6 +237,15 @@ mod tests {
         assert_eq!(turns.turn(1, "a7"), "a5 a6");
         assert_eq!(turns.turn(3, "a8"), "a7 a8");
         assert_eq!(turns.queue.due(Ticket(3), turns.now), None);
+    }
+
+    #[test]
+    fn a_sender_is_held_for_one_on_another_shard() {
+        let (mut turns, mut other) = (Turns::new(), Turns::new());
+        other.queue.contention = turns.queue.contention.clone();
+        other.now = turns.now;
+        assert_eq!(other.turn(0, "b1"), "b1");
+        assert_eq!(turns.turn(0, "a1 a2 a3 a4"), "a1 a2");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::checkpoint::{CheckpointSignal, Checkpointer};
 use super::counters::ShardCounters;
 use super::disk_read::DiskReadPool;
-use super::fair_queue::FairQueue;
+use super::fair_queue::{Contention, FairQueue};
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncClock, SyncWaiter};
 use super::machine::{Machine, Refusal};
@@ -94,6 +94,7 @@ impl<M: Machine> Shards<M> {
         ));
         let checkpoints = Arc::new(CheckpointSignal::default());
         let readers = Arc::new(DiskReadPool::default());
+        let (contention, now) = (Contention::default(), Instant::now());
 
         let mut counters = Vec::new();
         let mut shard_threads = Vec::new();
@@ -104,7 +105,7 @@ impl<M: Machine> Shards<M> {
             counters.push(shard.counters());
             let thread = ShardThread {
                 shard,
-                fair_queue: FairQueue::new(config.fair_share_bytes, Instant::now()),
+                fair_queue: FairQueue::new(config.fair_share_bytes, contention.clone(), now),
                 port: Arc::clone(port),
                 store: Arc::clone(&spec.store),
                 journal: Arc::clone(&journal),
@@ -123,7 +124,7 @@ impl<M: Machine> Shards<M> {
             ports: ports.clone(),
             signal: Arc::clone(&checkpoints),
             instruments: spec.instruments,
-            last: Cell::new((Instant::now(), 0)),
+            last: Cell::new((now, 0)),
         };
         let mut reader_threads = Vec::new();
         for number in 0..config.reader_threads {

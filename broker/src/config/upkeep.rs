@@ -68,8 +68,8 @@ settings! {
         /// Bytes of requests waiting for one thread; further ones are refused, since they hold
         /// memory.
         pub mailbox_bytes: usize = 128 << 20, in 1 << 20..=1 << 40;
-        /// Bytes of one produce stream or Kafka connection in one sync, while others write to the
-        /// same thread. Less keeps the others' latency lower; more gives a fast producer more of a
+        /// Bytes of one produce stream or Kafka connection in one sync and thread, while others
+        /// write too. Less keeps the others' latency lower; more gives a fast producer more of a
         /// disk whose syncs are slow.
         pub fair_share_bytes: usize = raft::Config::default().fair_share_bytes, in 4096..=1 << 40;
         /// Bytes that one partition may have proposed and not committed; further batches are
