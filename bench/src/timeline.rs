@@ -57,6 +57,12 @@ struct Operation {
     took: Range<Instant>,
 }
 
+impl Operation {
+    fn is_journal_sync(&self) -> bool {
+        self.kind == "sync" && self.detail.starts_with("journal")
+    }
+}
+
 /// What the slow logs of all brokers held during a run.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLogs {
@@ -114,16 +120,20 @@ impl SlowLogs {
             let shared = |operation: &Operation| overlap(&operation.took, spike);
             let during = (self.operations.iter()).filter(|operation| !shared(operation).is_empty());
             let mut operations: Vec<_> = during.cloned().collect();
-            let syncs = operations.iter().filter(|operation| {
-                operation.kind == "sync" && operation.detail.starts_with("journal")
-            });
-            let syncing = covered(syncs.map(shared).collect());
+            let outside = |explains: fn(&Operation) -> bool| {
+                let explaining = operations.iter().filter(|operation| explains(operation));
+                (length(spike) - covered(explaining.map(shared).collect())).as_micros()
+            };
+            let outside_syncs_us = outside(Operation::is_journal_sync);
+            let outside_syncs_and_pauses_us =
+                outside(|operation| operation.is_journal_sync() || operation.kind == "pause");
             operations.sort_by_key(|operation| Reverse(length(&shared(operation))));
             operations.truncate(SHOWN_OPERATIONS);
             Spike {
                 at_seconds: (spike.start - start).as_secs_f64(),
                 latency_us: length(spike).as_micros(),
-                outside_syncs_us: (length(spike) - syncing).as_micros(),
+                outside_syncs_us,
+                outside_syncs_and_pauses_us,
                 operations,
             }
         };
@@ -140,6 +150,8 @@ pub(crate) struct Spike {
     latency_us: u128,
     /// The part of the latency during which no broker waited for a slow sync of its journal.
     outside_syncs_us: u128,
+    /// The part of that during which no broker was paused either.
+    outside_syncs_and_pauses_us: u128,
     operations: Vec<Operation>,
 }
 
@@ -225,6 +237,10 @@ mod tests {
                 sync(1, "journal/1", span(0, 61)),
                 sync(2, "journal/1", span(50, 81)),
                 sync(1, "topics/1", span(20, 150)),
+                Operation {
+                    kind: "pause".to_owned(),
+                    ..sync(1, "", span(71, 101))
+                },
             ],
             ..SlowLogs::default()
         };
@@ -233,11 +249,15 @@ mod tests {
             (
                 spike.latency_us,
                 spike.outside_syncs_us,
+                spike.outside_syncs_and_pauses_us,
                 spike.operations.len(),
             )
         };
         let brief: Vec<_> = explained.iter().map(brief).collect();
-        assert_eq!(brief, [(100_000, 30_000, 3), (20_000, 20_000, 0)]);
+        assert_eq!(
+            brief,
+            [(100_000, 30_000, 10_000, 4), (20_000, 20_000, 20_000, 0)]
+        );
         assert!(text(&explained).contains("broker 1: sync 130 ms (topics/1)"));
     }
 }

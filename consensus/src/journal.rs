@@ -6,7 +6,8 @@
 //! next turn. The thread that synced wakes the waiting shards.
 //!
 //! The journal thread also writes the heartbeat of a journal that fell idle (see
-//! [`Store::heartbeat_journal`]). Another thread prepares the next file when one is half full.
+//! [`Store::heartbeat_journal`]). While there are writes its timer therefore runs, and shows
+//! when the process is paused. Another thread prepares the next file when one is half full.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -214,9 +215,14 @@ impl Journal {
                     .unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
+            let due = Instant::now() + period;
             let waited = self.changed.wait_timeout(state, period);
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             state = guard;
+            let detail = || "the journal's thread woke up late".to_owned();
+            self.store
+                .slow_log()
+                .record(SlowKind::Pause, due.elapsed(), detail);
             if timeout.timed_out() {
                 let is_retry = std::mem::take(&mut state.is_retrying);
                 return if is_retry {

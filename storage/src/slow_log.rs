@@ -37,11 +37,13 @@ pub enum SlowKind {
     File,
     /// Dirty pages were handed to the disk.
     WriteBack,
+    /// A thread woke up late: the process or the whole machine got no processor.
+    Pause,
 }
 
 impl SlowKind {
     /// Every kind.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Queue,
         Self::Turn,
         Self::Journal,
@@ -50,6 +52,7 @@ impl SlowKind {
         Self::Write,
         Self::File,
         Self::WriteBack,
+        Self::Pause,
     ];
 
     /// Its name in metrics and in the API.
@@ -63,6 +66,7 @@ impl SlowKind {
             Self::Write => "write",
             Self::File => "file",
             Self::WriteBack => "write_back",
+            Self::Pause => "pause",
         }
     }
 }

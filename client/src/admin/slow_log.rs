@@ -14,7 +14,7 @@ use crate::Error;
 pub struct SlowOperation {
     /// Rises with each operation until the broker restarts.
     pub id: u64,
-    /// `queue`, `turn`, `journal`, `checkpoint`, `sync`, `write`, `file` or `write_back`.
+    /// `queue`, `turn`, `journal`, `checkpoint`, `sync`, `write`, `file`, `write_back` or `pause`.
     pub kind: String,
     /// The file, or the amount of work.
     pub detail: String,

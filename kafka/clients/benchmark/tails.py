@@ -42,18 +42,31 @@ def tail(name: str, latency_us: Figures) -> Figures:
     return {f"{name} {at}, ms": latency_us[at] / 1000 for at in ("p50", "p99", "p999", "max")}
 
 
+def stalls(spikes: list[Any]) -> Figures:
+    """Counts the stalls of over 50 ms, and prints those that neither syncs nor pauses explain."""
+    long = [spike for spike in spikes if spike["latency_us"] > 50_000]
+    outside_syncs = [spike for spike in long if spike["outside_syncs_us"] > 10_000]
+    unexplained = [spike for spike in long if spike["outside_syncs_and_pauses_us"] > 10_000]
+    for spike in unexplained:
+        print(json.dumps(spike))
+    return {
+        "stalls": len(long),
+        "stalls with 10 ms outside syncs": len(outside_syncs),
+        "stalls with 10 ms outside syncs and pauses": len(unexplained),
+    }
+
+
 def end_to_end(folder: Path, brokers: Highwater, options: str, seconds: int) -> Figures:
     probe = f"--probe-time 200ms --probe-size 4MiB --probe-tail-time {min(seconds // 2, 20)}"
     disk = highwater(f"bench disk --data-dir {folder} {probe}")
-    measured = bench(brokers, f"latency {options} --alone-duration 1 --warmup 1", seconds)
+    load = f"latency {options} --timeline --alone-duration 1 --warmup 1"
+    measured = bench(brokers, load, seconds)
     limits, steady = disk["limits"], measured["end_to_end"]
     least = limits["sync_4k_us_p50"] + limits["loopback_rtt_us_p50"]
-    for spike in steady.get("spikes", []):
-        if spike["latency_us"] > 50_000:
-            print(json.dumps(spike))
     return {
         "records/s": steady["records_per_second"],
         **tail("end to end", steady["latency_us"]),
+        **stalls(steady["spikes"]),
         **tail("disk", disk["steady_sync_us"]),
         "disk, 64 KiB synced, MB/s": limits["overwrite_sync_64k_mb_s"],
         "one in flight above a sync and a round trip, us": measured["latency_us"]["p50"] - least,
@@ -62,14 +75,14 @@ def end_to_end(folder: Path, brokers: Highwater, options: str, seconds: int) -> 
 
 def steady(folder: Path, seconds: int) -> Figures:
     with cluster(folder) as broker:
-        return end_to_end(folder, broker, "--timeline", seconds)
+        return end_to_end(folder, broker, "", seconds)
 
 
 def half(folder: Path, seconds: int) -> Figures:
     """At half of the most that the broker takes."""
     with cluster(folder) as broker:
         most = bench(broker, f"produce --topic t {RECYCLING}", 2)["records_per_second"]
-        return end_to_end(folder, broker, f"--timeline --topic t --rate {int(most / 2)}", seconds)
+        return end_to_end(folder, broker, f"--topic t --rate {int(most / 2)}", seconds)
 
 
 def replicated(folder: Path, seconds: int) -> Figures:

@@ -66,7 +66,8 @@ pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
     let brokers = admin.raw().metadata(&[]).await.ok()?.brokers;
     let alive = brokers.iter().filter(|broker| broker.alive);
     let answers = join_all(alive.map(|broker| ask(admin, broker, RECENT))).await;
-    let holds_up_requests = |entry: &Entry| ["queue", "turn", "journal"].contains(&&*entry.kind);
+    let holds_up_requests =
+        |entry: &Entry| ["queue", "turn", "journal", "pause"].contains(&&*entry.kind);
     let entries = answers.into_iter().flatten().flatten();
     let longest = entries
         .filter(holds_up_requests)
