@@ -301,6 +301,9 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
 /// A partition that it does not own counts as revoked only if `known` is at least the epoch of the
 /// assignment. Otherwise the assignment may still be in flight, and the member would start reading
 /// on receipt. That cannot happen to Kafka's clients, whose heartbeats do not overlap.
+///
+/// Kafka's clients may commit any partition at their current epoch. So theirs also advances when
+/// they have given partitions up, which fences commits that were prepared before.
 fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
     let (member, owned) = (&heartbeat.member, &heartbeat.owned);
     let group = update.group();
@@ -317,6 +320,7 @@ fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
             .extract_if(.., |partition, _| !record.target.contains(partition));
         held.revoking = leaving.collect();
     }
+    let must_fence = !held.revoking.is_empty() && heartbeat.dialect != Dialect::Native;
     held.revoking
         .retain(|partition, since| !has_let_go(partition, since));
     held.known_epoch = held.known_epoch.max(known);
@@ -326,7 +330,7 @@ fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
             !held.assigned.contains_key(*partition) && owner.is_none_or(|owner| owner == member)
         };
         let given: Vec<_> = record.target.iter().filter(is_free).copied().collect();
-        if !given.is_empty() {
+        if must_fence || !given.is_empty() {
             held.epoch = group.epoch.next();
             held.assigned
                 .extend(given.into_iter().map(|partition| (partition, held.epoch)));

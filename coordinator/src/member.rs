@@ -11,7 +11,7 @@ use super::subscription::Subscription;
 use super::tasks::Tasks;
 
 /// A counter of a group's changes, starting at 0. A member's epoch is the group epoch at which it
-/// was last assigned partitions.
+/// was last assigned partitions or, over Kafka's protocol, finished revoking some.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 

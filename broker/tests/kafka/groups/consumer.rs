@@ -51,7 +51,11 @@ async fn a_partition_moves_only_after_its_owner_has_acknowledged() {
 
     let mut acknowledge = beat("a", a);
     acknowledge.topic_partitions = Some(Vec::new());
-    client.ask(1, acknowledge).await;
+    assert!(client.ask(1, acknowledge).await.member_epoch > a);
+    assert_eq!(
+        commit_codes(client.ask(9, commit("a", a, 2)).await),
+        [ErrorCode::StaleMemberEpoch]
+    );
     let given = client.ask(1, beat("b", b)).await;
     assert_eq!(topics(&given), Some(1));
     assert!(waiting.heartbeat_interval_ms < given.heartbeat_interval_ms);
