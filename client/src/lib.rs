@@ -100,6 +100,8 @@ pub use group::{
 };
 pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
+#[doc(hidden)] // For our own tools.
+pub use highwater_proto::whole_name_pattern;
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
 pub use identity::Identity;
 pub use named_producer::NamedProducer;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_access::Scope;
-use highwater_proto::TopicId;
+use highwater_proto::{TopicId, whole_name_pattern};
 use regex::{Regex, RegexBuilder};
 
 use super::catalog::Catalog;
@@ -68,7 +68,7 @@ pub(super) fn restrict(group: &Group, heartbeat: &mut Heartbeat) {
 }
 
 fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(&format!("^(?:{pattern})$"))
+    RegexBuilder::new(&whole_name_pattern(pattern))
         .size_limit(MAX_COMPILED_BYTES)
         .dfa_size_limit(MAX_COMPILED_BYTES)
         .build()
@@ -158,6 +158,13 @@ mod tests {
             [id(3)],
             "whole names match"
         );
+    }
+
+    #[test]
+    fn expressions_are_read_as_re2_reads_them() {
+        assert_eq!(topics(&[], Some(r"\w{6}")), [id(1)]);
+        assert_eq!(topics(&[], Some(r"[\w.-]{7,249}")), [id(2)]);
+        assert_eq!(topics(&[], Some(r"\Qorders.\E.*")), [id(2)]);
     }
 
     #[test]

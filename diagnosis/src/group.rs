@@ -118,8 +118,8 @@ impl MemberFacts {
 
     /// Whether its regular expression matches a topic.
     fn matches(&self, topic: &str) -> bool {
-        let regex = self.regex.as_ref();
-        let regex = regex.and_then(|text| regex::Regex::new(&format!("^(?:{text})$")).ok());
+        let pattern = (self.regex.as_deref()).map(highwater_client::whole_name_pattern);
+        let regex = pattern.and_then(|pattern| regex::Regex::new(&pattern).ok());
         regex.is_some_and(|regex| regex.is_match(topic))
     }
 

@@ -6,6 +6,7 @@ pub mod batch;
 mod codec;
 mod error;
 mod ids;
+mod re2;
 mod reason;
 pub mod transaction;
 
@@ -49,6 +50,7 @@ pub use ids::{
     BrokerId, Offset, PartitionIndex, ProducerEpoch, ProducerId, ReplicaId, Sequence, TopicId,
     TopicIdPartition, TopicPartition,
 };
+pub use re2::whole_name_pattern;
 pub use reason::{Reason, UnknownReason};
 
 /// How many batches of an idempotent producer each partition remembers, so that it recognises one

@@ -98,7 +98,7 @@ async fn matching(
 fn compile(pattern: &str) -> Result<Regex, ErrorCode> {
     let (written, compiled) = MAX_PATTERN_BYTES;
     let build = || {
-        RegexBuilder::new(&format!("^(?:{pattern})$"))
+        RegexBuilder::new(&highwater_proto::whole_name_pattern(pattern))
             .size_limit(compiled)
             .build()
             .ok()
