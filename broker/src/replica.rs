@@ -209,6 +209,10 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.apply_lost(index, base_offset, offset_count))
     }
 
+    fn events_after_recovery(&self) -> Vec<Bytes> {
+        each!(self, machine => machine.events_after_recovery())
+    }
+
     fn snapshot(&self) -> Bytes {
         each!(self, machine => machine.snapshot())
     }

@@ -288,6 +288,12 @@ pub trait Machine: Send + 'static {
     /// trim is applied. It must not enter the replicated state.
     fn log_opened(&mut self, _log_start: Offset) {}
 
+    /// Entries of events that must follow the applied ones when the group is recovered from this
+    /// replica alone, since acknowledged entries may be lost. They precede every new decision.
+    fn events_after_recovery(&self) -> Vec<Bytes> {
+        Vec::new()
+    }
+
     /// Whether entries at or below the checkpointed applied index may leave the log. True for
     /// machines whose snapshot is all that matters (controller, coordinator); false for partitions,
     /// whose log is the data.

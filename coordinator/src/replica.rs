@@ -391,6 +391,10 @@ impl Machine for CoordinatorReplica {
         Ok(())
     }
 
+    fn events_after_recovery(&self) -> Vec<Bytes> {
+        self.machine.retire_producers()
+    }
+
     fn snapshot_replaces_log(&self) -> bool {
         true
     }

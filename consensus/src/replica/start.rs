@@ -79,6 +79,10 @@ impl<M: Machine> Start<M> {
         };
         let opened = match (&damage, recovered) {
             (Some(damage), _) => Err(Box::new((log, damaged(damage.reason.clone())))),
+            (None, Err(Error::Storage(error))) if error.is_retriable() => {
+                give_back((log, applied, None), found, store, turn);
+                return Err(error.into());
+            }
             (None, Err(error)) => Err(Box::new((log, error))),
             (None, Ok(recovered)) => {
                 applied = recovered.unwrap_or(applied);

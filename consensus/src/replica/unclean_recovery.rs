@@ -11,7 +11,7 @@
 //! - Recovery is repeated at each start until a checkpoint holds the new membership. No member is
 //!   added before then, so a repetition finds the same members and a log that was only appended to.
 
-use highwater_storage::{AppliedState, HardState, Log, Turn};
+use highwater_storage::{AppliedState, FrameKind, HardState, Log, NewFrame, Turn};
 
 use crate::config::TERM_LIMIT;
 use crate::entry::{self, Committed};
@@ -28,7 +28,8 @@ const READ_BYTES: u64 = 1 << 20;
 /// initial state of the new group.
 ///
 /// # Errors
-/// When the log cannot be read, or its machine refuses an entry: then nothing was changed on disk.
+/// When the log cannot be read or appended to, or its machine refuses an entry. The members are
+/// unchanged then.
 pub(super) fn recover_as_sole_voter<M: Machine>(
     machine: &mut M,
     log: &mut Log,
@@ -45,6 +46,20 @@ pub(super) fn recover_as_sole_voter<M: Machine>(
         }
     }
     let term = log.term_at(last)?.unwrap_or(applied.term);
+    // The first leader commits them with its own empty entry, before it serves.
+    let mut index = last;
+    let frames = machine.events_after_recovery().into_iter().map(|payload| {
+        index = index.next();
+        NewFrame {
+            index,
+            term,
+            kind: FrameKind::Events,
+            offset_count: 0,
+            max_timestamp_ms: -1,
+            payload,
+        }
+    });
+    log.append(turn, &frames.collect::<Vec<_>>())?;
     let before = log.hard_state();
     let mut stepped = before.term;
     stepped.0 = (before.term.0 + TERM_STEP).min(TERM_LIMIT - 1);

@@ -1,7 +1,9 @@
 //! Cleanup after producers that have stopped: orphaned transactions in partitions, and idle owners.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::TopicIdPartition;
 use highwater_proto::transaction::Producer;
@@ -51,6 +53,16 @@ impl CoordinatorMachine {
             }
         }
         (Answer::Claimed(claimed), events)
+    }
+
+    /// The entries that [retire](Transaction::retire) every owner's producer id, one for each.
+    pub(crate) fn retire_producers(&self) -> Vec<Bytes> {
+        let retire = |(owner, transaction): (_, &Arc<Transaction>)| {
+            let mut retired = Transaction::clone(transaction);
+            retired.retire();
+            crate::wire::encode(&[set(owner, retired)])
+        };
+        self.transactions(..).map(retire).collect()
     }
 
     /// Deletes a limited number of expired owners, and of producers that groups remember for staged

@@ -118,6 +118,12 @@ impl script::Stage for Coordinator {
                 Ok(Vec::new())
             }
             "failover" => self.fail_over(),
+            "recover" => {
+                let entries = self.replica.events_after_recovery();
+                self.pending += entries.len();
+                self.log.extend(entries);
+                self.apply_all()
+            }
             other => Err(format!("there is no command {other}")),
         }
     }

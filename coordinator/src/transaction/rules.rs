@@ -177,6 +177,17 @@ impl Transaction {
         self.decide(Outcome::Abort, now_ms);
     }
 
+    /// Ends the producer id, because an unknown number of its epochs and transactions were lost.
+    /// Partitions would take the batches of a repeated epoch for duplicates. An open transaction is
+    /// aborted, since some of its partitions may be forgotten.
+    pub(crate) fn retire(&mut self) {
+        if self.phase == Phase::Ongoing {
+            self.abort(self.since_ms);
+        }
+        self.producer = Producer::new(self.producer.id.0, i16::MAX);
+        self.previous = None;
+    }
+
     pub(crate) fn decide(&mut self, outcome: Outcome, now_ms: i64) {
         self.phase = Phase::Prepare(outcome);
         self.awaited.clear();
