@@ -5,6 +5,9 @@ use std::time::Duration;
 use super::check::{Bound, Check};
 use super::setting::settings;
 
+/// The default of Kafka's `socket.request.max.bytes`, which clients rely on.
+const KAFKA_REQUEST_BYTES: u32 = 100 << 20;
+
 settings! {
     /// Limits that all requests share.
     pub struct RequestsConfig {
@@ -14,8 +17,8 @@ settings! {
         /// Largest message of any method but the produce ones. Such messages hold names and
         /// numbers, so a larger one is a mistake.
         pub max_control_bytes: u32 = 4 << 20, in 1024..=1 << 30;
-        /// Largest produce message: the largest batch plus room for the rest of the message. No
-        /// batch may exceed it, whatever the `max.message.bytes` of its topic.
+        /// Largest gRPC produce message: the largest batch plus room for the rest of the message.
+        /// No batch may exceed it, whatever the `max.message.bytes` of its topic.
         pub max_produce_bytes: u32 = (16 << 20) + (64 << 10), in 1024..=1 << 30;
         /// Messages and strings inside one message. Each takes up to some hundred bytes when
         /// decoded, but may take only two when sent, so the size alone does not bound the memory.
@@ -33,6 +36,13 @@ impl RequestsConfig {
     /// The longest time of a unary call.
     pub(crate) fn timeout(&self) -> Duration {
         Duration::from_millis(u64::from(self.timeout_ms))
+    }
+
+    /// The largest Produce request of Kafka's protocol. Its clients put batches for many partitions
+    /// into one, and do not split it if it is refused.
+    pub(crate) fn max_kafka_produce_bytes(&self) -> u32 {
+        let affordable = u32::try_from(self.memory_bytes / 2).unwrap_or(u32::MAX);
+        (affordable.min(KAFKA_REQUEST_BYTES)).max(self.max_produce_bytes)
     }
 
     pub(super) fn check(&self, check: &mut Check) {

@@ -115,7 +115,7 @@ fn settings(config: &Config, broker_count: usize) -> Vec<(&'static str, ValueTyp
         int("offsets.topic.num.partitions", groups.coordinators),
         int(
             "socket.request.max.bytes",
-            config.requests.max_produce_bytes,
+            config.requests.max_kafka_produce_bytes(),
         ),
     ]
 }

@@ -162,7 +162,8 @@ impl Connection {
         let is_produce = head.api == ApiKey::Produce;
         // Producers that are ahead of the disk must leave memory for consumers and metadata.
         let overlaps = is_produce && budget.free_bytes() > budget.total_bytes() / 2;
-        let share = u32::try_from(head.size).ok().filter(|_| overlaps);
+        let share = u32::try_from(head.size).ok();
+        let share = share.filter(|bytes| overlaps && *bytes <= self.window_bytes);
         let turn = self
             .window
             .acquire_many(share.unwrap_or(self.window_bytes))

@@ -16,7 +16,10 @@ use crate::config::RequestsConfig;
 /// Memory that a frame gets before it has arrived: enough for a Java producer's default batch.
 const FIRST_BYTES: usize = 20 << 10;
 /// The memory of a frame grows by this factor when it is full. So a size alone reserves little.
-const GROWTH: usize = 64;
+/// Two steps reach 100 MiB: large frames that needed a third could block each other.
+const GROWTH: usize = 72;
+/// How often a huge request looks for memory.
+const MEMORY_POLL: Duration = Duration::from_millis(10);
 /// Smaller responses are not charged: a full budget must not stop heartbeats and acknowledgements.
 const FREE_RESPONSE_BYTES: usize = 16 << 10;
 
@@ -78,7 +81,10 @@ impl Head {
                 _ => Disconnect::TooLarge { source, limit },
             })
         };
-        let of_produce = within(limits.max_produce_bytes, "requests.max_produce_bytes");
+        let of_produce = within(
+            limits.max_kafka_produce_bytes(),
+            "requests.max_produce_bytes above that",
+        );
         let of_others = within(limits.max_control_bytes, "requests.max_control_bytes");
         // Refuse a size that no API allows without waiting for the key.
         let (of_produce, of_others) = match (of_produce, of_others) {
@@ -110,7 +116,10 @@ impl Head {
         while frame.len() < self.size {
             if frame.len() == paid {
                 let more = self.size.min(paid.saturating_mul(GROWTH)) - paid;
-                memory.merge(charge(budget, limits, more).await?);
+                memory.merge(match more > limits.max_produce_bytes as usize {
+                    true => charge_last(budget, limits, more).await?,
+                    false => charge(budget, limits, more).await?,
+                });
                 frame.reserve_exact(more);
                 paid += more;
             }
@@ -132,6 +141,29 @@ pub(super) async fn charge(
     let patience = Duration::from_millis(limits.memory_wait_ms.into());
     let charged = timeout(patience, budget.clone().charge(bytes as u64)).await;
     charged.ok().flatten().ok_or(Disconnect::NoMemory)
+}
+
+/// As [`charge`], but outside the budget's queue, and only if a quarter of it stays free. A few
+/// huge requests must not hold up all others.
+async fn charge_last(
+    budget: &Budget,
+    limits: &RequestsConfig,
+    bytes: usize,
+) -> Result<Charge, Disconnect> {
+    let patience = Duration::from_millis(limits.memory_wait_ms.into());
+    let (bytes, kept) = (bytes as u64, budget.total_bytes() / 4);
+    let charging = async {
+        loop {
+            if budget.free_bytes() >= bytes + kept
+                && let Some(charge) = budget.try_charge(bytes)
+            {
+                return charge;
+            }
+            tokio::time::sleep(MEMORY_POLL).await;
+        }
+    };
+    let charged = timeout(patience, charging).await;
+    charged.map_err(|_| Disconnect::NoMemory)
 }
 
 /// An encoded response. The default sends nothing, for `acks=0`.

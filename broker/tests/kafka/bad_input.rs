@@ -108,6 +108,15 @@ async fn producers_that_send_more_than_the_memory_holds_wait_and_lose_nothing() 
 }
 
 #[tokio::test]
+async fn a_request_may_exceed_the_largest_batch_and_the_window() {
+    let roomy = small().configure(|config| config.requests.memory_bytes = 16 << 20);
+    let (_broker, mut client) = start(roomy, &[]).await;
+    let huge = batch_of(&vec![7; 5 << 20], &[1], Compression::None, None);
+    assert_eq!(client.append(huge).await, Err(ErrorCode::MessageTooLarge));
+    assert_eq!(client.append(batch(&[1])).await, Ok(0));
+}
+
+#[tokio::test]
 async fn stalled_and_idle_connections_are_closed() {
     let impatient = builder().configure(|config| {
         (

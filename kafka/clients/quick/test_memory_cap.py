@@ -30,7 +30,7 @@ TO_TOPIC = struct.pack(">hhiih1s", -1, 1, 1000, 1, 1, b"t")
 MALFORMED = {
     "size of the frame": HUGE,
     "negative size": struct.pack(">i", -1),
-    "size of Produce": frame(PRODUCE, 3, b"", size=100 << 20),
+    "size of Produce": frame(PRODUCE, 3, b"", size=101 << 20),
     "size of Metadata": frame(METADATA, 1, b"", size=16 << 20),
     "topics of Metadata": frame(METADATA, 1, HUGE),
     "topics of flexible Metadata": frame(METADATA, 12, b"\0" + HUGE_VARINT),
