@@ -76,7 +76,7 @@ impl AbortedIndex {
     }
 
     /// The transactions whose marker is at or after `offset`.
-    fn ending_from(&self, offset: Offset) -> impl Iterator<Item = &AbortedTransaction> {
+    pub(super) fn ending_from(&self, offset: Offset) -> impl Iterator<Item = &AbortedTransaction> {
         let is_below = move |aborted: &AbortedTransaction| aborted.marker_offset < offset;
         let first = self
             .0

@@ -122,7 +122,8 @@ pub enum Error {
     /// The aborted index is full.
     #[error(
         "the partition holds {limit} aborted transactions (transactions.max_aborted) and accepts \
-         no new transaction: trim it, or shorten its retention"
+         no new transaction until retention or compaction removes some: shorten its retention, or \
+         see in `highwater topic describe` what compaction waits for"
     )]
     TooManyAborted {
         /// The limit.

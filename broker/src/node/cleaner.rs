@@ -156,7 +156,8 @@ impl Cleaner {
     /// Checks a replica, queues it if it is due, and publishes its state.
     fn survey(&self, replica: &mut Tracked) -> Survey {
         let HostedPartition { shared, reader, .. } = &*replica.partition;
-        let survey = Survey::of(shared, reader, &mut replica.ages, self.peers.clock().now());
+        let survey = Survey::of(shared, reader, &mut replica.ages, self.peers.clock().now())
+            .with_max_aborted(self.config.transactions.max_aborted);
         let activity = survey.activity();
         let is_due = activity == Activity::Queued;
         replica.priority =

@@ -8,13 +8,18 @@ use highwater_storage::{Cleaned, LogReader, Offset, RaftIndex, SegmentInfo};
 use highwater_topic::TopicConfig;
 
 use super::Activity;
+use crate::aborted::AbortedIndex;
 use crate::retention::{Appended, SegmentAges, older};
-use crate::{PartitionShared, State};
+use crate::{Limits, PartitionShared, State};
 
 /// Retention deletes a segment when its newest record is too old. So segments are merged only if
 /// they were written within the same such fraction of `retention.ms`; otherwise old records would
 /// never be deleted.
 const RETENTION_PARTS: u64 = 4;
+
+/// Cleaning is due when the dirty part holds this fraction of the aborted transactions that a
+/// partition may have. Only cleaning removes them, and a full index refuses new transactions.
+const ABORTED_PARTS: usize = 4;
 
 /// One look at a compacted log.
 #[derive(Clone, Debug)]
@@ -28,6 +33,8 @@ pub struct Survey {
     high_watermark: Offset,
     expired_below: Offset,
     rewritable_below: RaftIndex,
+    aborted: Arc<AbortedIndex>,
+    max_aborted: usize,
 }
 
 /// A segment, and by when its first and its last record were appended.
@@ -78,6 +85,17 @@ impl Survey {
             high_watermark: shared.high_watermark(),
             expired_below: shared.delete_horizon().expired_below(),
             rewritable_below: RaftIndex(u64::MAX),
+            aborted: Arc::clone(&shared.transactions().aborted),
+            max_aborted: Limits::default().max_aborted,
+        }
+    }
+
+    /// The same for a partition with another [`Limits::max_aborted`] than the default.
+    #[must_use]
+    pub fn with_max_aborted(self, max_aborted: usize) -> Self {
+        Self {
+            max_aborted,
+            ..self
         }
     }
 
@@ -119,7 +137,8 @@ impl Survey {
     }
 
     /// Whether the active segment should be closed so that it can be cleaned: it has exceeded the
-    /// maximum lag, or has been open for `open_ms` and enough is dirty.
+    /// maximum lag, holds many aborted transactions, or has been open for `open_ms` and enough is
+    /// dirty.
     pub fn should_roll(&self, open_ms: u64) -> bool {
         let policy = self.config.compaction;
         let active = self
@@ -128,6 +147,7 @@ impl Survey {
             .filter(|last| !last.info.sealed && self.is_dirty(last));
         active.is_some_and(|active| {
             self.is_older(active.first_by, policy.max_lag_ms)
+                || self.has_many_aborted_from(active.info.base_offset)
                 || self.is_older(active.first_by, open_ms)
                     && self.dirty_ratio() >= policy.min_dirty_ratio
         })
@@ -155,8 +175,8 @@ impl Survey {
         let dirty = self.clean_offset()..end.min(self.stable_offset);
 
         let oldest_dirty = live().find(|one| self.is_dirty(one));
-        let is_overdue =
-            oldest_dirty.is_some_and(|one| self.is_older(one.first_by, policy.max_lag_ms));
+        let is_overdue = self.has_many_aborted_from(dirty.start)
+            || oldest_dirty.is_some_and(|one| self.is_older(one.first_by, policy.max_lag_ms));
         let is_worthwhile =
             |end| is_overdue || self.dirty_ratio_below(end) >= policy.min_dirty_ratio;
         if !dirty.is_empty() && is_worthwhile(dirty.end) {
@@ -244,6 +264,11 @@ impl Survey {
         }
         groups.retain(|(indexes, _)| !indexes.is_empty());
         groups
+    }
+
+    fn has_many_aborted_from(&self, offset: Offset) -> bool {
+        let mut aborted = self.aborted.ending_from(offset);
+        aborted.nth(self.max_aborted / ABORTED_PARTS).is_some()
     }
 
     fn is_dirty(&self, segment: &DatedSegment) -> bool {

@@ -117,6 +117,24 @@ fn with_room_for_a_bitmap_one_pass_cleans_more_keys_than_the_map_holds() {
 }
 
 #[test]
+fn many_aborted_transactions_make_cleaning_due_whatever_the_ratio() {
+    let mut replica = Replica::new(|config| config.compaction.min_dirty_ratio = 1.0);
+    replica.write("a=1 b=1");
+    replica.roll();
+    assert_eq!(replica.clean(), Activity::Clean);
+    for (producer, is_due) in [(1, false), (2, true)] {
+        replica.write_in_transaction(producer, "a=2");
+        replica.end(producer, Outcome::Abort);
+        let survey = replica.survey().with_max_aborted(4);
+        assert_eq!(survey.should_roll(u64::MAX), is_due);
+    }
+    replica.roll();
+    assert_eq!(replica.survey().activity(), Activity::DirtyRatio);
+    let survey = replica.survey().with_max_aborted(4);
+    assert_eq!(survey.activity(), Activity::Queued);
+}
+
+#[test]
 fn cleaning_waits_for_the_minimum_lag_and_the_ratio_but_not_beyond_the_maximum_lag() {
     let mut replica = Replica::new(|config| {
         let policy = &mut config.compaction;
