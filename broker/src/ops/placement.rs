@@ -335,7 +335,14 @@ async fn progress(here: &HostedPartition, partition: &Partition) -> Option<CopyP
     let has = |id: &ReplicaId| {
         let mut followers = status.followers.iter();
         let found = followers.find(|follower| follower.replica == *id);
-        found.map_or(0, |follower| follower.matched.0)
+        found.map_or(0, |follower| match follower.log_copy {
+            // A log copy counts only when it is complete, so its share of the bytes stands in.
+            Some(copy) if copy.total_bytes > 0 => {
+                let percent = copy.done_bytes.saturating_mul(100) / copy.total_bytes;
+                status.commit.0 * percent.min(99) / 100
+            }
+            _ => follower.matched.0,
+        })
     };
     Some(CopyProgress {
         entries_copied: adding.iter().map(has).min()?,
