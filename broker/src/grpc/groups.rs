@@ -4,7 +4,7 @@ mod answer;
 
 use std::sync::Arc;
 
-use highwater_proto::{ApiError, PartitionIndex, TopicIdPartition, v1};
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition, v1};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 use v1::groups_service_server::GroupsService;
@@ -181,13 +181,17 @@ impl GroupsService for Groups {
         };
         let named = partitions(&request.partitions);
         let named = (!named.is_empty()).then_some(&named[..]);
-        // Consumers name their partitions. Tools ask for all, and must not hang with a transaction.
-        let stability = named.map_or(Stability::Preferred, |_| Stability::Required);
         let found = self
             .groups
-            .committed(&caller, asker, named, stability)
+            .committed(&caller, asker, named, Stability::Awaited)
             .await?;
-        let offsets = found.into_iter().enumerate().map(|(at, found)| {
+        // Consumers name their partitions. Tools ask for all, and must not hang with a transaction.
+        if named.is_some() && !found.unstable.is_empty() {
+            let message = "an unfinished transaction may commit newer offsets: try again, or see \
+                           `highwater transaction list`";
+            return Err(ApiError::new(Reason::UnstableOffsetCommit, message).into());
+        }
+        let offsets = found.offsets.into_iter().enumerate().map(|(at, found)| {
             let asked = request.partitions.get(at).cloned();
             match found {
                 Ok((partition, found)) => {

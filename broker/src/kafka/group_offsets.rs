@@ -16,7 +16,8 @@ use highwater_proto::{ApiError, Reason};
 use super::call::Call;
 use super::{ids, items, members};
 use crate::ops::{
-    Asker, CommittedOffset, Groups, OffsetChange, OffsetToCommit, PartitionName, Stability,
+    Asker, CommittedOffset, FetchedOffsets, Groups, OffsetChange, OffsetToCommit, PartitionName,
+    Stability,
 };
 
 /// The first OffsetCommit whose clients know GROUP_ID_NOT_FOUND.
@@ -98,7 +99,7 @@ pub(super) async fn fetch(
 ) -> OffsetFetchResponse {
     let mut response = OffsetFetchResponse::default();
     let stability = if request.require_stable {
-        Stability::Required
+        Stability::Awaited
     } else {
         Stability::Ignored
     };
@@ -151,15 +152,7 @@ async fn fetch_group(
     };
     match found {
         Ok(topics) => response.topics = topics,
-        // Clients know this code only for partitions.
-        Err(error) if error.reason == Reason::UnstableOffsetCommit && wanted.is_none() => {
-            response.error_code = ErrorCode::CoordinatorLoadInProgress
-        }
-        Err(error)
-            if error.reason != Reason::UnstableOffsetCommit && call.version >= HAS_GROUP_ERROR =>
-        {
-            response.error_code = call.code(&error)
-        }
+        Err(error) if call.version >= HAS_GROUP_ERROR => response.error_code = call.code(&error),
         Err(error) => {
             let code = call.code(&error);
             for (topic, index) in wanted.into_iter().flatten() {
@@ -201,12 +194,15 @@ async fn named_offsets(
         bytes: size_of_val(wanted),
         ..asker
     };
-    let found = groups
+    let FetchedOffsets { offsets, unstable } = groups
         .committed(&call.caller, asker, Some(&named), stability)
         .await?;
     let mut topics = Vec::new();
-    for (&(topic, index), found) in wanted.iter().zip(found) {
+    for (&(topic, index), found) in wanted.iter().zip(offsets) {
         let partition = match found {
+            Ok((partition, _)) if unstable.contains(&partition) => {
+                no_offset(index, ErrorCode::UnstableOffsetCommit)
+            }
             Ok((_, Some(committed))) => offset(index, committed),
             Err(error) if error.reason == Reason::TopicAuthorizationFailed => {
                 no_offset(index, call.code(&error))
@@ -225,16 +221,20 @@ async fn all_offsets(
     asker: Asker<'_>,
     stability: Stability,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ApiError> {
-    let mut topics = Vec::new();
-    for found in groups
+    let FetchedOffsets { offsets, unstable } = groups
         .committed(&call.caller, asker, None, stability)
-        .await?
-    {
+        .await?;
+    let mut topics = Vec::new();
+    for found in offsets {
         let (partition, committed) = found?;
         let (topic, index) = (groups.topic_name(partition.topic), partition.index.0);
         // A deleted topic has no name.
         if let Some(committed) = committed.filter(|_| !topic.is_empty()) {
-            push(&mut topics, &topic, offset(index.cast_signed(), committed));
+            let found = match unstable.contains(&partition) {
+                true => no_offset(index.cast_signed(), ErrorCode::UnstableOffsetCommit),
+                false => offset(index.cast_signed(), committed),
+            };
+            push(&mut topics, &topic, found);
         }
     }
     Ok(topics)

@@ -22,6 +22,7 @@ use super::{ids, metadata, transactions};
 use crate::access::QuotaKind;
 use crate::budget::Charge;
 use crate::mutex::lock;
+use crate::ops::transaction::Protocol;
 use crate::ops::{
     Acks, Appender, FirstSequence, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending,
 };
@@ -135,12 +136,15 @@ impl Pipeline {
             Ok(batch) => batch,
             Err(error) => return Err(partition.err().unwrap_or(error)),
         };
-        batch = batch.owned_by(&call.caller, owner, transactions::protocol(call))?;
+        let protocol = transactions::protocol(call);
+        batch = batch.owned_by(&call.caller, owner, protocol)?;
         if let Ok(partition) = &partition {
             partition.check_owner(&batch, Ownership::Respect)?;
         }
         // Recorded even if the partition is not here yet: it may arrive before the next batch.
-        let key = batch.header.producer.map(|stamp| {
+        // Transactions of version 2 need no record, since each begins at sequence 0.
+        let may_continue = owner.is_none() || protocol == Protocol::V1;
+        let key = batch.header.producer.filter(|_| may_continue).map(|stamp| {
             let mut open = self.oldest_open();
             if open.len() >= MAX_OPEN {
                 open.clear();

@@ -13,6 +13,7 @@ mod stable_offsets;
 mod tasks;
 mod unchecked_commit;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,6 +121,14 @@ pub(crate) struct OffsetToCommit<'a> {
 
 /// A partition and its committed offset.
 pub(crate) type Committed = (TopicIdPartition, Option<CommittedOffset>);
+
+/// A group's committed offsets.
+pub(crate) struct FetchedOffsets {
+    pub(crate) offsets: Vec<Result<Committed, ApiError>>,
+    /// Partitions whose offsets an unfinished transaction may replace. A consumer that starts there
+    /// might process records twice.
+    pub(crate) unstable: BTreeSet<TopicIdPartition>,
+}
 
 /// The groups that this broker coordinates, and the coordinators of the others.
 #[derive(Debug, Default)]
@@ -334,7 +343,7 @@ impl Groups {
         asker: Asker<'_>,
         partitions: Option<&[Named<'_>]>,
         stability: Stability,
-    ) -> Result<Vec<Result<Committed, ApiError>>, ApiError> {
+    ) -> Result<FetchedOffsets, ApiError> {
         let coordinators = &self.coordinators;
         let count = partitions.map_or(0, <[_]>::len);
         intake::check_items(count, &coordinators.config.groups)?;
@@ -348,9 +357,9 @@ impl Groups {
             .map(|identified| identified.iter().flatten().copied().collect());
         // The read must include every commit acknowledged before this call.
         coordinators.confirm_leadership(&place).await?;
-        stability
+        let unstable = stability
             .wait(&place.coordinator, &group, wanted.as_deref())
-            .await?;
+            .await;
         let command = Command::FetchOffsets(FetchOffsets {
             group,
             member,
@@ -367,13 +376,15 @@ impl Groups {
                 let topic = Resource::Topic(&topic);
                 caller.can(Permission::Describe, topic)
             };
-            return Ok(found.filter(may_see).map(Ok).collect());
+            let offsets = found.filter(may_see).map(Ok).collect();
+            return Ok(FetchedOffsets { offsets, unstable });
         };
         let answer = |partition: Result<TopicIdPartition, ApiError>| {
             let partition = partition?;
             Ok((partition, found.next().and_then(|(_, offset)| offset)))
         };
-        Ok(identified.into_iter().map(answer).collect())
+        let offsets = identified.into_iter().map(answer).collect();
+        Ok(FetchedOffsets { offsets, unstable })
     }
 
     /// Deletes committed offsets. Returns one result per partition, in order.

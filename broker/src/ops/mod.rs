@@ -50,8 +50,8 @@ pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::partition_findings;
 pub(crate) use groups::{
-    Asker, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stability, Stage, TaskReport,
-    client_host, is_about_regex,
+    Asker, FetchedOffsets, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stability, Stage,
+    TaskReport, client_host, is_about_regex,
 };
 pub(crate) use isolation::{FilteredBy, Isolation};
 pub(crate) use limits::within;

@@ -161,7 +161,7 @@ impl Producer {
     async fn offset(&mut self, require_stable: bool) -> (ErrorCode, i64) {
         let topics = Some(vec![OffsetFetchRequestTopic {
             name: "t".into(),
-            partition_indexes: vec![0],
+            partition_indexes: vec![0, 1],
         }]);
         let request = OffsetFetchRequest {
             group_id: "g".into(),
@@ -169,8 +169,9 @@ impl Producer {
             require_stable,
             ..Default::default()
         };
-        let found = &self.client.ask(7, request).await.topics[0].partitions[0];
-        (found.error_code, found.committed_offset)
+        let found = &self.client.ask(7, request).await.topics[0].partitions;
+        assert_eq!(found[1].error_code, ErrorCode::None, "nothing is staged");
+        (found[0].error_code, found[0].committed_offset)
     }
 }
 
@@ -234,6 +235,13 @@ async fn refusals_have_the_codes_of_their_versions() {
     assert_eq!(producer.add(2, &[0]).await, [ProducerFenced]);
     producer.id += 1;
     assert_eq!(producer.send(12, 0).await, Err(InvalidProducerIdMapping));
+}
+
+#[tokio::test]
+async fn a_later_batch_cannot_begin_a_transaction_of_version_2() {
+    let (_broker, mut producer) = start().await;
+    assert!(producer.send(12, 1).await.is_err());
+    assert_eq!(producer.send(12, 0).await, Ok(0));
 }
 
 #[tokio::test]

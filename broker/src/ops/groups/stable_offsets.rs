@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_proto::TopicIdPartition;
 use tokio::time::Instant;
 
 use crate::replica::HostedCoordinator;
@@ -17,28 +17,23 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub(crate) enum Stability {
     /// Answer the old one.
     Ignored,
-    /// Wait a moment for the transaction, then answer what is committed.
-    Preferred,
-    /// Wait a moment, then refuse: a consumer that starts there might process records twice.
-    Required,
+    /// Wait a moment for the transaction, and report the partition if it has not ended.
+    Awaited,
 }
 
 impl Stability {
     /// Waits for the offsets that are staged now. Later ones do not count, or a busy group would
-    /// never be stable.
-    ///
-    /// # Errors
-    /// `UNSTABLE_OFFSET_COMMIT`.
+    /// never be stable. Returns the partitions for which it has waited in vain.
     pub(super) async fn wait(
         self,
         coordinator: &HostedCoordinator,
         group: &str,
         wanted: Option<&[TopicIdPartition]>,
-    ) -> Result<(), ApiError> {
+    ) -> BTreeSet<TopicIdPartition> {
         let view = &coordinator.view.transactions;
         let mut awaited = view.staged(group);
         if self == Self::Ignored || awaited.is_empty() {
-            return Ok(());
+            return BTreeSet::new();
         }
         if let Some(wanted) = wanted.map(BTreeSet::from_iter) {
             awaited.retain(|staging| wanted.contains(&staging.partition));
@@ -49,11 +44,6 @@ impl Stability {
             let staged = view.staged(group);
             awaited.retain(|staging| staged.binary_search(staging).is_ok());
         }
-        if awaited.is_empty() || self == Self::Preferred {
-            return Ok(());
-        }
-        let message = "an unfinished transaction may commit newer offsets: try again, or see \
-                       `highwater transaction list`";
-        Err(ApiError::new(Reason::UnstableOffsetCommit, message))
+        awaited.iter().map(|staging| staging.partition).collect()
     }
 }
