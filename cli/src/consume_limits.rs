@@ -81,7 +81,12 @@ impl ConsumeLimits {
 
     /// Whether nothing more is wanted.
     pub(crate) fn is_satisfied(&self) -> bool {
-        self.remaining == Some(0) || self.open_partitions == 0
+        self.remaining == Some(0) || self.is_at_end()
+    }
+
+    /// Whether every partition was read to its end.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.open_partitions == 0
     }
 
     /// Whether anything is wanted of `partition`.

@@ -7,6 +7,9 @@ use highwater_diagnosis::question::without_error_number;
 use crate::failure::Failure;
 use crate::near_names::near_names;
 
+/// The topic that holds the committed offsets of consumer groups.
+pub(crate) const GROUPS_TOPIC: &str = "__consumer_groups";
+
 /// The failure to do `what` because of `error`.
 pub(crate) fn explain(what: impl Into<String>, error: &Error) -> Failure {
     match error {
@@ -139,6 +142,10 @@ pub(crate) fn unknown_topic<'a>(
     name: &str,
     known: impl IntoIterator<Item = &'a str>,
 ) -> Failure {
+    if name == GROUPS_TOPIC {
+        return Failure::new(what, "the brokers manage this topic themselves")
+            .remedy("to move its replicas off a broker: highwater cluster decommission N");
+    }
     let remedy = format!("create it: highwater topic create {name}");
     missing_topic(what, name, known, &remedy)
 }

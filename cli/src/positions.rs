@@ -29,7 +29,7 @@ impl Position {
 }
 
 /// Finds `spec` in the `wanted` partitions of `topic`, or in all when none is named; in order to do
-/// `what`.
+/// `what`. The result is ordered by partition.
 pub(crate) async fn find(
     admin: &Admin,
     what: &str,

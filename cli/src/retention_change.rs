@@ -14,6 +14,8 @@ use crate::positions::{self, Position};
 /// The configs that delete records, with their defaults, which are brokers' of every version.
 const RETENTION_MS: (&str, i64) = ("retention.ms", 604_800_000);
 const RETENTION_BYTES: (&str, i64) = ("retention.bytes", -1);
+/// The limits hold only under a policy with this word, which is also the default.
+const POLICY: (&str, &str) = ("cleanup.policy", "delete");
 
 /// How long a topic is asked about. Without leaders it would take long and bring nothing.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -31,7 +33,7 @@ pub(crate) async fn records_lost<'a>(
     let mut lost = 0;
     for (name, changes) in topics {
         let is_about_retention =
-            |(name, _): &Change<'_>| [RETENTION_MS.0, RETENTION_BYTES.0].contains(name);
+            |(name, _): &Change<'_>| [RETENTION_MS.0, RETENTION_BYTES.0, POLICY.0].contains(name);
         if !changes.iter().any(is_about_retention) {
             continue;
         }
@@ -69,21 +71,33 @@ async fn records_lost_of(
     Ok(lost.sum())
 }
 
-/// The new value of a limit, if it is lower than the current one. Negative means unlimited.
+/// The limit in force after the changes, if it is lower than the one in force now.
 fn lowered(
+    topic: &DescribeTopicResponse,
+    changes: &[Change<'_>],
+    limit: (&str, i64),
+) -> Option<i64> {
+    let new = in_force(topic, changes, limit)?;
+    (new < in_force(topic, &[], limit)?).then_some(new)
+}
+
+/// A limit after the changes, `i64::MAX` for none. `None` if it is no number.
+fn in_force(
     topic: &DescribeTopicResponse,
     changes: &[Change<'_>],
     (name, default): (&str, i64),
 ) -> Option<i64> {
-    let limit = |value: i64| if value < 0 { i64::MAX } else { value };
-    let (_, new) = changes.iter().rev().find(|(changed, _)| *changed == name)?;
-    let new = limit(match new {
-        Some(value) => value.trim().parse().ok()?,
-        None => default,
-    });
-    let now = topic.configs.iter().find(|config| config.name == name);
-    let now = now.and_then(|config| config.value.parse().ok());
-    (new < limit(now.unwrap_or(default))).then_some(new)
+    let value_of = |name: &str| match changes.iter().rfind(|(changed, _)| *changed == name) {
+        Some((_, new)) => *new,
+        None => Some(&*topic.configs.iter().find(|one| one.name == name)?.value),
+    };
+    let limit = value_of(name).map_or(Some(default), |value| value.trim().parse().ok())?;
+    let deletes = value_of(POLICY.0).is_none_or(|policy| policy.contains(POLICY.1));
+    Some(if deletes && limit >= 0 {
+        limit
+    } else {
+        i64::MAX
+    })
 }
 
 /// How many records of a partition are beyond `keep_bytes`, if all are of one size.
@@ -130,6 +144,24 @@ mod tests {
             assert_eq!(lowered, new, "{now} -> {change:?}");
         }
         assert_eq!(lowered(&topic("5"), &[], RETENTION_MS), None);
+    }
+
+    #[test]
+    fn a_limit_holds_only_while_the_policy_deletes() {
+        let mut table = topic("1000");
+        table.configs.push(TopicConfig {
+            name: "cleanup.policy".to_owned(),
+            value: "compact".to_owned(),
+            ..TopicConfig::default()
+        });
+        for (change, new) in [
+            (("cleanup.policy", None), Some(1000)),
+            (("cleanup.policy", Some("compact,delete")), Some(1000)),
+            (("cleanup.policy", Some("compact")), None),
+            (("retention.ms", Some("5")), None),
+        ] {
+            assert_eq!(lowered(&table, &[change], RETENTION_MS), new, "{change:?}");
+        }
     }
 
     #[test]

@@ -166,6 +166,8 @@ async fn target_configs(
         };
         if is_copied {
             configs.insert(name, value);
+        } else if let Some(fixed) = configs.get(&name) {
+            left_out.push(format!("{name}={value} (the copy has {fixed})"));
         } else {
             left_out.push(format!("{name}={value}"));
         }

@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::format_string::FormatString;
 use crate::group_names;
 use crate::interrupts::Interrupts;
-use crate::key_table::KeyTable;
+use crate::key_table::{KeyScan, KeyTable};
 use crate::last_records;
 use crate::offset_spec::{self, OffsetSpec};
 use crate::output_pipe::{is_stdout_a_file, reader_gone};
@@ -141,10 +141,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if let Some(remark) = options.offset.remark(Timestamp::now()) {
         context.note(&remark);
     }
-    let positions = options.positions(&client, &what).await?;
+    let mut positions = options.positions(&client, &what).await?;
     for position in &positions {
         note_what_is_not_held(context, topic, position);
     }
+    let table = options.table(&client, &mut positions, &what).await?;
     let mut limits = ConsumeLimits::new(&positions, options.count, options.exit);
     let follows = options.partitions.is_empty() && !options.exit;
     if follows {
@@ -154,7 +155,6 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         return Ok(());
     }
     let building = options.consumer(&client, &positions, &limits, follows);
-    let table = options.table(&building, &positions, &what).await?;
     let built = building.build().await;
     let consumer = built.map_err(|error| explain(&what, &error))?;
     let (progress, has_total) = (progress(&limits), limits.total().is_some());
@@ -175,11 +175,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     progress.finish();
     // What was read is worth printing, whatever ended the reading.
     let flushed = printer.flush().map_err(Error::Write);
-    match printed.and(flushed.map(|_reader| ())) {
-        Ok(()) => Ok(()),
-        Err(Error::Read(error)) => Err(explain_reading(what, &error)),
-        Err(Error::Write(error)) => Err(Failure::new("cannot write to stdout", error)),
-    }
+    let printed = printed.and(flushed.map(|_reader| ()));
+    printed.map_err(|error| error.explain(what))
 }
 
 fn activity(progress: &Progress, has_total: bool) -> Activity {
@@ -260,20 +257,36 @@ impl Options {
         Ok(found)
     }
 
-    /// With `--table`, finds the last record of each key.
+    /// With `--table`, finds the last record of each key, and moves the ends of `positions` to
+    /// where it has stopped.
     async fn table(
         &self,
-        consumer: &ConsumerBuilder,
-        positions: &[Position],
+        client: &Client,
+        positions: &mut [Position],
         what: &str,
     ) -> Result<Option<KeyTable>, Failure> {
         if !self.table {
             return Ok(None);
         }
-        let scanned = KeyTable::scan(consumer.clone(), &self.topic, positions).await;
-        scanned
-            .map(Some)
-            .map_err(|error| explain_reading(what.to_owned(), &error))
+        let mut scan = KeyScan::default();
+        let mut read = async |positions: &[Position]| {
+            let limits = ConsumeLimits::new(positions, None, true);
+            let consumer = self.consumer(client, positions, &limits, false);
+            let read = scan.read(consumer, &self.topic, positions).await;
+            read.map_err(|error| explain_reading(what.to_owned(), &error))
+        };
+        read(positions).await?;
+        // Compaction may have removed a key's value meanwhile, for one that lies beyond the end.
+        let admin = client.admin().isolation(self.isolation);
+        let partitions: Vec<_> = positions.iter().map(|one| one.partition).collect();
+        let mut rest =
+            positions::find(&admin, what, &self.topic, &partitions, OffsetSpec::End).await?;
+        for (rest, whole) in rest.iter_mut().zip(&mut *positions) {
+            rest.offset = whole.offset.max(whole.held.end);
+            whole.held.end = rest.held.end;
+        }
+        read(&rest).await?;
+        Ok(Some(scan.into_table(positions)))
     }
 
     fn consumer_in_rack(&self, client: &Client) -> ConsumerBuilder {
@@ -351,6 +364,22 @@ pub(super) fn tell_of_skipped(error: &highwater_client::Error) {
 enum Error {
     Read(highwater_client::Error),
     Write(io::Error),
+    /// So many rows of a table were gone when their turn came.
+    RowsRemoved(usize),
+}
+
+impl Error {
+    fn explain(self, what: String) -> Failure {
+        match self {
+            Self::Read(error) => explain_reading(what, &error),
+            Self::Write(error) => Failure::new("cannot write to stdout", error),
+            Self::RowsRemoved(rows) => {
+                let keys = counted(rows as u64, "key");
+                let why = format!("the table lacks {keys}, compacted away while it was printed");
+                Failure::new(what, why).remedy("try again, or leave out -e to get new values too")
+            }
+        }
+    }
 }
 
 /// Prints records within the limits. Output is buffered while more records are ready, and written
@@ -358,7 +387,7 @@ enum Error {
 async fn print(
     mut consumer: Consumer,
     topic: &str,
-    table: Option<KeyTable>,
+    mut table: Option<KeyTable>,
     limits: &mut ConsumeLimits,
     printer: &mut Printer<impl io::Write>,
     progress: &Progress,
@@ -383,7 +412,7 @@ async fn print(
             limits.reach_all(|partition| position(partition).map(|offset| offset.0));
             continue;
         };
-        if table.as_ref().is_some_and(|table| !table.shows(&received)) {
+        if table.as_mut().is_some_and(|table| !table.shows(&received)) {
             limits.reach(received.partition, received.offset + 1);
             tokio::task::coop::consume_budget().await;
             continue;
@@ -400,7 +429,10 @@ async fn print(
             tokio::task::yield_now().await;
         }
     }
-    Ok(())
+    match table.map_or(0, |table| table.rows_left()) {
+        rows @ 1.. if limits.is_at_end() => Err(Error::RowsRemoved(rows)),
+        _ => Ok(()),
+    }
 }
 
 /// Prints one record. `headers` is a reusable buffer.

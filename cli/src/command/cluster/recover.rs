@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::confirm::Consent;
 use crate::context::CommandContext;
-use crate::explain::explain;
+use crate::explain::{GROUPS_TOPIC, explain};
 use crate::failure::Failure;
 
 /// The error prefix if the whole command fails.
@@ -19,8 +19,6 @@ const WHAT: &str = "cannot recover partitions";
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
-/// The topic that holds the committed offsets of consumer groups.
-const GROUPS_TOPIC: &str = "__consumer_groups";
 /// The maximum number of consumer groups named in text output.
 const GROUPS_SHOWN: usize = 20;
 

@@ -1,7 +1,7 @@
 //! `highwater topic trim`
 
 use clap::Args;
-use highwater_client::{Admin, Offset};
+use highwater_client::{Admin, Isolation, Offset};
 use highwater_terminal::{Progress, Table, counted, parse_partition};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -82,8 +82,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let mut plan = Vec::new();
     for name in options.selection.names(&admin).await? {
         let what = format!("cannot trim topic \"{name}\"");
-        match positions::find(&admin, &what, &name, &options.partitions, options.offset).await {
-            Ok(positions) => plan.extend(planned(&name, &positions, &what, context)),
+        match find(&admin, &what, &name, &options).await {
+            Ok(found) => plan.extend(planned(&name, &found, &what, context)),
             Err(failure) => context.report(&failure),
         }
     }
@@ -122,21 +122,53 @@ fn note_doubt(offset: OffsetSpec, context: &CommandContext) {
     });
 }
 
+/// Where to trim each partition, and whether an open transaction begins at its end.
+async fn find(
+    admin: &Admin,
+    what: &str,
+    topic: &str,
+    options: &Options,
+) -> Result<Vec<(Position, bool)>, Failure> {
+    // These come first, so that they lie beyond the stable ends only if a transaction is open.
+    let uncommitted = admin.isolation(Isolation::Uncommitted);
+    let wanted = &options.partitions;
+    let ends = positions::find(&uncommitted, what, topic, wanted, OffsetSpec::End).await?;
+    let found = positions::find(admin, what, topic, wanted, options.offset).await?;
+    let with_flag = |one: Position| {
+        let end = ends.iter().find(|end| end.partition == one.partition);
+        (one, end.is_some_and(|end| end.offset > one.held.end))
+    };
+    Ok(found.into_iter().map(with_flag).collect())
+}
+
 /// What is to be done in each partition of `topic`. Offsets beyond the end are reported: nothing
 /// can be kept from there.
 fn planned(
     topic: &str,
-    positions: &[Position],
+    found: &[(Position, bool)],
     what: &str,
     context: &CommandContext,
 ) -> Vec<Trimmed> {
     let mut planned = Vec::new();
-    for Position {
-        partition,
-        held,
-        offset,
-    } in positions
-    {
+    for (position, is_open) in found {
+        let Position {
+            partition,
+            held,
+            offset,
+        } = position;
+        if *is_open && *offset >= held.end {
+            let why = format!(
+                "{topic}/{partition}: a transaction is open at offset {}, and the records from \
+                 there on stay",
+                held.end
+            );
+            if *offset > held.end {
+                let remedy = "try again when it has ended; see: highwater transaction list";
+                context.report(&Failure::new(what, why).remedy(remedy));
+                continue;
+            }
+            context.note(&why);
+        }
         if *offset > held.end {
             let why = format!(
                 "{topic}/{partition}: offset {offset} does not exist yet; the next offset is {}",

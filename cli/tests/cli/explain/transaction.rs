@@ -50,6 +50,14 @@ async fn an_open_transaction_is_named_and_can_be_aborted() {
         json!([{"topic": "t", "partition": 0}])
     );
 
+    for (before, succeeds) in [("end", true), ("3", false)] {
+        let trim = ["topic", "trim", "t", "--dry-run", "--before", before];
+        let output = attempt(&address, &trim).await;
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(said.contains("a transaction is open at offset 1"), "{said}");
+        assert_eq!(output.status.success(), succeeds);
+    }
+
     run(&address, &["transaction", "abort", "teller"]).await;
     of_topic(&address, 0, "serving").await;
     assert_eq!(count("committed").await, 2);
