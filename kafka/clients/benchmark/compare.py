@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import resource
 import statistics
 import struct
 import sys
@@ -15,11 +16,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from harness.brokers import binary, format_apache_kafka
 from harness.processes import INSTALLED, Process, allow_many_connections, connect, free_address, run
+from harness.rdkafka import Client, result
 
 RECORDS = 500_000
 RECORD_BYTES = 1024
@@ -100,15 +101,25 @@ def report(name: str, ours: list[float], theirs: list[float]) -> None:
 
 
 def new_topic(broker: Broker, config: dict[str, str]) -> str:
-    admin, topic = AdminClient({"bootstrap.servers": broker.address}), f"t{time.time_ns()}"
-    config = {"file.delete.delay.ms": "0", **config}
-    admin.create_topics([NewTopic(topic, 1, config=config)])[topic].result()
-    return topic
+    return Client(broker.address).create_topic(config={"file.delete.delay.ms": "0", **config})
 
 
-def delete_topic(broker: Broker, topic: str) -> None:
-    admin = AdminClient({"bootstrap.servers": broker.address})
-    admin.delete_topics([topic])[topic].result()
+def client_cpu_seconds() -> float:
+    """Of the child processes that have ended, so not of the brokers."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def measure(broker: Broker, workload: Workload, topic: str) -> dict[str, float]:
+    of_broker, of_client = broker.process.cpu_seconds(), client_cpu_seconds()
+    figures = {
+        "MB/s": workload(broker.address, topic),
+        "broker s/GB": (broker.process.cpu_seconds() - of_broker) / MEGABYTES * 1000,
+        "client s/GB": (client_cpu_seconds() - of_client) / MEGABYTES * 1000,
+    }
+    # What one run left in the page cache must not slow the next one down.
+    os.sync()
+    return figures
 
 
 def compare(
@@ -120,14 +131,11 @@ def compare(
         for side, broker in enumerate(brokers):
             topic = keep[side] if keep else new_topic(broker, {})
             for name, workload in workloads.items():
-                cpu_seconds = broker.process.cpu_seconds()
-                figures[f"{name}, MB/s"][side].append(workload(broker.address, topic))
-                used = broker.process.cpu_seconds() - cpu_seconds
-                figures[f"{name}, broker s/GB"][side].append(used / MEGABYTES * 1000)
-                # What one run left in the page cache must not slow the next one down.
-                os.sync()
+                for unit, value in measure(broker, workload, topic).items():
+                    figures[f"{name}, {unit}"][side].append(value)
             if not keep:
-                delete_topic(broker, topic)
+                client = Client(broker.address)
+                result(client.admin.delete_topics([topic]))
     for name, (ours, theirs) in figures.items():
         # The first pair warms up.
         report(name, ours[1:], theirs[1:])
@@ -195,8 +203,8 @@ def main(folder: Path, pairs: int) -> None:
             compare(both, pairs, {f"librdkafka, {verb}": librdkafka(verb) for verb in verbs})
             limited = [new_topic(one, RETENTION) for one in both]
             compare(both, pairs, {"librdkafka, at retention": librdkafka("produce")}, limited)
-            unsynced = [new_topic(ours, {"write.caching": "true"}), new_topic(kafka, {})]
-            compare(both, pairs, {"Java, both unsynced": java_producer}, unsynced)
+            synced = [new_topic(ours, {}), new_topic(kafka, {"flush.messages": "1"})]
+            compare(both, pairs, {"Java, both synced": java_producer}, synced)
 
 
 if __name__ == "__main__":

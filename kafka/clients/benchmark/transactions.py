@@ -1,11 +1,13 @@
 """Measures transactions in Highwater and Apache Kafka in turn: see docs/benchmarks.md."""
 
+import json
 import sys
 import tempfile
+from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-from benchmark.compare import JAVA_CLIENT, kafka_server, report, spread
+from benchmark.compare import JAVA_CLIENT, in_turn, kafka_server, report, spread
 from harness.brokers import Highwater
 from harness.java import tool
 from harness.processes import INSTALLED, run
@@ -27,20 +29,36 @@ def with_java(folder: Path, ours: Highwater, pairs: int) -> None:
     report("Java, transactions/s, Kafka unsynced", rates[0::3], rates[2::3])
 
 
-def with_our_client(ours: Highwater, pairs: int) -> None:
+def with_our_client(folder: Path, ours: Highwater, pairs: int) -> None:
     def bench(arguments: str) -> Any:
         return ours.cli_json(f"bench {arguments} --duration 1s --warmup 200ms")
 
-    rates = [bench("transactions -p 4")["records_per_second"] / 100 for _ in range(pairs)]
-    print(f"transactions/s: {spread(rates)}")
-    for call, option in (("commit", ""), ("commit_and_produce", "--with-offsets")):
-        for pace, flag in (("back to back", ""), ("alone", "--commit-alone")):
-            load = f"transactions -p 1 --per-transaction 1 {option} {flag}"
-            medians = [bench(load)["latency_us"]["p50"] for _ in range(3)]
-            print(f"{call} of one record, {pace}, p50 us: {spread(medians)}")
-    loads = ["transactions -p 4 --commit-every 100ms", "produce -p 4"] * pairs
-    speeds = [bench(load)["megabytes_per_second"] for load in loads]
-    report("MB/s with a commit each 100 ms, and without transactions", speeds[0::2], speeds[1::2])
+    def probe() -> Any:
+        times = "--probe-time 100ms --probe-size 4MiB --probe-tail-time 1"
+        return ours.cli_json(f"bench disk --data-dir {folder} {times}")
+
+    latencies = defaultdict(list)
+    for _ in range(pairs):
+        disk = probe()
+        latencies["a sync, back to back"].append(disk["limits"]["sync_4k_us_p50"])
+        latencies["a sync each millisecond"].append(disk["steady_sync_us"]["p50"])
+        for call, option in (("commit", ""), ("commit_and_produce", "--with-offsets")):
+            load = f"transactions -p 1 --per-transaction 1 --commit-alone {option}"
+            latencies[call].append(bench(load)["latency_us"]["p50"])
+    for name, medians in latencies.items():
+        print(f"| {name}, p50 us | {spread(medians)} |")
+
+    # New page cache would decide the rates, so both loads recycle the segments of one topic.
+    topic = "--topic t --keep-topic -p 4 --retention-bytes 64MiB --segment-bytes 16MiB"
+    with_commits, without = in_turn(
+        pairs,
+        lambda: json.dumps(bench(f"transactions {topic} --commit-every 100ms")),
+        lambda: json.dumps(bench(f"produce {topic}")),
+    )
+    speeds = ([one["megabytes_per_second"] for one in side] for side in (with_commits, without))
+    report("MB/s with a commit each 100 ms, and without transactions", *speeds)
+    rates = [bench(f"transactions {topic}")["records_per_second"] / 100 for _ in range(pairs)]
+    print(f"| transactions/s | {spread(rates)} |")
 
 
 if __name__ == "__main__":
@@ -48,5 +66,5 @@ if __name__ == "__main__":
         tempfile.TemporaryDirectory(dir=INSTALLED) as scratch,
         Highwater(Path(scratch), settings={"storage.journal_file_bytes": 32 << 20}) as broker,
     ):
+        with_our_client(Path(scratch), broker, int(sys.argv[1]))
         with_java(Path(scratch), broker, int(sys.argv[1]))
-        with_our_client(broker, int(sys.argv[1]))
