@@ -57,7 +57,10 @@ async fn a_removed_member_that_is_closed_is_not_told_again_what_is_revoked() {
     let revoked = next(&mut consumer, &mut told).await;
     assert!(matches!(revoked, Rebalance::Revoked(_)), "{revoked:?}");
     consumer.close().await.unwrap_err();
-    assert_eq!(told.recv().await, None, "the listener is gone");
+    // It may have learned of its removal before it was closed.
+    while let Some(later) = told.recv().await {
+        assert!(matches!(later, Rebalance::Lost(_)), "{later:?}");
+    }
 }
 
 #[tokio::test]

@@ -172,13 +172,13 @@ async fn a_process_that_stands_still_is_told_with_what_the_others_know_of_it() {
     let addresses = processes.addresses();
     run(&addresses, &["topic", "create", "t", "-p", "3", "-r", "3"]).await;
     processes.signal(1, Signal::STOP);
-    let said = seek(async || {
+    // On a busy machine one look may end in a keep-alive timeout instead.
+    let expected = "takes connections and does not answer; the others have not heard from it for ";
+    seek(async || {
         let said = unreachable(&addresses, 1).await?;
-        said.contains("have not heard from it for").then_some(said)
+        said.contains(expected).then_some(())
     })
     .await;
-    let expected = "takes connections and does not answer; the others have not heard from it for ";
-    assert!(said.contains(expected), "{said}");
     for look in [&["topic", "explain", "t"][..], &["cluster", "info"]] {
         run(&addresses, look).await;
     }
