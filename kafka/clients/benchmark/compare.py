@@ -204,7 +204,8 @@ def main(folder: Path, pairs: int) -> None:
             limited = [new_topic(one, RETENTION) for one in both]
             compare(both, pairs, {"librdkafka, at retention": librdkafka("produce")}, limited)
             synced = [new_topic(ours, {}), new_topic(kafka, {"flush.messages": "1"})]
-            compare(both, pairs, {"Java, both synced": java_producer}, synced)
+            # A run against Kafka takes half a minute here.
+            compare(both, min(pairs, 3), {"Java, both synced": java_producer}, synced)
 
 
 if __name__ == "__main__":
