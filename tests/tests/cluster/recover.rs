@@ -2,7 +2,8 @@
 //! replicas that return too late take no part.
 
 use std::collections::BTreeSet;
-use std::fs::OpenOptions;
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::FileExt as _;
 
 use highwater_client::{
     Admin, Client, OfflinePartition, Offset, Producer, Reason, Reassignment, Record, StartOffset,
@@ -272,6 +273,41 @@ fn one_of_two_replicas_that_is_damaged_is_given_up_by_the_command_that_health_na
     });
     wait_for_acks_in(&load, &places, 50);
     Scene::judge(load, &calm());
+}
+
+#[test]
+fn a_recovery_that_meets_damage_is_not_reported_as_complete() {
+    let mut scene = Scene::steady(BROKERS);
+    let place = scene.topic_with("events", 1, REPLICAS, &[])[0];
+    let client = client(&scene);
+    let admin = client.admin();
+    let described = scene.runtime.block_on(admin.raw().describe_topic("events"));
+    let holders = described.unwrap().partitions[0].replica_broker_ids.clone();
+    let (survivor, gone) = (holders[0], holders[1]);
+    let producer = {
+        let _context = scene.runtime.enter();
+        client.producer().build().unwrap()
+    };
+    // Too little for a checkpoint, so the recovery reads it again.
+    send(&scene, &producer, &named("before", 3));
+    scene.cluster.kill(gone).unwrap();
+    let doomed = lost_with(&scene, &admin, &[gone], 1).remove(0);
+
+    let data_dir = scene.cluster.broker(survivor).data_dir();
+    let segment = files(data_dir, FileKind::Segment(place)).unwrap().remove(0);
+    let bytes = fs::read(&segment).unwrap();
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    let file = OpenOptions::new().write(true).open(segment).unwrap();
+    file.write_all_at(&vec![0xff; end - 4096], 4096).unwrap();
+    recover(&scene, &admin, &doomed);
+
+    let complete = "a partition's recovery is complete";
+    let log = scene.wait_for("a second attempt", || {
+        let log = scene.cluster.broker(survivor).log();
+        let failures = log.matches("a partition cannot be recovered").count();
+        (failures > 1 || log.contains(complete)).then_some(log)
+    });
+    assert!(!log.contains(complete), "{log}");
 }
 
 /// Sends records and waits until all are acknowledged. The offsets that they have.

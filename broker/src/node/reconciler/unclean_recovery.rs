@@ -24,7 +24,7 @@ impl Reconciler {
         let (location, group) = (start.location, start.group);
         let running = self.running.get(&location).map(|running| running.group);
         if running == Some(group) {
-            return Ok(());
+            return self.elect_if_intact(location, group).await;
         }
         let log = LogId(location.replica.0);
         if let Some(old) = running {
@@ -46,6 +46,15 @@ impl Reconciler {
         };
         let (location, running) = started.map_err(|(_, error)| error)?;
         self.note_running(location, running);
+        self.elect_if_intact(location, group).await?;
+        warn!(topic = %location.topic_id, partition = %location.partition, "partition recovered \
+            from one replica; the other replicas were removed");
+        Ok(())
+    }
+
+    /// A replica whose recovery failed runs too, quarantined and with its old members. That must
+    /// not be reported: only an unreported recovery is repeated after the log is repaired.
+    async fn elect_if_intact(&self, location: Location, group: GroupId) -> Result<(), raft::Error> {
         let failure = self.parts.shards.status(group).await?;
         if let Some(failure) = failure.and_then(|status| status.failure) {
             let replica = location.replica;
@@ -55,8 +64,6 @@ impl Reconciler {
         self.parts
             .shards
             .operate(group, ShardOperation::ElectIfNeeded { group })?;
-        warn!(topic = %location.topic_id, partition = %location.partition, "partition recovered \
-            from one replica; the other replicas were removed");
         Ok(())
     }
 
