@@ -80,7 +80,7 @@ impl NamedProducer {
     /// # Errors
     /// As [`Transaction::commit`] and [`Consumer::recv`](crate::Consumer::recv).
     pub async fn last_stored(&mut self) -> Result<Option<Bytes>, Error> {
-        self.open = None;
+        (self.open, self.must_rewind) = (None, true);
         // Another producer's open transaction can hide the last position from a reader that stops
         // at the end. So this reads up to a marker of its own, which lies after that position.
         let (marker_key, marker) = (self.key("marker"), uuid::Uuid::new_v4());

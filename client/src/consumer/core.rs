@@ -54,7 +54,8 @@ use crate::retry::Backoff;
 ///
 /// The setting applies to the partitions that exist when the group starts with the topic.
 /// Partitions and topics that are created later are read from their first record. With automatic
-/// commits, the group commits its start at once, so members that join later continue there.
+/// commits or `exactly_once`, the group commits its start at once, so members that join later
+/// continue there.
 ///
 /// # When the next offset no longer exists
 ///

@@ -11,7 +11,7 @@ use super::commits::{Asking, Requested};
 use super::membership::{Membership, Settings};
 use super::processed::Processed;
 use super::start_lookup::StartLookup;
-use super::starts::Starts;
+use super::starts::{StartCommit, Starts};
 use super::task::{Shared, Task};
 use super::{
     Commits, GroupConsumer, GroupMember, GroupPartition, Listener, MemberHandle, Rebalance, Stage,
@@ -328,7 +328,11 @@ impl GroupConsumerBuilder {
                 Arc::clone(&shared),
                 Arc::clone(&self.cluster),
                 self.reset,
-                self.auto_commit.is_some(),
+                match self.settings.is_transactional {
+                    true => StartCommit::Required,
+                    false if self.auto_commit.is_some() => StartCommit::Attempted,
+                    false => StartCommit::LeftToProgram,
+                },
             ),
         };
         let stop = CancellationToken::new();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::TopicPartition;
+use highwater_proto::{Reason, TopicPartition};
 
 use super::membership::{Owned, is_removal};
 use super::{GroupConsumer, MemberHandle, Offsets};
@@ -18,6 +18,9 @@ pub(super) struct ExactlyOnce {
     is_stale: bool,
     /// A commit was started, and its outcome has not been seen.
     is_in_doubt: bool,
+    /// The last transaction failed. A batch sent with the commit gets one attempt, so the next
+    /// batches go through the producer, which backs off and reports a stall.
+    has_failed: bool,
 }
 
 impl GroupConsumer {
@@ -66,6 +69,7 @@ impl GroupConsumer {
         // After a removal, the next owners of the partitions find the outcome in the offsets.
         self.exactly_once()?.is_in_doubt =
             matches!(&committed, Err(Error::Fenced(cause)) if !is_removal(cause.reason()));
+        self.exactly_once()?.has_failed = committed.is_err();
         match committed {
             Ok(()) => {
                 self.note_committed(&offsets);
@@ -79,8 +83,10 @@ impl GroupConsumer {
                 self.shared.wants_heartbeat.notify_one();
                 self.rewind().map(|()| false)
             }
+            // A missing output topic is named. A deleted input topic is known by its id, and the
+            // next `recv` releases it.
             Err(error)
-                if error.is_retriable() && error.reason().code() != tonic::Code::NotFound =>
+                if error.is_retriable() && error.reason() != Reason::UnknownTopicOrPartition =>
             {
                 tracing::warn!(%error, "the transaction failed; its input is read again");
                 self.rewind().map(|()| false)
@@ -132,7 +138,10 @@ impl GroupConsumer {
             metadata: self.shared.offset_note(owned),
         });
         transaction.commit_offsets(&group, offsets);
-        transaction.commit_in_one_request().await
+        match self.exactly_once()?.has_failed {
+            true => transaction.commit().await,
+            false => transaction.commit_in_one_request().await,
+        }
     }
 
     async fn producer(&mut self) -> Result<TransactionalProducer, Error> {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::beginning::{self, Partitions};
 use super::commit;
-use super::membership::Owned;
+use super::membership::{Owned, is_removal};
 use super::task::{Shared, named};
 use crate::cluster::Cluster;
 use crate::{Admin, Error, Isolation, OffsetReset, StartOffset, offsets};
@@ -22,12 +22,22 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent offset lookups.
 const LOOKUPS_AT_ONCE: usize = 32;
 
+/// Whether a member commits the offsets at which its group begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartCommit {
+    LeftToProgram,
+    /// If it fails, reading starts anyway and a later commit covers it.
+    Attempted,
+    /// Nothing is read without it: arriving late, it would undo a transaction's commit.
+    Required,
+}
+
 /// See the module.
 pub(super) struct Starts {
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
     reset: OffsetReset,
-    commits_by_itself: bool,
+    commit: StartCommit,
     /// The topics that existed before the member joined: "from now on" means the join, not the
     /// assignment. `None` if not needed, or if the lookup failed.
     when_joined: Option<Partitions>,
@@ -38,13 +48,13 @@ impl Starts {
         shared: Arc<Shared>,
         cluster: Arc<Cluster>,
         reset: OffsetReset,
-        commits_by_itself: bool,
+        commit: StartCommit,
     ) -> Self {
         Self {
             shared,
             cluster,
             reset,
-            commits_by_itself,
+            commit,
             when_joined: None,
         }
     }
@@ -60,7 +70,8 @@ impl Starts {
     /// The start offset of each of these partitions.
     ///
     /// # Errors
-    /// The committed offsets cannot be read; nothing is committed and the reset policy is `Fail`.
+    /// The committed offsets cannot be read; nothing is committed and the reset policy is `Fail`;
+    /// a required commit fails.
     pub(super) async fn of(
         &mut self,
         taken: Vec<Owned>,
@@ -81,12 +92,16 @@ impl Starts {
                 None => begun.push(self.begin(owned)?),
             }
         }
-        if self.commits_by_itself && beginning::skips_what_is_there(self.reset) {
-            begun = self.settle(begun).await;
+        if self.commits_by_itself() && beginning::skips_what_is_there(self.reset) {
+            begun = self.settle(begun).await?;
         }
         starts.extend(begun);
         starts.sort_by(|(one, _), (other, _)| one.cmp(other));
         Ok(starts)
+    }
+
+    fn commits_by_itself(&self) -> bool {
+        self.commit != StartCommit::LeftToProgram
     }
 
     fn patience(&self) -> Duration {
@@ -136,35 +151,43 @@ impl Starts {
             // A topic that was not there is new, and so are all of its partitions.
             let when_joined = when_joined.get(&topic_id).copied().unwrap_or_default();
             let at_first =
-                beginning::partitions_at_first(committed, when_joined, self.commits_by_itself);
+                beginning::partitions_at_first(committed, when_joined, self.commits_by_itself());
             self.shared.at_first().insert(topic_id, at_first);
         }
         Ok(())
     }
 
     /// Commits the start offsets, so that no records are skipped if the member crashes or leaves
-    /// before receiving any. If that fails, reading starts anyway and a later commit covers them.
-    async fn settle(&self, begun: Vec<(Owned, StartOffset)>) -> Vec<(Owned, StartOffset)> {
+    /// before receiving any.
+    async fn settle(
+        &self,
+        begun: Vec<(Owned, StartOffset)>,
+    ) -> Result<Vec<(Owned, StartOffset)>, Error> {
         if begun.is_empty() {
-            return begun;
+            return Ok(begun);
         }
         let settling = settle(
             Arc::clone(&self.shared),
             Arc::clone(&self.cluster),
             begun.clone(),
         );
-        let found = match timeout(self.patience(), settling).await {
-            Ok(Ok(found)) => found,
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "the group's start offsets will be committed later");
-                return begun;
-            }
-            Err(_) => return begun,
+        let repeat = || {
+            let problem = "the group's start offsets could not be committed";
+            Error::from(ApiError::new(Reason::RequestTimedOut, problem))
         };
-        let starts = found.into_iter();
-        starts
-            .map(|(owned, offset)| (owned, StartOffset::Offset(offset)))
-            .collect()
+        let error = match timeout(self.patience(), settling).await {
+            Ok(Ok(found)) => {
+                let start = |(owned, offset)| (owned, StartOffset::Offset(offset));
+                return Ok(found.into_iter().map(start).collect());
+            }
+            Ok(Err(error)) if !is_removal(error.reason()) => error,
+            Ok(Err(_)) | Err(_) => repeat(),
+        };
+        if self.commit == StartCommit::Required {
+            return Err(error);
+        }
+        tracing::debug!(%error, "the group's start offsets will be committed later");
+        Ok(begun)
     }
 }
 

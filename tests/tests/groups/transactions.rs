@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use highwater_client::{
-    BatchBuilder, BatchConsumer, BatchEvent, Error, Isolation, NewRecord, Offset, Reason, Record,
-    StartOffset, TopicPartition, Transaction, TransactionOwner, TransactionState,
+    BatchBuilder, BatchConsumer, BatchEvent, Error, Isolation, NewRecord, Offset, OffsetReset,
+    Reason, Record, StartOffset, TopicPartition, Transaction, TransactionOwner, TransactionState,
     TransactionalProducer,
 };
 
-use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, until};
+use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
 
 const OUTPUT: &str = "invoices";
 
@@ -256,6 +256,37 @@ async fn results_of_a_partition_that_was_revoked_meanwhile_are_not_committed() {
             .unwrap()
     );
     assert_eq!(stage.settled(OUTPUT).await, "one");
+}
+
+#[tokio::test]
+async fn uncommitted_input_comes_again_in_a_group_that_began_at_the_end() {
+    let stage = Stage::filled(1, &["old"]).await;
+    let member = || {
+        let consumer = stage.client.consumer().offset_reset(OffsetReset::Latest);
+        consumer.group(GROUP).topics([TOPIC]).exactly_once().build()
+    };
+    let mut first = member().await.unwrap();
+    turn_until(&mut first, "the start to be committed", async || {
+        stage.committed().await == [(0, 1)]
+    })
+    .await;
+    stage.produce(0, &["new"]).await;
+    receive(&mut first, 1).await;
+    first.close().await.unwrap();
+    let mut second = member().await.unwrap();
+    assert_eq!(places(&receive(&mut second, 1).await), [(0, 1)]);
+}
+
+#[tokio::test]
+async fn a_deleted_input_topic_interrupts_a_commit_like_a_rebalance() {
+    let stage = Stage::filled(1, &["a"]).await;
+    stage.topic(OUTPUT, 1).await;
+    let mut consumer = stage.group().exactly_once().build().await.unwrap();
+    receive(&mut consumer, 1).await;
+    let admin = stage.client.admin();
+    admin.delete_topic(TOPIC, None).await.unwrap();
+    let output = [Record::to(OUTPUT).value("a")];
+    assert!(!consumer.commit_and_produce(output).await.unwrap());
 }
 
 /// Counts batches until the consumer reports this end.
