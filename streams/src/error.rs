@@ -75,7 +75,8 @@ pub enum Error {
     /// Records were deleted before the app read them.
     #[error(
         "{missing} records of {topic}/{partition} were deleted before the app read them. To go on \
-         without them, run `highwater app reset --to earliest`"
+         without them, move that partition to its first offset with `highwater group seek APP \
+         --to-file FILE`"
     )]
     Gap {
         /// The topic.

@@ -127,6 +127,9 @@ pub struct Input {
     pub moved_format: Option<u32>,
     /// Where each partition is read from until an offset is committed. The earliest if missing.
     pub starts: Vec<u64>,
+    /// Whether it is read as a table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_table: bool,
 }
 
 /// What a step has stored.

@@ -51,6 +51,7 @@ pub(crate) fn for_interval<K: Key, V: Value + Stored>(input: Edge, interval: Dur
             interval,
             held: Cache::new(setup, 0),
             timers: Timers::new(),
+            has_run: false,
         };
         step.held.scan(setup.store, |key, (due, sequence, _)| {
             step.timers.restore(due, sequence, key)
@@ -65,6 +66,7 @@ struct ForInterval<K, V> {
     /// With the timer, which runs by the clock, and the time of the change.
     held: Cache<K, (Time, u64, Time), Option<V>>,
     timers: Timers<K>,
+    has_run: bool,
 }
 
 impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
@@ -79,7 +81,10 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
                 *entry = Some(((due, sequence, event.time), event.value));
             })?;
         }
-        let until = if pass.watermark == Time::MAX {
+        // The first pass only tells this step and those after it the restored watermark.
+        let until = if !std::mem::replace(&mut self.has_run, true) {
+            Time::MIN
+        } else if pass.watermark == Time::MAX {
             Time::MAX
         } else {
             pass.now.wall

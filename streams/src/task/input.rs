@@ -56,6 +56,7 @@ pub(crate) struct Input {
     pub(super) is_table: bool,
     pub(super) source: Box<dyn Source>,
     keeps_state: bool,
+    is_timed_by_value: bool,
     timing: Timing,
     /// The next record.
     head: Option<(Record, Decoded)>,
@@ -106,6 +107,7 @@ impl Input {
             is_table: reading.is_table,
             source: (reading.source)(setup),
             timing,
+            is_timed_by_value: topic.is_timed_by_value,
             keeps_state: plan
                 .reader_of(&topic.name)
                 .and_then(|stage| plan.state_topic(stage))
@@ -268,8 +270,10 @@ impl Input {
 
     /// Lets a consumed event move the watermark.
     #[inline]
-    pub(super) fn observe_event(&mut self, time: Time, now: Now) {
-        if let Timing::Partition(partition) = &mut self.timing {
+    pub(super) fn observe_event(&mut self, record: &Record, time: Time, now: Now) {
+        if let Timing::Partition(partition) = &mut self.timing
+            && (record.value.is_some() || !self.is_timed_by_value)
+        {
             partition.observe(time, now);
         }
     }

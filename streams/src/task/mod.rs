@@ -252,7 +252,7 @@ impl Task {
                 }
             }
             Decoded::Event(time) => {
-                input.observe_event(time, now);
+                input.observe_event(&record, time, now);
                 input.source.accept(time, Origin(self.arrivals.len()));
                 self.arrivals.push(Arrival {
                     input: index,

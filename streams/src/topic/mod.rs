@@ -44,6 +44,7 @@ pub(crate) enum Clock {
 pub(crate) struct TopicSettings {
     pub(crate) name: Arc<str>,
     pub(crate) clock: Clock,
+    pub(crate) is_timed_by_value: bool,
     pub(crate) disorder: Duration,
     pub(crate) start: Start,
     pub(crate) partitions: Option<u32>,
@@ -54,6 +55,7 @@ impl TopicSettings {
         Self {
             name: name.into(),
             clock: Clock::Event,
+            is_timed_by_value: false,
             disorder: Duration::from_secs(1),
             start: Start::Earliest,
             partitions: None,
@@ -113,7 +115,8 @@ impl<K: Key, V: Value> Topic<K, V> {
         &self.settings.name
     }
 
-    /// Takes each event's time from its value.
+    /// Takes each event's time from its value. A delete has its record's timestamp, and does not
+    /// move the watermark.
     pub fn event_time(self, time: impl Fn(&V) -> Time + Send + Sync + 'static) -> Self {
         self.timed_by(Clock::Event, Some(Arc::new(time)))
     }
@@ -131,6 +134,7 @@ impl<K: Key, V: Value> Topic<K, V> {
 
     fn timed_by(mut self, clock: Clock, event_time: Option<EventTime<V>>) -> Self {
         self.settings.clock = clock;
+        self.settings.is_timed_by_value = event_time.is_some();
         self.event_time = event_time;
         self
     }

@@ -56,6 +56,7 @@ impl Plan {
             topic: reading.topic.name.to_string(),
             partitions,
             moved_format: reading.moved_format,
+            is_table: reading.is_table,
             ..old.input(&reading.topic.name).cloned().unwrap_or_default()
         });
         let inputs: Vec<_> = inputs.collect();

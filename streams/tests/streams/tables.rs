@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_streams::aggregate::{count, distinct, max, mean, min, sum, top};
-use highwater_streams::{Session, TestDriver, at};
+use highwater_streams::{Session, TestDriver, Tumbling, at};
 
 use crate::fixture::{Fixture, minutes, seconds, text};
 
@@ -114,4 +114,29 @@ fn aggregates_merge_with_their_sessions() {
         test.send(value, time);
     }
     assert_eq!(test.finish(), [((1.0, 7.0, 3.0), 3, vec![7.0, 2.0])]);
+}
+
+#[test]
+fn a_change_that_falls_due_during_a_restart_reopens_no_window() {
+    let test = Fixture::new(|events| {
+        let changes = events.latest().at_most_every(minutes(10)).changes();
+        let counts = changes.window(Tumbling::of(minutes(1))).count();
+        counts.map(|window| window.start)
+    });
+    test.send_to("in", "k", "x", "10:00");
+    test.send_to("in", "other", "x", "10:05");
+    test.restart();
+    test.send_to("in", "other", "x", "10:11");
+    assert!(!test.finish().contains(&at("10:00")));
+}
+
+#[test]
+fn a_delete_does_not_move_a_time_that_comes_from_values() {
+    let rows = text("rows").event_time(|row| at(row));
+    let test = Fixture::of(|app| app.table(&rows).versioned(minutes(1)).changes());
+    let input = test.driver.input(&rows);
+    input.send("a".into(), "09:00".into(), at("10:00"));
+    input.delete("a".into(), at("10:00"));
+    input.send("b".into(), "09:01".into(), at("10:00"));
+    assert!(test.finish().contains(&Some("09:01".to_owned())));
 }

@@ -3,7 +3,7 @@
 //! Each transaction sends records back and commits how far the dead topic has been replayed. So an
 //! interrupted or repeated replay sends no record twice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::{
     Client, ConsumedRecord, Error, Offset, Record, StartOffset, TopicDescription, TopicPartition,
@@ -68,7 +68,7 @@ async fn replay(
         consumer = consumer.assign(&dead.name, held.partition, StartOffset::Offset(start));
     }
     let mut consumer = consumer.build().await?;
-    let mut counts = Counts::default();
+    let (mut counts, mut sent) = (Counts::default(), BTreeSet::new());
     let mut next = consumer.next_until_end().await?;
     while next.is_some() {
         let mut transaction = producer.transaction().await?;
@@ -76,6 +76,8 @@ async fn replay(
         for _ in 0..RECORDS_PER_TRANSACTION {
             let Some(record) = &next else { break };
             match Origin::of(record).filter(|origin| app.topic(&origin.topic).is_none()) {
+                // One record can fail several times, as after a `flat_map`.
+                Some(origin) if !sent.insert(origin.clone()) => {}
                 Some(origin) => {
                     send_back(&transaction, record, &origin).await?;
                     counts.replayed += 1;

@@ -26,7 +26,7 @@ pub(crate) struct Options {
     /// Name of the app
     app: String,
 
-    /// Where to resume in each input: earliest, latest or @TIME
+    /// Where to resume in each input: earliest, latest or @TIME. Tables are read from their start
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
     #[arg(add = offset_spec::completer())]
@@ -51,8 +51,18 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let app = StoredApp::get(&client, &options.app, &what).await?;
     app.require_stopped(&what)?;
     let mut starts = Vec::new();
+    let (plan, mut of_tables) = (app.plan(&what)?, Vec::new());
     for topic in inputs(&admin, &app, &what).await? {
         let found = positions::find(&admin, &what, &topic, &[], options.to).await?;
+        if plan.input(&topic).is_some_and(|input| input.is_table) {
+            context.note(&format!("{topic} is a table, so it is read from its start"));
+            of_tables.extend(
+                found
+                    .iter()
+                    .map(|position| (topic.clone(), position.partition)),
+            );
+            continue;
+        }
         starts.extend(found.iter().map(|position| Start {
             topic: topic.clone(),
             partition: position.partition,
@@ -61,9 +71,11 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let deed = format!("discard the state of app {}", app.name);
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    reset(&client, &app, &starts).await.map_err(|error| {
-        explain(&what, &error).remedy("run the command again before the app starts")
-    })?;
+    reset(&client, &app, &starts, &of_tables)
+        .await
+        .map_err(|error| {
+            explain(&what, &error).remedy("run the command again before the app starts")
+        })?;
     let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
     for start in &starts {
         table.row([&start.topic, &start.partition, &start.offset]);
@@ -93,12 +105,21 @@ async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<String
         .collect())
 }
 
-async fn reset(client: &Client, app: &StoredApp, starts: &[Start]) -> Result<(), Error> {
+/// Tables lose their offsets, so that a repeated reset, which finds no plan, leaves them alone.
+async fn reset(
+    client: &Client,
+    app: &StoredApp,
+    starts: &[Start],
+    of_tables: &[(String, u32)],
+) -> Result<(), Error> {
     let admin = client.admin().override_owner();
     // This comes first because it fails if a copy has started meanwhile.
     let offset = |start: &Start| (start.topic.clone(), start.partition, Offset(start.offset));
     let offsets: Vec<_> = starts.iter().map(offset).collect();
     admin.set_group_offsets(&app.name, &offsets).await?;
+    if !of_tables.is_empty() {
+        or_no_group(admin.delete_group_offsets(&app.name, of_tables).await)?;
+    }
     let kept = [topics::plan, topics::late, topics::dead].map(|topic| topic(&app.name));
     for topic in app
         .topics

@@ -28,7 +28,7 @@ pub(crate) struct Options {
 }
 
 /// Where a record was read.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Origin {
     pub(super) topic: String,
     pub(super) partition: u32,

@@ -85,3 +85,29 @@ async fn an_app_is_inspected_replayed_reset_and_deleted() {
     assert_eq!(left, ["sums-input", "sums-output"]);
     assert!(refusal(&["app", "describe", "sums"]).contains("no app of this name"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_to_the_end_skips_events_but_no_rows_of_a_table() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    let producer = cluster.producer().build().unwrap();
+    for topic in ["events", "rows"] {
+        run(address, &["topic", "create", topic]);
+        let sent = producer.send(Record::to(topic).key("k").value("v")).await;
+        sent.unwrap().await.unwrap();
+    }
+    let records_read = async || {
+        let app = App::new("lookup").workers(1).state(Backend::Memory);
+        let rows = app.table(&Topic::<String, _>::text("rows"));
+        app.stream(&Topic::<String, _>::text("events"))
+            .with_table(&rows, |_, row| row.cloned())
+            .to(&Topic::json("found"));
+        app.run_to_end_on(&cluster).await.unwrap().records
+    };
+    assert_eq!(records_read().await, 2);
+    for _ in 0..2 {
+        run(address, &["app", "reset", "lookup", "--to", "latest"]);
+    }
+    assert_eq!(records_read().await, 1);
+}
