@@ -23,6 +23,8 @@ pub struct Mirror<'a> {
     context: Rc<Context<'a>>,
     partitions: RefCell<Partitions<'a>>,
     groups: GroupCopies,
+    /// When following: the last status of each topic that failed as a whole, and its time.
+    failed: RefCell<Vec<(TopicStatus, Instant)>>,
     started_at: Instant,
 }
 
@@ -44,6 +46,7 @@ impl<'a> Mirror<'a> {
             }),
             partitions: RefCell::default(),
             groups: GroupCopies::default(),
+            failed: RefCell::default(),
             started_at: Instant::now(),
         }
     }
@@ -55,6 +58,9 @@ impl<'a> Mirror<'a> {
         let options = &self.context.options;
         let copies = join_all(topics.iter().map(async |name| {
             if let Err(error) = self.copy_topic(name).await {
+                if options.follow {
+                    self.keep_last_status(name);
+                }
                 // The name may belong to another topic now, whose offsets must not be translated.
                 let mut partitions = self.partitions.borrow_mut();
                 partitions.retain(|partition, _| *partition.topic != **name);
@@ -75,8 +81,8 @@ impl<'a> Mirror<'a> {
         self.copy_groups().await;
     }
 
-    /// How far each topic is, by name. Topics that are still being prepared, or have failed as a
-    /// whole, are not listed.
+    /// How far each topic is, by name. Topics that are still being prepared are not listed. One
+    /// that has failed as a whole is listed only when following: it falls further behind.
     pub fn status(&self) -> Vec<TopicStatus> {
         let mut groups = self.groups.by_topic();
         let mut topics = BTreeMap::new();
@@ -94,7 +100,25 @@ impl<'a> Mirror<'a> {
             status.lag = status.lag.zip(copy.lag()).map(|(a, b)| a.saturating_add(b));
             status.behind = status.behind.max(complete_at.elapsed());
         }
-        topics.into_values().collect()
+        let failed = self.failed.borrow();
+        let failed = failed.iter().map(|(last, at)| TopicStatus {
+            lag: None,
+            behind: last.behind + at.elapsed(),
+            ..last.clone()
+        });
+        let mut topics = Vec::from_iter(topics.into_values().chain(failed));
+        topics.sort_by(|a, b| a.topic.cmp(&b.topic));
+        topics
+    }
+
+    fn keep_last_status(&self, name: &str) {
+        let last = self.status().into_iter().find(|last| last.topic == name);
+        let last = last.unwrap_or_else(|| TopicStatus {
+            topic: name.into(),
+            behind: self.started_at.elapsed(),
+            ..TopicStatus::default()
+        });
+        self.failed.borrow_mut().push((last, Instant::now()));
     }
 
     async fn copy_topic(&self, name: &str) -> Result<()> {

@@ -325,8 +325,10 @@ impl<'a> PartitionCopy<'a> {
             Err(error) if error.kind == ErrorKind::Permanent => {
                 let (first, last) = (first.source, batch.end.source - 1);
                 let problem = format!("the target refuses offsets {first} to {last}: {error}");
-                Err(Error::permanent(problem)
-                    .remedy("adjust the target's configs or rights, then run the command again"))
+                Err(Error::permanent(problem).remedy(
+                    "change the topic config, broker setting or right that refuses them in the \
+                     target, then run the command again",
+                ))
             }
             Err(error) => Err(error),
         }

@@ -56,18 +56,7 @@ impl Pair {
                 Event::Failed { error, .. } => format!("error: {error}"),
             }
         };
-        let options = Options {
-            follow: false,
-            dry_run: false,
-            prefix: String::new(),
-            replicas: None,
-            configs: [].into(),
-            groups: Groups::All,
-            interval: Duration::from_secs(5),
-            timeout: Some(Duration::from_secs(60)),
-            parallel: 2,
-        };
-        let mirror = Mirror::new(&self.source, &self.target, options, &report);
+        let mirror = Mirror::new(&self.source, &self.target, options(), &report);
         mirror.run(&[TOPIC.into()]).await;
         said.take()
     }
@@ -95,6 +84,20 @@ impl Pair {
         let commit = &self.target.groups.borrow()[group][&partition()];
         assert_eq!(commit.metadata, group);
         commit.offset
+    }
+}
+
+fn options() -> Options {
+    Options {
+        follow: false,
+        dry_run: false,
+        prefix: String::new(),
+        replicas: None,
+        configs: [].into(),
+        groups: Groups::All,
+        interval: Duration::from_secs(5),
+        timeout: Some(Duration::from_secs(60)),
+        parallel: 2,
     }
 }
 
@@ -232,4 +235,25 @@ async fn sides_that_have_diverged_are_refused() {
         to.logs.borrow_mut().remove(CHECKPOINTS);
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_followed_topic_that_has_failed_never_looks_up_to_date() {
+    let pair = Pair::copied().await;
+    let following = Options {
+        follow: true,
+        interval: Duration::from_millis(1),
+        ..options()
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &drop);
+    let lags = || Vec::from_iter(mirror.status().into_iter().map(|status| status.lag));
+    let recreate = async {
+        while lags() != [Some(0)] {
+            tokio::task::yield_now().await;
+        }
+        pair.source.log(TOPIC).id = uuid::Uuid::new_v4().into();
+    };
+    let topics = [TOPIC.into()];
+    tokio::join!(mirror.run(&topics), recreate);
+    assert_eq!(lags(), [None]);
 }

@@ -1,0 +1,34 @@
+"""`highwater import` and `export` with Apache Kafka on the other side."""
+
+from pathlib import Path
+
+import pytest
+
+from harness.brokers import Highwater, apache_kafka
+from harness.rdkafka import Client, values
+
+
+def content(client: Client, topic: str) -> list[object]:
+    return [
+        (record.key(), record.value(), record.headers(), record.timestamp())
+        for record in client.read(topic)
+    ]
+
+
+@pytest.mark.parametrize("command", ["import --from", "export --to"])
+def test_committed_records_and_a_groups_position_are_copied(tmp_path: Path, command: str) -> None:
+    with apache_kafka(tmp_path) as kafka, Highwater(tmp_path) as highwater:
+        source, target = Client(kafka), Client(highwater.bootstrap)
+        if command.startswith("export"):
+            source, target = target, source
+        topic = source.create_topic()
+        source.transact(topic, ["first", "aborted", "second"])
+        source.commit("readers", topic, source.read(topic)[1].offset() or 0)
+        for codec in ("gzip", "snappy", "lz4", "zstd"):
+            headers = [("twice", b"1"), ("twice", None)]
+            records = [{"key": codec, "value": value, "headers": headers} for value in ("", None)]
+            source.send(topic, records, {"compression.type": codec})
+            # Each run continues the copy.
+            highwater.cli(f"{command} kafka://{kafka} {topic}")
+        assert content(target, topic) == content(source, topic)
+        assert values(target.read(topic))[target.committed("readers")] == "second"
