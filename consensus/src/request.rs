@@ -340,6 +340,13 @@ pub enum ShardOperation<M: Machine> {
         /// The follower.
         to: ReplicaId,
     },
+    /// Reads the applied state of a replica in any role, as [`Machine::snapshot`] encodes it.
+    Snapshot {
+        /// The group.
+        group: GroupId,
+        /// Answered with `None` unless a replica runs here.
+        answer: Answer<Option<Bytes>>,
+    },
     /// Reads a replica's status.
     Status {
         /// The group.
@@ -436,6 +443,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::ChangeMembers { group, .. } => ("ChangeMembers", group),
             Self::TransferLeader { group, .. } => ("TransferLeader", group),
             Self::LeaderLost { group } => ("LeaderLost", group),
+            Self::Snapshot { group, .. } => ("Snapshot", group),
             Self::Status { group, .. } => ("Status", group),
             Self::Stage { group, .. } => ("Stage", group),
             Self::Source { group, .. } => ("Source", group),

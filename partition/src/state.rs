@@ -14,7 +14,7 @@ use prost::Message;
 
 use super::compaction::{CleaningNote, DeleteHorizon};
 use super::marks::TimeMarks;
-use super::producers::{ProducerTable, StoredBatch};
+use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
 use super::transactions::TransactionTable;
 
 /// Form of the events and of the snapshot that this program writes and understands.
@@ -55,6 +55,18 @@ impl State {
     pub fn last_stable_offset(&self) -> Offset {
         let stable = self.transactions.view().stable_offset(self.next_offset);
         stable.max(self.log_start)
+    }
+
+    /// The producers that a snapshot remembers, by id.
+    ///
+    /// # Errors
+    /// [`BadSnapshot`] when no known version wrote it.
+    pub fn producers_in(
+        snapshot: &[u8],
+        now: Timestamp,
+    ) -> Result<Vec<ProducerSummary>, BadSnapshot> {
+        let state = Self::decode(snapshot)?;
+        Ok(state.producers.summaries(now, state.transactions.view()))
     }
 
     /// Applies the batch at `base_offset`. The error says why it is invalid.

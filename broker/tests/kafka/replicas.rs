@@ -6,6 +6,7 @@ use futures::future::try_join_all;
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_proto::batch::Compression;
 
 use crate::connection::Connection;
 use crate::records::*;
@@ -74,6 +75,35 @@ async fn followers_send_clients_to_the_leader_and_the_leader_to_the_replica_in_t
             .then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_replica_describes_its_producers() {
+    let brokers = cluster().await;
+    let batch = batch_of(b"value", &[1], Compression::None, Some(0));
+    eventually(async || {
+        for broker in &brokers {
+            if let Ok(offset) = Connection::to(broker).await.append(batch.clone()).await {
+                return Some(offset);
+            }
+        }
+        None
+    })
+    .await;
+    for broker in &brokers {
+        let mut client = Connection::to(broker).await;
+        let producer_id = eventually(async || {
+            let topics = vec![DescribeProducersTopic {
+                name: "t".into(),
+                partition_indexes: vec![0],
+            }];
+            let response = client.ask(0, DescribeProducersRequest { topics }).await;
+            let producers = &response.topics[0].partitions[0].active_producers;
+            Some(producers.first()?.producer_id)
+        })
+        .await;
+        assert_eq!(producer_id, 7);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

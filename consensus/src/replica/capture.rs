@@ -1,5 +1,6 @@
 //! What a checkpoint has to say of a replica.
 
+use bytes::Bytes;
 use highwater_storage::{AppliedState, CapturedLog, Turn};
 
 use super::{Consensus, GroupReplica};
@@ -42,6 +43,11 @@ impl<M: Machine> GroupReplica<M> {
         }
         let log = group.log_mut();
         Ok(Some(log.capture(self.captured.clone())))
+    }
+
+    /// The machine's snapshot, unless the replica has failed.
+    pub(crate) fn applied_state(&self) -> Option<Bytes> {
+        matches!(self.consensus, Consensus::Running(_)).then(|| self.machine.snapshot())
     }
 
     /// Brings the state that checkpoints fall back on up to date, if that is possible now.

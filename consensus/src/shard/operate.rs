@@ -188,6 +188,13 @@ impl<M: Machine> Shard<M> {
             ShardOperation::LogCopyFailed { group, to } => {
                 self.with_group(group, |replica| replica.log_copy_failed(to));
             }
+            ShardOperation::Snapshot { group, answer } => {
+                let replica = self
+                    .replicas
+                    .slot(group)
+                    .and_then(|slot| self.replicas.get(slot));
+                drop(answer.send(replica.and_then(GroupReplica::applied_state)));
+            }
             ShardOperation::Status { group, answer } => {
                 drop(answer.send(self.status(group)));
             }
