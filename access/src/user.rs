@@ -66,10 +66,13 @@ impl User {
         user
     }
 
-    /// Replaces the password and keeps the current one until `end_ms`. Repeating it changes
-    /// nothing, so a retry does not push out the password that programs still use.
+    /// Replaces the password and keeps the current one until `end_ms`. Repeating it can only
+    /// bring that end forward, so a retry does not push out the password that programs still use.
     fn rotate(&mut self, new: &[Verifier], end_ms: i64) -> Result<(), Error> {
         if new.iter().all(|one| self.verifiers.contains(one)) {
+            for old in &mut self.verifiers {
+                old.valid_until_ms = old.valid_until_ms.map(|end| end.min(end_ms));
+            }
             return Ok(());
         }
         self.verifiers.retain(|old| old.valid_until_ms.is_none());

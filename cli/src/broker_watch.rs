@@ -124,6 +124,8 @@ impl Broker {
                 self.client = Some(client);
                 Ok(())
             }
+            // A quota on connections refuses the probe, which is an answer too.
+            Err(error) if error.reason() == Reason::Throttled => Ok(()),
             Err(Error::Connect { problem, .. }) => Err(without_error_number(&problem).to_owned()),
             Err(Error::Tls { problem, .. }) => Err(problem.to_string()),
             Err(error) => Err(error.to_string()),

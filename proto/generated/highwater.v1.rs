@@ -2263,6 +2263,9 @@ pub struct DescribeTopicRequest {
     /// The answer may lack a change that another broker has acknowledged.
     #[prost(bool, tag = "2")]
     pub as_known_here: bool,
+    /// Refuse a caller that may not read the configs, instead of leaving them out.
+    #[prost(bool, tag = "3")]
+    pub needs_configs: bool,
 }
 /// A topic config.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -99,6 +99,8 @@ fn a_rotation_keeps_the_previous_password_for_its_grace_period() {
     };
     assert_eq!(set(2, 0, 500), Some([vec![1, 2], vec![2]]));
     assert_eq!(set(2, 0, 500), Some([vec![1, 2], vec![2]]), "a retry");
+    assert_eq!(set(2, 0, 900), Some([vec![1, 2], vec![2]]), "no longer");
+    assert_eq!(set(2, 0, 100), Some([vec![2], vec![2]]), "shorter");
     assert_eq!(set(3, 0, 500), Some([vec![2, 3], vec![3]]));
     assert_eq!(set(4, 9, 500), None, "another salt");
     assert_eq!(set(4, 9, 0), Some([vec![4], vec![4]]));

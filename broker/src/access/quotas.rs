@@ -40,6 +40,14 @@ impl Caller {
             .map_or(Duration::ZERO, |quota| self.charge_to(quota, amount))
     }
 
+    /// Counts a request that is never delayed, unless the caller is in debt: nothing slows such
+    /// requests down, so their debt would grow without bound.
+    pub(crate) fn count_urgent_request(&self) {
+        if self.charge(QuotaKind::Requests, 0).is_zero() {
+            self.charge(QuotaKind::Requests, 1);
+        }
+    }
+
     /// As [`charge`](Self::charge), for a caller that is made to wait: the delay is in the metrics.
     pub(crate) fn throttle(&self, kind: QuotaKind, amount: u64) -> Duration {
         let delay = self.charge(kind, amount);

@@ -57,8 +57,12 @@ impl AdminService for Admin {
         let v1::DescribeTopicRequest {
             name,
             as_known_here,
+            needs_configs,
         } = request.into_inner();
-        let described = self.topics.describe(&caller, &name, as_known_here).await?;
+        let described = self
+            .topics
+            .describe(&caller, &name, as_known_here, needs_configs)
+            .await?;
         Ok(Response::new(described.into()))
     }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use super::{ids, items};
-use crate::access::Resource;
+use crate::access::{QuotaKind, Resource};
 use crate::ops::{BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMetadata, Topics};
 
 /// How long a request waits for the topics that it creates. The client asks again for the rest.
@@ -167,6 +167,10 @@ async fn create_missing(
     for named in named {
         if !find(cluster, call, named).is_err_and(is_missing) {
             continue;
+        }
+        // The client asks again, and gets its topic when the debt is paid.
+        if !call.caller.charge(QuotaKind::Mutations, 0).is_zero() {
+            return;
         }
         let topic = NewTopic {
             name: named.name.clone().unwrap_or_default(),

@@ -38,7 +38,7 @@ impl Call {
             | Api::OffsetCommit
             | Api::JoinGroup
             | Api::SyncGroup => {
-                caller.charge(QuotaKind::Requests, 1);
+                caller.count_urgent_request();
                 return 0;
             }
             Api::Fetch => caller.throttle(QuotaKind::Consume, 0),

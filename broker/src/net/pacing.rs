@@ -27,7 +27,7 @@ pub(super) fn delay(caller: &Caller, path: &str) -> Result<Duration, ApiError> {
     let own = match method {
         // A delay would cost a member its partitions.
         "Heartbeat" | "CommitOffsets" => {
-            caller.charge(QuotaKind::Requests, 1);
+            caller.count_urgent_request();
             return Ok(connecting);
         }
         "Produce" | "ProduceStream" | "CommitAndProduce" => {

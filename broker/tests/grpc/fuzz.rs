@@ -108,6 +108,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             v1::DescribeTopicRequest {
                 name: fuzzed(),
                 as_known_here: true,
+                needs_configs: true,
             }
             .encode_to_vec(),
         ),

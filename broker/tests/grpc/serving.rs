@@ -472,6 +472,7 @@ async fn a_disk_that_failed_is_told_with_the_replicas_that_it_stops() {
         let request = v1::DescribeTopicRequest {
             name: "t".to_owned(),
             as_known_here: true,
+            ..Default::default()
         };
         let told = async {
             loop {

@@ -6,7 +6,7 @@ use highwater_proto::v1;
 
 use crate::records::*;
 
-fn about(name: &str, allow_auto_topic_creation: bool) -> MetadataRequest {
+pub(crate) fn about(name: &str, allow_auto_topic_creation: bool) -> MetadataRequest {
     let topic = MetadataRequestTopic {
         name: Some(name.to_owned()),
         ..Default::default()

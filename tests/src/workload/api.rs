@@ -264,7 +264,7 @@ impl Api {
         let name = name.to_owned();
         self.call(client.describe_topic(v1::DescribeTopicRequest {
             name,
-            as_known_here: false,
+            ..Default::default()
         }))
         .await
     }

@@ -16,9 +16,10 @@ use crate::controller::{Partition, Topic};
 use crate::health::{Health, HealthFinding};
 use crate::ops::metadata::{Sources, replica_brokers, with_sources};
 use crate::ops::named;
-use crate::partition::{Command, PartitionRole, ProducerSummary, Response, compaction};
-use crate::raft::ReplicaId;
-use crate::replica::{HostedPartition, PartitionName, unknown_topic};
+use crate::partition::{Command, PartitionRole, ProducerSummary, Response, State, compaction};
+use crate::raft::machine::{Refusal, Timestamp};
+use crate::raft::{self, ReplicaId, ShardOperation};
+use crate::replica::{self, HostedPartition, PartitionName, unknown_topic};
 use crate::topic::config_keys::{self, Setting};
 
 /// Memory of a question to a partition, for the mailbox.
@@ -119,7 +120,8 @@ impl Topics {
         Ok(topics)
     }
 
-    /// The idempotent producers that a partition remembers, by id.
+    /// The idempotent producers that a partition remembers, by id. A follower answers with what it
+    /// has applied, as in Kafka.
     ///
     /// # Errors
     /// Those of [`named::partition`]; `NOT_LEADER_OR_FOLLOWER`.
@@ -136,6 +138,13 @@ impl Topics {
         {
             Ok(Response::Producers(producers)) => Ok(producers),
             Ok(_) => Err(unexpected()),
+            Err(replica::Error::Refused(refusal @ Refusal::NotLeader { .. })) => {
+                let applied = tokio::time::timeout_at(by, applied_producers(&here)).await;
+                applied
+                    .ok()
+                    .flatten()
+                    .ok_or_else(|| api_error::of_raft(&refusal))
+            }
             Err(error) => Err(api_error::of_replica(error)),
         }
     }
@@ -150,8 +159,12 @@ impl Topics {
         caller: &Caller,
         name: &str,
         as_known_here: bool,
+        needs_configs: bool,
     ) -> Result<TopicDescription, ApiError> {
         caller.may(Permission::Describe, Resource::Topic(name))?;
+        if needs_configs {
+            caller.may(Permission::DescribeConfigs, Resource::Topic(name))?;
+        }
         if !as_known_here {
             self.controller.newest_image(caller.deadline()).await?;
         }
@@ -182,6 +195,15 @@ impl Topics {
             partitions,
         })
     }
+}
+
+/// The producers in the applied state of a replica, which need not lead.
+async fn applied_producers(here: &HostedPartition) -> Option<Vec<ProducerSummary>> {
+    let group = here.group;
+    let asking = here
+        .shards
+        .ask(group, |answer| ShardOperation::Snapshot { group, answer });
+    State::producers_in(&asking.await.ok()??, Timestamp(raft::now_ms())).ok()
 }
 
 fn describe(

@@ -36,3 +36,29 @@ async fn changes_and_refusals_are_audited_whether_or_not_rules_are_enforced() {
         assert_eq!(fields, ["User:ada", "127.0.0.1", "write", "topic t"]);
     }
 }
+
+#[tokio::test]
+async fn a_program_that_needs_configs_is_reported_before_rules_are_enforced() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let broker = start_closed(builder().configure(|config| {
+        config.auth.enforce = false;
+        config.audit.file = file.path().to_owned();
+    }))
+    .await;
+    set_rules(&broker, &[allow("ada", Read, TOPIC)]).await;
+    let mut admin = v1::admin_service_client::AdminServiceClient::new(grpc(&broker));
+    for needs_configs in [false, true] {
+        let request = message!(v1::DescribeTopicRequest {
+            name: "t",
+            needs_configs: needs_configs
+        });
+        admin.describe_topic(of_ada(request)).await.unwrap();
+    }
+    broker.shutdown().await;
+    let text = std::fs::read_to_string(&file).unwrap();
+    let refusals = Vec::from_iter(text.lines().filter(|line| line.contains("would_refuse")));
+    assert!(
+        matches!(refusals[..], [one] if one.contains("describe-configs")),
+        "{text}"
+    );
+}

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::*;
+use crate::metadata::about;
 
 const ADA: &[(&str, Option<&str>)] = &[("user", Some("ada"))];
 /// A rate at which one of anything is a debt of hours.
@@ -35,7 +36,8 @@ pub(super) fn request(
 
 /// A broker on which `ada` may do everything with topics, within one limit.
 async fn limited(entity: &[(&str, Option<&str>)], key: &str, value: f64) -> (Broker, Connection) {
-    let broker = start_closed(builder()).await;
+    let creating = builder().configure(|config| config.server.kafka.auto_create_topics = true);
+    let broker = start_closed(creating).await;
     set_rules(
         &broker,
         &[allow("ada", Operation::All, Resource::Topic("*"))],
@@ -182,6 +184,18 @@ async fn deleted_partitions_count_as_mutations() {
         .create_topic(of_ada(message!(v1::CreateTopicRequest { name: "u" })))
         .await;
     assert_eq!(exceeded_quota(created).unwrap(), "controller_mutation_rate");
+}
+
+#[tokio::test]
+async fn a_user_in_debt_creates_no_topic_by_naming_it() {
+    let (broker, mut root) = limited(ADA, "controller_mutation_rate", CRAWL).await;
+    let mut ada = log_in(&broker, "ada").await;
+    let mut exists = async |name| {
+        ada.ask(12, about(name, true)).await;
+        root.ask(12, about(name, false)).await.topics[0].error_code == ErrorCode::None
+    };
+    eventually(async || exists("first").await.then_some(())).await;
+    assert!(!exists("second").await);
 }
 
 #[tokio::test]

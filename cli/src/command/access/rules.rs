@@ -64,6 +64,12 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         Some(Command::List(selection)) => list(selection, context).await,
         Some(Command::Apply { file, dry_run }) => {
             let (what, change) = ("cannot apply the rules", read(&file)?);
+            // Kafka's tools store such rules, so a list of rules may hold them.
+            for rule in &change.add {
+                if let Err(error) = words::check_operation(rule.operation, rule.resource_type) {
+                    context.note(&format!("`{rule}` has no effect: {error}"));
+                }
+            }
             let admin = context.connect(what).await?.admin();
             alter(context, &admin, what, &change, dry_run).await
         }

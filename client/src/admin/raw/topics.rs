@@ -13,9 +13,19 @@ use crate::{Error, metadata};
 impl RawAdmin<'_> {
     /// What [`Admin::topic`](crate::Admin::topic) is made from.
     pub async fn describe_topic(self, name: &str) -> Result<v1::DescribeTopicResponse, Error> {
+        self.describe_with_leaders(name, false).await
+    }
+
+    /// Asks any broker, and each partition's leader for its part.
+    async fn describe_with_leaders(
+        self,
+        name: &str,
+        needs_configs: bool,
+    ) -> Result<v1::DescribeTopicResponse, Error> {
         let request = v1::DescribeTopicRequest {
             name: name.to_owned(),
             as_known_here: false,
+            needs_configs,
         };
         let mut topic = ask!(
             self,
@@ -68,7 +78,8 @@ impl RawAdmin<'_> {
         self,
         name: &str,
     ) -> Result<v1::DescribeTopicResponse, Error> {
-        let topic = self.describe_topic(name).await?;
+        let topic = self.describe_with_leaders(name, true).await?;
+        // Older brokers leave the configs out.
         if topic.configs.is_empty() {
             let message = format!(
                 "this user may not read the configs of topic {name}. To allow it: `highwater \
@@ -97,6 +108,7 @@ impl RawAdmin<'_> {
         let request = v1::DescribeTopicRequest {
             name: name.to_owned(),
             as_known_here: true,
+            needs_configs: false,
         };
         let channel = self.cluster.channel(address)?;
         let mut client =
