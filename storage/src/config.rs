@@ -54,6 +54,13 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Free bytes below which records are refused. A checkpoint on a full disk frees a whole
+    /// reserved file to write a small one; records must leave enough of that for the next two.
+    pub(crate) fn floor_bytes(&self) -> u64 {
+        let least = self.reserve_bytes.min(self.journal_file_bytes) / 4;
+        self.min_free_bytes.max(least)
+    }
+
     /// Checks each value against what the formats and the other values need.
     ///
     /// # Errors

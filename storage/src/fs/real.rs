@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -42,7 +42,12 @@ impl RealFs {
         let root = root.into();
         let named = root.ancestors().filter(|path| !path.as_os_str().is_empty());
         let missing: Vec<_> = named.take_while(|path| !path.exists()).collect();
-        fs::create_dir_all(&root)
+        // It holds records and password verifiers, which other users must not read.
+        let mut private = fs::DirBuilder::new();
+        private.recursive(true).mode(0o700);
+        root.parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .and_then(|()| private.create(&root))
             .map_err(|source| Error::new(FsOperation::CreateDir, &root, source))?;
         // A synced file in a directory that is lost is lost as well.
         for path in missing {
@@ -379,6 +384,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let fs = RealFs::new(directory.path().join("data")).unwrap();
         (directory, fs)
+    }
+
+    #[test]
+    fn a_new_data_directory_is_closed_to_other_users() {
+        use std::os::unix::fs::MetadataExt as _;
+        let (directory, _fs) = temporary();
+        let mode = directory.path().join("data").metadata().unwrap().mode();
+        assert_eq!(mode & 0o777, 0o700);
     }
 
     #[test]

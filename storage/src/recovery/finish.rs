@@ -60,7 +60,7 @@ impl Restored {
             scan.files,
         );
         let directory = Arc::new(Directory {
-            gauge: Gauge::new(Arc::clone(&fs), config.min_free_bytes),
+            gauge: Gauge::new(Arc::clone(&fs), config.floor_bytes()),
             frontiers: Frontiers::new(Arc::clone(&fs)),
             slow_log: fs.slow_log().unwrap_or_default(),
             fs,

@@ -194,6 +194,18 @@ fn fill_for_good(store: &Store, log: &mut Log, other: &mut Log) {
 }
 
 #[test]
+fn records_leave_room_for_checkpoints_even_without_a_floor() {
+    let no_floor = Config {
+        min_free_bytes: 0,
+        journal_file_bytes: 64 << 10,
+        reserve_bytes: 128 << 10,
+        ..config()
+    };
+    let opened = Store::open(Arc::new(SimFs::new(1)), Box::new(|| 5), no_floor).unwrap();
+    assert_eq!(opened.store.space().floor_bytes, 16 << 10);
+}
+
+#[test]
 fn who_refuses_records_for_want_of_room_says_so() {
     let (fs, opened, mut log, _other) = with_floor(1 << 20);
     let store = &opened.store;
