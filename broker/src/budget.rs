@@ -12,6 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The retry delay suggested when the budget is exhausted.
 const RETRY_SOON: Duration = Duration::from_millis(200);
+/// How often a huge request looks for memory.
+const POLL: Duration = Duration::from_millis(10);
 
 /// The bytes that all requests and answers may hold at once. Clones share them.
 #[derive(Clone, Debug)]
@@ -61,6 +63,19 @@ impl Budget {
         let bytes = u32::try_from(bytes).ok()?;
         let permit = self.free.acquire_many_owned(bytes).await.ok()?;
         Some(Charge { permit })
+    }
+
+    /// Waits outside the queue until `bytes` and a quarter of the budget are free. A few huge
+    /// requests must not hold up all others.
+    pub(crate) async fn charge_last(&self, bytes: u64) -> Charge {
+        loop {
+            if self.free_bytes() >= bytes + self.total_bytes / 4
+                && let Some(charge) = self.try_charge(bytes)
+            {
+                return charge;
+            }
+            tokio::time::sleep(POLL).await;
+        }
     }
 
     /// The error for a request that does not fit now.

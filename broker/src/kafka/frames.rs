@@ -18,8 +18,6 @@ const FIRST_BYTES: usize = 20 << 10;
 /// The memory of a frame grows by this factor when it is full. So a size alone reserves little.
 /// Two steps reach 100 MiB: large frames that needed a third could block each other.
 const GROWTH: usize = 72;
-/// How often a huge request looks for memory.
-const MEMORY_POLL: Duration = Duration::from_millis(10);
 /// Smaller responses are not charged: a full budget must not stop heartbeats and acknowledgements.
 const FREE_RESPONSE_BYTES: usize = 16 << 10;
 
@@ -117,7 +115,7 @@ impl Head {
             if frame.len() == paid {
                 let more = self.size.min(paid.saturating_mul(GROWTH)) - paid;
                 memory.merge(match more > limits.max_produce_bytes as usize {
-                    true => charge_last(budget, limits, more).await?,
+                    true => await_memory(limits, budget.charge_last(more as u64)).await?,
                     false => charge(budget, limits, more).await?,
                 });
                 frame.reserve_exact(more);
@@ -138,32 +136,18 @@ pub(super) async fn charge(
     limits: &RequestsConfig,
     bytes: usize,
 ) -> Result<Charge, Disconnect> {
-    let patience = Duration::from_millis(limits.memory_wait_ms.into());
-    let charged = timeout(patience, budget.clone().charge(bytes as u64)).await;
-    charged.ok().flatten().ok_or(Disconnect::NoMemory)
+    let charged = await_memory(limits, budget.clone().charge(bytes as u64)).await?;
+    charged.ok_or(Disconnect::NoMemory)
 }
 
-/// As [`charge`], but outside the budget's queue, and only if a quarter of it stays free. A few
-/// huge requests must not hold up all others.
-async fn charge_last(
-    budget: &Budget,
+async fn await_memory<T>(
     limits: &RequestsConfig,
-    bytes: usize,
-) -> Result<Charge, Disconnect> {
+    charging: impl Future<Output = T>,
+) -> Result<T, Disconnect> {
     let patience = Duration::from_millis(limits.memory_wait_ms.into());
-    let (bytes, kept) = (bytes as u64, budget.total_bytes() / 4);
-    let charging = async {
-        loop {
-            if budget.free_bytes() >= bytes + kept
-                && let Some(charge) = budget.try_charge(bytes)
-            {
-                return charge;
-            }
-            tokio::time::sleep(MEMORY_POLL).await;
-        }
-    };
-    let charged = timeout(patience, charging).await;
-    charged.map_err(|_| Disconnect::NoMemory)
+    timeout(patience, charging)
+        .await
+        .map_err(|_| Disconnect::NoMemory)
 }
 
 /// An encoded response. The default sends nothing, for `acks=0`.

@@ -7,11 +7,10 @@ use super::error::Result;
 use super::file::Segment;
 use super::sealed::SealedSegment;
 use super::{SegmentEnd, SegmentSpec};
+use crate::config::{BLOCK_BYTES, BLOCK_LEN};
 use crate::frame::{self, Decoded, EncodedFrame, FrameHeader};
 
-/// The kernel reads a page from the disk before it changes only a part of it.
-const PAGE_BYTES: u64 = 4096;
-static ZEROS: [u8; 4096] = [0; _];
+static ZEROS: [u8; BLOCK_LEN] = [0; _];
 
 /// A segment that takes frames at its end. There is one writer.
 #[derive(Debug)]
@@ -147,10 +146,12 @@ impl ActiveSegment {
     /// The zeros that fill a page which a write up to `end` is the first to enter. Without them
     /// the writer would wait for the old contents of a recycled file.
     fn padding(&self, end: u64) -> &'static [u8] {
-        if end <= self.end().position.next_multiple_of(PAGE_BYTES) {
+        if end <= self.end().position.next_multiple_of(BLOCK_BYTES) {
             return &[];
         }
-        let page_end = end.next_multiple_of(PAGE_BYTES).min(self.spec().file_bytes);
+        let page_end = end
+            .next_multiple_of(BLOCK_BYTES)
+            .min(self.spec().file_bytes);
         &ZEROS[..usize::try_from(page_end - end).expect("less than a page")]
     }
 
