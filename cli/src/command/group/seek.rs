@@ -98,8 +98,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         };
         sought.from = committed.get(&place).copied();
     }
-    note_target(&options, context);
     if options.dry_run {
+        note_target(&options, context);
         context.note("dry run: nothing was changed");
         return context.answer(|| text(&plan), || &plan);
     }
@@ -109,6 +109,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         .collect();
     let set = admin.set_group_offsets(&options.group, &offsets).await;
     set.map_err(|error| explain(&what, &error))?;
+    note_target(&options, context);
     context.answer(|| text(&plan), || &plan)
 }
 
