@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::parser::ValueSource;
-use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand, ValueEnum};
+use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand};
+use highwater_formats::Format;
 
 use crate::broker_address::{self, Addresses};
 use crate::command::declared::{apply, diff};
@@ -118,30 +119,6 @@ impl Global {
             is_profile_typed: is_typed("profile"),
             typed: from(&is_typed),
             environment: from(&|id| !is_typed(id)),
-        }
-    }
-}
-
-/// Form of the output.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    /// For people.
-    Text,
-    /// For programs; docs/cli.md gives the shapes.
-    Json,
-    /// Records as comma-separated rows.
-    Csv,
-    /// Records as tab-separated rows.
-    Tsv,
-}
-
-impl Format {
-    /// The cell delimiter, if the format has rows.
-    pub(crate) fn delimiter(self) -> Option<char> {
-        match self {
-            Self::Text | Self::Json => None,
-            Self::Csv => Some(','),
-            Self::Tsv => Some('\t'),
         }
     }
 }

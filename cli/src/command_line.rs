@@ -10,11 +10,11 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, CommandFactory, Error};
+use highwater_terminal::is_slip;
 
 use self::foreign_words::Meaning;
 use crate::arguments::Arguments;
 use crate::context::tell;
-use crate::near_names::is_slip;
 
 /// Parses the arguments of this process, or ends it.
 pub(crate) fn read() -> ArgMatches {

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use highwater_client::protocol::ClusterMetadata;
 use highwater_client::{Admin, Client, ClientBuilder, Error, Reason};
+use highwater_formats::Format;
 use highwater_terminal::{Progress, visible};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
-use crate::arguments::Format;
 use crate::exit_status::ExitStatus;
 use crate::explain::{explain, explain_connect, unknown_topic};
 use crate::failure::Failure;

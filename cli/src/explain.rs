@@ -3,9 +3,9 @@
 use highwater_broker::controller::is_topic_name;
 use highwater_client::{ApiError, Error, Reason, TlsProblem};
 use highwater_diagnosis::question::without_error_number;
+use highwater_terminal::near_names;
 
 use crate::failure::Failure;
-use crate::near_names::near_names;
 
 /// The topic that holds the committed offsets of consumer groups.
 pub(crate) const GROUPS_TOPIC: &str = "__consumer_groups";

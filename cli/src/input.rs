@@ -1,26 +1,15 @@
-//! What `produce` reads: a file or stdin, as text, JSON, CSV or TSV.
-//!
-//! [`reader`] cuts the input into lines and gives them to the decoder of its form.
-
-mod json;
-mod options;
-mod reader;
-mod rows;
-mod table;
-mod text;
+//! What `produce` reads: a file or stdin.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Seek, SeekFrom};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use highwater_formats::Format;
+use highwater_formats::input::{Chunk, InputOptions, Reader};
 use highwater_terminal::Progress;
 use tokio::sync::mpsc;
 
-pub(crate) use self::options::InputOptions;
-use self::reader::Reader;
-pub(crate) use self::reader::{Chunk, Error};
-use crate::arguments::Format;
 use crate::failure::Failure;
 
 /// Chunks that are read ahead of what is sent.
@@ -132,6 +121,3 @@ impl Input {
         Ok(refusal.error.is_some().then_some(refusal))
     }
 }
-
-#[cfg(test)]
-mod tests;

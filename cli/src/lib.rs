@@ -2,9 +2,8 @@
 //!
 //! `command` has one file for each command, all of one shape: `Options` that clap fills, `run` that
 //! talks to the broker, and how its answer looks as text and as JSON. What they share is in modules
-//! that do no input or output of their own (offsets, formats, separators, JSON records), and in
-//! `context`, which knows whom to ask and where to answer. The shapes of the JSON outputs are a
-//! promise to programs: docs/cli.md lists them.
+//! that do no input or output of their own, and in `context`, which knows whom to ask and where to
+//! answer. The shapes of the JSON outputs are a promise to programs: docs/cli.md lists them.
 
 mod arguments;
 mod broker_address;
@@ -18,37 +17,26 @@ mod config_value;
 mod confirm;
 mod consume_limits;
 mod context;
-mod csv_record;
 mod early_timestamps;
-mod escape;
 mod exit_status;
 mod explain;
 mod failure;
-mod format_string;
 mod group_names;
 mod input;
 mod interrupts;
 mod json_object;
-mod json_record;
-mod json_text;
 mod key_table;
 mod last_records;
-mod lines;
 mod login_options;
-mod near_names;
 mod offset_spec;
 mod output_pipe;
 mod ownership;
 mod pair;
 mod positions;
-mod printer;
 mod profile;
-mod record;
 mod retention_change;
 mod selection;
-mod separator;
 mod text_file;
-mod time_spec;
 mod tls_options;
 mod topic_names;
 mod verdict_table;

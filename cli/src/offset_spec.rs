@@ -1,11 +1,10 @@
 //! Where to begin reading (`-o`): `start`, `end`, `N`, `+N`, `-N`, `@time`.
 
 use clap_complete::ArgValueCandidates;
+use highwater_formats::time_spec;
 use highwater_terminal::parse_digits;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-
-use crate::time_spec;
 
 /// A place in a partition, as a person writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

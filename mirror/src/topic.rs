@@ -104,7 +104,7 @@ fn checkpoint_topic(target: &str) -> String {
     if name.len() <= MAX_NAME_CHARS {
         return name;
     }
-    let suffix = format!("-{:08x}", crc32c::crc32c(target.as_bytes()));
+    let suffix = format!("-{:08x}", crc_fast::crc32_iscsi(target.as_bytes()));
     let stem: String = name.chars().take(MAX_NAME_CHARS - suffix.len()).collect();
     stem + &suffix
 }

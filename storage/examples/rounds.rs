@@ -100,7 +100,7 @@ fn main() -> Result<(), Failure> {
 /// Bytes that are framed like a batch.
 fn batch(len: usize) -> Bytes {
     let mut bytes = vec![7; len.max(61)];
-    let crc = crc32c::crc32c(&bytes[21..]);
+    let crc = crc_fast::crc32_iscsi(&bytes[21..]);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
 }

@@ -233,7 +233,7 @@ impl FrameHeader {
                 let crc = crc.ok_or(Error::Batch("shorter than its header"))?;
                 u32::from_be_bytes(crc.try_into().expect("four bytes"))
             }
-            _ => crc32c::crc32c(&frame.payload),
+            _ => crc_fast::crc32_iscsi(&frame.payload),
         };
         let header = Self {
             index: frame.index,
@@ -288,7 +288,7 @@ impl FrameHeader {
             Some(prefix) => payload.strip_prefix(&prefix).ok_or(Error::Payload)?,
             None => payload,
         };
-        if crc32c::crc32c(covered) == self.payload_crc {
+        if crc_fast::crc32_iscsi(covered) == self.payload_crc {
             Ok(())
         } else {
             Err(Error::Payload)
@@ -477,7 +477,7 @@ mod tests {
         let mut batch = vec![0xee; BATCH_PREFIX_BYTES];
         batch.extend_from_slice(body);
         batch.resize(batch.len().max(MIN_BATCH_BYTES), 7);
-        let crc = crc32c::crc32c(&batch[BATCH_PREFIX_BYTES..]);
+        let crc = crc_fast::crc32_iscsi(&batch[BATCH_PREFIX_BYTES..]);
         batch[17..21].copy_from_slice(&crc.to_be_bytes());
         batch.into()
     }

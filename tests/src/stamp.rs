@@ -92,7 +92,7 @@ impl Stamp {
         put_filler(&mut checksummed, self.digest(), filler_bytes);
         let mut value = BytesMut::with_capacity(CHECKSUMMED_FROM + checksummed.len());
         value.put_slice(MAGIC);
-        value.put_u32(crc32c::crc32c(&checksummed));
+        value.put_u32(crc_fast::crc32_iscsi(&checksummed));
         value.put_slice(&checksummed);
         Parts {
             timestamp_ms,
@@ -113,7 +113,7 @@ impl Stamp {
             return Err(Forgery("its value is not a stamp"));
         }
         value.advance(MAGIC.len());
-        if value.get_u32() != crc32c::crc32c(&value) {
+        if value.get_u32() != crc_fast::crc32_iscsi(&value) {
             return Err(Forgery("the checksum of its value is wrong"));
         }
         let stamp = Self {

@@ -71,7 +71,7 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
 /// fixed.
 pub(crate) fn coordinator_of(group: &str, count: usize) -> PartitionIndex {
     let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
-    PartitionIndex(crc32c::crc32c(group.as_bytes()) % count)
+    PartitionIndex(crc_fast::crc32_iscsi(group.as_bytes()) % count)
 }
 
 #[cfg(test)]

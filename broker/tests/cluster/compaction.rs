@@ -171,7 +171,7 @@ async fn write(cluster: &Cluster, records: &str) -> Result<(), ApiError> {
     }
     // A producer of its own for each batch, so that retries store nothing twice.
     let producer = ProducerStamp {
-        id: ProducerId(crc32c::crc32c(records.as_bytes()).into()),
+        id: ProducerId(crc_fast::crc32_iscsi(records.as_bytes()).into()),
         epoch: ProducerEpoch(0),
         sequence: Sequence(0),
     };

@@ -250,7 +250,7 @@ fn batch_row(name: &'static str, reason: Reason, batch: Bytes) -> Row {
 fn tampered(at: usize, bytes: &[u8]) -> Bytes {
     let mut batch = batch(&["a", "b", "c"]).to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
-    let crc = crc32c::crc32c(&batch[21..]);
+    let crc = crc_fast::crc32_iscsi(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch.into()
 }

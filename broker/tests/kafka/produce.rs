@@ -30,7 +30,7 @@ fn idempotent(sequence: i32, records: usize) -> Bytes {
 fn patched(batch: &[u8], change: impl FnOnce(&mut [u8])) -> Vec<u8> {
     let mut batch = batch.to_vec();
     change(&mut batch);
-    let checksum = crc32c::crc32c(&batch[21..]);
+    let checksum = crc_fast::crc32_iscsi(&batch[21..]);
     batch[17..21].copy_from_slice(&checksum.to_be_bytes());
     batch
 }

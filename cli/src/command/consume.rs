@@ -8,17 +8,19 @@ use futures::FutureExt;
 use highwater_client::{
     Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Isolation, Offset, StartOffset,
 };
+use highwater_formats::Format;
+use highwater_formats::Record;
+use highwater_formats::format_string::FormatString;
+use highwater_formats::printer::{Form, Printer, Reader};
 use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 
 use super::consume_group::{self, Job};
-use crate::arguments::Format;
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
 use crate::context::{CommandContext, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::format_string::FormatString;
 use crate::group_names;
 use crate::interrupts::Interrupts;
 use crate::key_table::{KeyScan, KeyTable};
@@ -26,8 +28,6 @@ use crate::last_records;
 use crate::offset_spec::{self, OffsetSpec};
 use crate::output_pipe::{is_stdout_a_file, reader_gone};
 use crate::positions::{self, Position};
-use crate::printer::{Form, Printer, Reader};
-use crate::record::Record;
 use crate::topic_names;
 
 /// At most this many buffered records are printed between two checks of signals and progress.

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use highwater_client::{
     Client, ConsumedRecord, GroupConsumer, Header, Isolation, OffsetReset, Rebalance,
 };
+use highwater_formats::printer::{Form, Printer};
 use tokio::time::{sleep, timeout};
 
 use self::backlog::Backlog;
@@ -31,7 +32,6 @@ use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 use crate::offset_spec::OffsetSpec;
 use crate::output_pipe::reader_gone;
-use crate::printer::{Form, Printer};
 
 /// What is read, and how.
 pub(super) struct Job<'a> {

@@ -10,6 +10,8 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum, ValueHint};
 use futures::FutureExt;
 use highwater_client::{Acks, Compression, Delivery, Header, Producer, Reason};
+use highwater_formats::InputRecord;
+use highwater_formats::input::{Chunk, InputOptions, Misuse};
 use highwater_terminal::{Progress, counted, parse_partition};
 use tokio::sync::mpsc;
 
@@ -20,10 +22,9 @@ use crate::early_timestamps::EarlyTimestamps;
 use crate::exit_status::ExitStatus;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::input::{Chunk, Input, InputOptions};
+use crate::input::Input;
 use crate::interrupts::Interrupts;
 use crate::ownership::Ownership;
-use crate::record::InputRecord;
 use crate::{pair, positions, topic_names};
 
 /// The highest `max.message.bytes` that a topic can have.
@@ -133,7 +134,7 @@ impl From<Codec> for Compression {
 /// Sends the lines.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot produce to topic \"{}\"", options.topic);
-    options.input.check(context.format)?;
+    options.input.check(context.format).map_err(misused)?;
     let input = Input::open(options.file.as_deref())?;
     let client = context.connect(&what).await?;
     let admin = client.admin();
@@ -200,6 +201,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
         Some(refusal) => Err(refusal.explain(what, &input_name, &options.topic, &counts)),
     }
+}
+
+fn misused(Misuse { why, remedy }: Misuse) -> Failure {
+    Failure::misuse("cannot read records", why).remedy(remedy)
 }
 
 impl Options {

@@ -3,9 +3,9 @@
 use std::env;
 
 use clap::Command;
+use highwater_terminal::is_slip;
 
 use super::long_name;
-use crate::near_names::is_slip;
 
 const PREFIX: &str = "HIGHWATER_";
 

@@ -7,11 +7,11 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use highwater_formats::encoding::read_bounded;
 use tempfile::NamedTempFile;
 
 use super::Profiles;
 use crate::failure::Failure;
-use crate::text_file;
 
 /// The maximum size of the profiles file, in bytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -57,7 +57,7 @@ fn path_by(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
 
 fn read_from(path: &Path) -> Result<Profiles, Failure> {
     let what = || format!("cannot read profiles from {}", path.display());
-    match File::open(path).and_then(|file| text_file::read_bounded(file, FILE_BYTES_MAX)) {
+    match File::open(path).and_then(|file| read_bounded(file, FILE_BYTES_MAX)) {
         Ok(text) => Profiles::parse(&text)
             .map_err(|why| Failure::new(what(), why).remedy("correct the file, or remove it")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Profiles::default()),

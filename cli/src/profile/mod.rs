@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use highwater_client::{Client, ClientBuilder};
+use highwater_terminal::near_names;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::field::{Field, parse_setting};
@@ -17,7 +18,6 @@ pub(crate) use self::field::{Field, parse_setting};
 use crate::arguments::DEFAULT_BROKERS;
 use crate::failure::Failure;
 use crate::login_options::LoginOptions;
-use crate::near_names::near_names;
 use crate::tls_options::TlsOptions;
 
 /// The maximum length of a name, in characters.

@@ -427,5 +427,5 @@ fn is_whole(frame: &NewFrame) -> bool {
     }
     let told = frame.payload.get(BATCH_CHECKSUM).unwrap_or_default();
     let covered = frame.payload.get(BATCH_CHECKSUM.end..).unwrap_or_default();
-    told == crc32c::crc32c(covered).to_be_bytes()
+    told == crc_fast::crc32_iscsi(covered).to_be_bytes()
 }

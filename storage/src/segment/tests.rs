@@ -36,7 +36,7 @@ fn files(fs: &SimFs) -> Arc<SegmentFiles> {
 /// A batch of `records` records and `bytes` bytes that says where it stands.
 fn batch(index: u64, records: u32, bytes: usize) -> NewFrame {
     let mut payload = vec![u8::try_from(index % 251).unwrap(); bytes.max(frame::MIN_BATCH_BYTES)];
-    let crc = crc32c::crc32c(&payload[frame::BATCH_PREFIX_BYTES..]);
+    let crc = crc_fast::crc32_iscsi(&payload[frame::BATCH_PREFIX_BYTES..]);
     payload[17..21].copy_from_slice(&crc.to_be_bytes());
     new_frame(index, FrameKind::Batch, records, payload.into())
 }

@@ -220,7 +220,7 @@ pub(crate) fn new_batch(
         .cycle()
         .take(len.max(61))
         .collect();
-    let crc = crc32c::crc32c(&payload[21..]);
+    let crc = crc_fast::crc32_iscsi(&payload[21..]);
     payload[17..21].copy_from_slice(&crc.to_be_bytes());
     new_frame(index, term, FrameKind::Batch, records, payload)
 }

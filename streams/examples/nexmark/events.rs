@@ -1,6 +1,7 @@
 //! The events of an auction site in Nexmark's proportions: of 50, one is a person, three are
 //! auctions and 46 are bids. There are 10,000 in a second of event time, the same in each run.
 
+use crc_fast::{CrcAlgorithm, Digest};
 use highwater_streams::Time;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,11 @@ pub(crate) struct Bid {
 /// The event with this number. Each is keyed by its own id, a bid by its auction.
 pub(crate) fn event(number: u64) -> Event {
     let time = Time::from_millis(START_MS + (number / 10).cast_signed());
-    let random = |salt: u32| u64::from(crc32c::crc32c_append(salt, number.to_string().as_bytes()));
+    let random = |salt: u32| {
+        let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, (!salt).into());
+        digest.update(number.to_string().as_bytes());
+        digest.finalize()
+    };
     let filler = |words| format!("{:08x}", random(0)).repeat(words);
     let (person, place) = (number / 50, number % 50);
     let auction = 3 * person + place.min(3);

@@ -7,6 +7,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use crc_fast::{CrcAlgorithm, Digest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -27,10 +28,18 @@ pub(crate) struct Format<T> {
     value: PhantomData<fn() -> T>,
 }
 
+/// The CRC-32C of a shape, continued from the checksum 1 for postcard and 0 otherwise.
+fn id_of(shape: &str, is_postcard: bool) -> u32 {
+    let start = !u32::from(is_postcard);
+    let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, start.into());
+    digest.update(shape.as_bytes());
+    u32::try_from(digest.finalize()).expect("a checksum of 32 bits")
+}
+
 impl<T: Stored> Format<T> {
     pub(crate) fn new(upgrades: &[Upgrade]) -> Self {
         let (shape, is_postcard) = shape::trace::<T>();
-        let id = crc32c::crc32c_append(u32::from(is_postcard), shape.as_bytes());
+        let id = id_of(&shape, is_postcard);
         let upgrades = upgrades.iter().filter(|upgrade| upgrade.to == id);
         Self {
             id,

@@ -137,7 +137,7 @@ pub(super) fn forge(mut bytes: Vec<u8>, chance: &mut Chance) -> Option<Vec<u8>> 
     let records = start + BATCH_PREFIX_BYTES;
     // The last byte belongs to a record.
     *bytes.get_mut(end - 1)? ^= 1;
-    header.payload_crc = crc32c::crc32c(&bytes[records..end]);
+    header.payload_crc = crc_fast::crc32_iscsi(&bytes[records..end]);
     bytes[records - 4..records].copy_from_slice(&header.payload_crc.to_be_bytes());
     bytes[at..start].copy_from_slice(&header.encode(salt));
     Some(bytes)

@@ -12,13 +12,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_terminal::parse_at_least_one;
+use highwater_terminal::{near_names, parse_at_least_one};
 use serde::Deserialize;
 use serde_saphyr::{Error as YamlError, Spanned, UserMessageFormatter};
 
 use crate::config_value;
 use crate::failure::Failure;
-use crate::near_names::near_names;
 
 /// A topic as it should be.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use highwater_client::Admin;
 use highwater_client::protocol::{ListGroupsResponse, ListedGroup};
 use highwater_diagnosis::question;
-use highwater_terminal::{Table, counted};
+use highwater_terminal::{Table, counted, near_names};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -17,7 +17,6 @@ use super::state_text;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::near_names::near_names;
 
 /// The timeout for the whole list. The first request for groups has to wait until their
 /// coordinators are created and elected.

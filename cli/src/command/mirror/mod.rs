@@ -9,7 +9,7 @@ use clap::Args;
 use highwater_mirror::{
     Cluster, Error, Event, Groups, HighwaterCluster, Mirror, is_internal_topic,
 };
-use highwater_terminal::{Time, parse_at_least_one};
+use highwater_terminal::{Time, near_names, parse_at_least_one};
 
 use self::kafka::{KafkaOptions, KafkaUrl};
 use self::report::Report;
@@ -17,7 +17,6 @@ use super::top::parse_interval;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
-use crate::near_names::near_names;
 use crate::pair;
 use crate::selection::{Kind, Selection};
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use highwater_formats::Format;
 use highwater_mirror::{Event, Mirror, TopicStatus};
 use highwater_terminal::{Progress, Table, counted};
 use serde::Serialize;
 
 use super::failure;
-use crate::arguments::Format;
 use crate::context::{CommandContext, print};
 use crate::failure::Failure;
 

@@ -3,13 +3,13 @@
 use std::cell::Cell;
 
 use highwater_client::{Error, Reason};
+use highwater_formats::{input, lines};
 use highwater_terminal::counted;
 
 use super::BATCH_BYTES_MAX;
 use crate::broker_watch::Activity;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::{input, lines};
 
 /// What has happened to the records so far. Answers are counted in the order of the input.
 #[derive(Debug, Default)]

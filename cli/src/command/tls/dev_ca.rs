@@ -125,8 +125,9 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::Path;
 
+    use highwater_formats::Format;
+
     use super::*;
-    use crate::arguments::Format;
     use crate::certificates::parse;
 
     fn options(directory: &Path, brokers: &[&str]) -> Options {

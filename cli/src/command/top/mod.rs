@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::{Admin, Error};
+use highwater_formats::Format;
 use highwater_terminal::{Time, parse_count};
 
-use crate::arguments::Format;
 use crate::context::{self, CommandContext};
 use crate::explain::explain;
 use crate::failure::Failure;

@@ -172,7 +172,7 @@ fn floor_refuses_records_and_lets_events_and_aborts_through() {
     events.append(&mut turn, &[event]).unwrap();
     let mut marker = vec![0; 78];
     marker[22] = 0x30;
-    let crc = crc32c::crc32c(&marker[21..]);
+    let crc = crc_fast::crc32_iscsi(&marker[21..]);
     marker[17..21].copy_from_slice(&crc.to_be_bytes());
     let abort = NewFrame {
         payload: marker.into(),

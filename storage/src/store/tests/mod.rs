@@ -58,7 +58,7 @@ fn spec(name: &str) -> LogSpec {
 
 fn batch(index: u64, term: u64, bytes: usize) -> NewFrame {
     let mut payload = vec![u8::try_from(index % 251).unwrap(); bytes.max(61)];
-    let crc = crc32c::crc32c(&payload[21..]);
+    let crc = crc_fast::crc32_iscsi(&payload[21..]);
     payload[17..21].copy_from_slice(&crc.to_be_bytes());
     NewFrame {
         index: RaftIndex(index),

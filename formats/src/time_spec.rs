@@ -22,7 +22,7 @@ const LAYOUTS: &[&str] = &[
 ];
 
 /// Reads any time. `now` also says which zone is the local one.
-pub(crate) fn parse_ms(text: &str, now: &Zoned) -> Option<i64> {
+pub fn parse_ms(text: &str, now: &Zoned) -> Option<i64> {
     let text = text.trim();
     absolute_ms(text, now.time_zone())
         .or_else(|| Some(relative(text, now)?.timestamp().as_millisecond()))

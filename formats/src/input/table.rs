@@ -11,7 +11,7 @@ use super::reader::{Chunk, Decoder, Error, utf8};
 use super::rows::{Row, RowParser};
 use crate::lines::Line;
 use crate::record::InputRecord;
-use crate::{csv_record, text_file};
+use crate::{csv_record, encoding};
 
 /// What spreadsheets put between cells, whatever they call the file.
 const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
@@ -132,7 +132,7 @@ impl Columns {
         let mut names: Vec<String> = names.iter().map(|name| name.trim().to_owned()).collect();
         while names.pop_if(|name| name.is_empty()).is_some() {}
         if names.iter().any(|name| name.contains('\0')) {
-            return Err(format!("it is {}", text_file::NOT_UTF8));
+            return Err(format!("it is {}", encoding::NOT_UTF8));
         }
         if let Some(index) = names.iter().position(String::is_empty) {
             return Err(format!("column {} has no name; {NO_HEADER}", index + 1));

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use highwater_terminal::visible;
 
-use crate::arguments::Format;
+use crate::Format;
 use crate::csv_record;
 use crate::format_string::FormatString;
 use crate::json_record;
@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The form of each record.
 #[derive(Debug)]
-pub(crate) enum Form {
+pub enum Form {
     /// Text after a format.
     Text(FormatString),
     /// An object on a line of its own.
@@ -62,7 +62,7 @@ impl Form {
 
 /// Whether more records are wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader {
+pub enum Reader {
     /// The output still has a reader.
     Present,
     /// The reader has closed the pipe: it has what it wanted.
@@ -71,7 +71,7 @@ pub(crate) enum Reader {
 
 /// Writes records to `out`.
 #[derive(Debug)]
-pub(crate) struct Printer<W> {
+pub struct Printer<W> {
     out: W,
     form: Form,
     is_first: bool,
@@ -80,7 +80,7 @@ pub(crate) struct Printer<W> {
 
 impl<W: Write> Printer<W> {
     /// A printer with nothing printed.
-    pub(crate) fn new(out: W, form: Form) -> Self {
+    pub fn new(out: W, form: Form) -> Self {
         Self {
             out,
             form,
@@ -90,7 +90,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a record, now or at the next flush.
-    pub(crate) fn print(&mut self, record: &Record<'_>) -> io::Result<Reader> {
+    pub fn print(&mut self, record: &Record<'_>) -> io::Result<Reader> {
         let is_first = std::mem::take(&mut self.is_first);
         self.form.write(record, is_first, &mut self.buffer);
         if self.buffer.len() < BUFFER_BYTES {
@@ -100,7 +100,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Writes the buffered output.
-    pub(crate) fn flush(&mut self) -> io::Result<Reader> {
+    pub fn flush(&mut self) -> io::Result<Reader> {
         let written = self
             .out
             .write_all(&self.buffer)

@@ -3,7 +3,7 @@
 
 /// Why a text could not be unescaped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Error {
+pub enum Error {
     /// A backslash followed by a character that means nothing.
     Unknown(char),
     /// `\x` without two hexadecimal digits.

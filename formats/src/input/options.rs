@@ -3,13 +3,12 @@
 use clap::Args;
 use highwater_terminal::parse_count;
 
-use crate::arguments::Format;
-use crate::failure::Failure;
+use crate::Format;
 use crate::separator::Separator;
 
 /// How the input becomes records.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct InputOptions {
+pub struct InputOptions {
     /// The key ends at the first SEP of the line, such as '\t'; without it the line is the value
     #[arg(short = 'K', long, value_name = "SEP", conflicts_with = "key")]
     pub(super) key_separator: Option<Separator>,
@@ -48,12 +47,21 @@ pub(crate) struct InputOptions {
 
     /// Leave out the first records, to continue after a failure
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = parse_count)]
-    pub(crate) skip_records: u64,
+    pub skip_records: u64,
+}
+
+/// Options that do not go with the format.
+#[derive(Debug, Clone, Copy)]
+pub struct Misuse {
+    /// What is wrong.
+    pub why: &'static str,
+    /// What to type instead.
+    pub remedy: &'static str,
 }
 
 impl InputOptions {
     /// Refuses options that mean nothing in `format`.
-    pub(crate) fn check(&self, format: Format) -> Result<(), Failure> {
+    pub fn check(&self, format: Format) -> Result<(), Misuse> {
         let is_text = format == Format::Text;
         let (why, remedy) = if !is_text && (self.key.is_some() || self.key_separator.is_some()) {
             (
@@ -73,7 +81,7 @@ impl InputOptions {
         } else {
             return Ok(());
         };
-        Err(Failure::misuse("cannot read records", why).remedy(remedy))
+        Err(Misuse { why, remedy })
     }
 
     /// Whether the user says where key or value are, so that no name has a meaning of its own.
@@ -81,7 +89,8 @@ impl InputOptions {
         self.key_column.is_some() || self.value_column.is_some()
     }
 
-    pub(super) fn takes_any_line(&self, format: Format) -> bool {
+    /// Whether every line is a record, whatever it holds.
+    pub fn takes_any_line(&self, format: Format) -> bool {
         format == Format::Text && self.key_separator.is_none()
     }
 }

@@ -26,7 +26,7 @@ use crate::{escape, json_record};
 
 /// A parsed format.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FormatString {
+pub struct FormatString {
     parts: Vec<Part>,
 }
 
@@ -54,7 +54,7 @@ enum Encoding {
 
 /// Why a text is no format.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Error {
+pub enum Error {
     /// `%` followed by a character that names no field.
     UnknownField(char),
     /// `%` at the end.
@@ -108,7 +108,7 @@ impl FormatString {
     }
 
     /// The text of a format that names no field.
-    pub(crate) fn constant(&self) -> Option<&[u8]> {
+    pub fn constant(&self) -> Option<&[u8]> {
         match &self.parts[..] {
             [Part::Literal(text)] => Some(text),
             _ => None,
@@ -116,7 +116,7 @@ impl FormatString {
     }
 
     /// Whether records are printed without a separator.
-    pub(crate) fn joins_records(&self) -> bool {
+    pub fn joins_records(&self) -> bool {
         [self.parts.first(), self.parts.last()]
             .iter()
             .all(|part| part.is_some_and(Part::is_field))

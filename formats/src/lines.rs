@@ -47,11 +47,16 @@ pub(crate) struct Line {
 
 /// Why reading the input failed.
 #[derive(Debug)]
-pub(crate) enum Error {
+pub enum Error {
     /// Reading failed.
     Read(io::Error),
     /// This line is too long.
-    LineTooLong { number: u64, bytes_max: usize },
+    LineTooLong {
+        /// Its number, from 1.
+        number: u64,
+        /// The limit.
+        bytes_max: usize,
+    },
 }
 
 impl std::fmt::Display for Error {

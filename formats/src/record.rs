@@ -5,38 +5,41 @@ use highwater_client::Header;
 
 /// One record with its position. A missing key, value or header value is null, which is not empty.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Record<'a> {
+pub struct Record<'a> {
     /// Name of the topic.
-    pub(crate) topic: &'a str,
+    pub topic: &'a str,
     /// Number of the partition.
-    pub(crate) partition: u32,
+    pub partition: u32,
     /// Offset in the partition.
-    pub(crate) offset: u64,
+    pub offset: u64,
     /// Key.
-    pub(crate) key: Option<&'a [u8]>,
+    pub key: Option<&'a [u8]>,
     /// Value.
-    pub(crate) value: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
     /// Headers, in order; a name may repeat.
-    pub(crate) headers: &'a [Header],
+    pub headers: &'a [Header],
     /// Milliseconds since the Unix epoch.
-    pub(crate) timestamp_ms: i64,
+    pub timestamp_ms: i64,
 }
 
 /// A record to produce.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct InputRecord {
-    pub(crate) key: Option<Bytes>,
-    pub(crate) value: Option<Bytes>,
-    pub(crate) headers: Vec<Header>,
+pub struct InputRecord {
+    /// None: null.
+    pub key: Option<Bytes>,
+    /// None: null.
+    pub value: Option<Bytes>,
+    /// In order; a name may repeat.
+    pub headers: Vec<Header>,
     /// Milliseconds since the Unix epoch; none: the time at which it is sent.
-    pub(crate) timestamp_ms: Option<i64>,
+    pub timestamp_ms: Option<i64>,
     /// None: the producer chooses.
-    pub(crate) partition: Option<u32>,
+    pub partition: Option<u32>,
 }
 
 impl InputRecord {
     /// The record as the producer takes it.
-    pub(crate) fn to_topic<'a>(&'a self, topic: &'a str) -> highwater_client::Record<'a> {
+    pub fn to_topic<'a>(&'a self, topic: &'a str) -> highwater_client::Record<'a> {
         let mut record = highwater_client::Record::to(topic).headers(&self.headers);
         if let Some(partition) = self.partition {
             record = record.partition(partition);
@@ -54,7 +57,7 @@ impl InputRecord {
     }
 
     /// The size of key, value and headers together.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self
             .headers

@@ -1,5 +1,7 @@
 //! Samples in the forms in which people, Windows and spreadsheets save them.
 
+use std::io;
+
 use bytes::Bytes;
 use clap::Parser;
 use highwater_client::Header;
@@ -8,7 +10,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::printer::Form;
 use crate::record::{InputRecord, Record};
-use crate::text_file;
+use crate::{Format, encoding};
 
 #[derive(Parser)]
 struct Flags {
@@ -175,10 +177,10 @@ fn text_keeps_every_byte_and_names_the_option_that_does_not() {
 fn configuration_is_read_however_it_is_saved() {
     let text = "# Zürich\ntopics:\n  - name: a\n";
     for file in saved(text) {
-        let read = text_file::read_bounded(&file[..], 100).unwrap();
+        let read = encoding::read_bounded(&file[..], 100).unwrap();
         assert_eq!(read.trim_end(), text.trim_end());
     }
-    let error = text_file::read_bounded(&b"topics:\n# Z\xfcrich"[..], 100).unwrap_err();
+    let error = encoding::read_bounded(&b"topics:\n# Z\xfcrich"[..], 100).unwrap_err();
     assert!(error.to_string().starts_with("line 2 is not UTF-8"));
 }
 

@@ -10,27 +10,28 @@ use super::json::JsonDecoder;
 use super::options::InputOptions;
 use super::table::TableDecoder;
 use super::text::TextDecoder;
-use crate::arguments::Format;
+use crate::Format;
+use crate::encoding;
 use crate::lines::{self, BlockReader, Line};
 use crate::record::InputRecord;
-use crate::text_file;
 
 /// The result of one read of the input.
 #[derive(Debug, Default)]
-pub(crate) struct Chunk {
+pub struct Chunk {
     /// Each with the number of the line in which it begins.
-    pub(crate) records: Vec<(u64, InputRecord)>,
+    pub records: Vec<(u64, InputRecord)>,
     /// How much of the input it took.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// What the user should know of how the input was read.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// Why the input ends after these records.
-    pub(crate) error: Option<Error>,
+    pub error: Option<Error>,
     pub(super) blank_lines: u64,
 }
 
 impl Chunk {
-    pub(super) fn unreadable(error: io::Error) -> Self {
+    /// The chunk of an input that cannot be read.
+    pub fn unreadable(error: io::Error) -> Self {
         Self {
             error: Some(Error::Input(lines::Error::Read(error))),
             ..Self::default()
@@ -40,7 +41,7 @@ impl Chunk {
 
 /// Why the input is refused.
 #[derive(Debug)]
-pub(crate) enum Error {
+pub enum Error {
     /// It cannot be read, or cut into lines.
     Input(lines::Error),
     /// The line of this number is not a record, for this reason.
@@ -60,13 +61,13 @@ pub(super) trait Decoder {
 
 /// The text of a line, for the forms that are made of text.
 pub(super) fn utf8(line: &Line) -> Result<&str, Error> {
-    let refused = |_| Error::Line(line.number, format!("it is {}", text_file::NOT_UTF8));
+    let refused = |_| Error::Line(line.number, format!("it is {}", encoding::NOT_UTF8));
     std::str::from_utf8(&line.bytes).map_err(refused)
 }
 
 /// The chunks of an input. The last one has the error, if there is one. If it comes with the first
 /// records, these are dropped: the form is probably the wrong one.
-pub(super) struct Reader<'a> {
+pub struct Reader<'a> {
     blocks: BlockReader<Box<dyn Read + 'a>>,
     bytes_read: Rc<Cell<u64>>,
     decoder: Box<dyn Decoder + 'a>,
@@ -81,12 +82,13 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(source: impl Read + 'a, options: &'a InputOptions, format: Format) -> Self {
+    /// Reads `source` as `format`.
+    pub fn new(source: impl Read + 'a, options: &'a InputOptions, format: Format) -> Self {
         let bytes_read = Rc::default();
         let source = Counting(source, Rc::clone(&bytes_read));
         let normalizes = options.normalize || format != Format::Text;
         let source: Box<dyn Read> = match normalizes {
-            true => Box::new(text_file::to_utf8(source)),
+            true => Box::new(encoding::to_utf8(source)),
             false => Box::new(source),
         };
         Self {

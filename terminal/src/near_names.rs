@@ -4,10 +4,7 @@
 const SUGGESTIONS_MAX: usize = 3;
 
 /// The names that `wanted` may have been meant to be, best first.
-pub(crate) fn near_names<'a>(
-    wanted: &str,
-    known: impl IntoIterator<Item = &'a str>,
-) -> Vec<&'a str> {
+pub fn near_names<'a>(wanted: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let edits_allowed = (wanted.chars().count() / 3).clamp(1, 4);
     let wanted = wanted.to_lowercase();
     let mut near: Vec<(usize, &str)> = known
@@ -25,7 +22,7 @@ pub(crate) fn near_names<'a>(
 }
 
 /// Whether `typed` is `name` but for one letter, or two of a long name.
-pub(crate) fn is_slip(typed: &str, name: &str) -> bool {
+pub fn is_slip(typed: &str, name: &str) -> bool {
     let edits_allowed = (name.len() / 4).clamp(1, 2);
     typed.len().abs_diff(name.len()) <= edits_allowed
         && strsim::damerau_levenshtein(typed, name) <= edits_allowed

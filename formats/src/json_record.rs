@@ -12,11 +12,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use highwater_client::Header;
+use highwater_terminal::is_slip;
 use serde::Serialize;
 use serde::ser::{SerializeMap, SerializeSeq, SerializeStruct, Serializer};
 
 use crate::json_text::{Field, JsonText};
-use crate::near_names::is_slip;
 use crate::record::{InputRecord, Record};
 use crate::time_spec;
 
