@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::beginning::{self, Partitions};
 use super::commit;
@@ -28,7 +28,7 @@ pub(super) enum StartCommit {
     LeftToProgram,
     /// If it fails, reading starts anyway and a later commit covers it.
     Attempted,
-    /// Nothing is read without it: arriving late, it would undo a transaction's commit.
+    /// If it fails, the member joins anew: arriving late, it would undo a transaction's commit.
     Required,
 }
 
@@ -166,34 +166,32 @@ impl Starts {
         if begun.is_empty() {
             return Ok(begun);
         }
-        let settling = settle(
-            Arc::clone(&self.shared),
-            Arc::clone(&self.cluster),
-            begun.clone(),
-        );
-        let repeat = || {
-            let problem = "the group's start offsets could not be committed";
-            Error::from(ApiError::new(Reason::RequestTimedOut, problem))
+        let deadline = Instant::now() + self.patience();
+        let finding = find(Arc::clone(&self.cluster), begun.clone());
+        // A partition without a leader must not hold up the others.
+        let Ok(Ok(found)) = timeout_at(deadline, finding).await else {
+            tracing::debug!("the group's start offsets will be looked up and committed later");
+            return Ok(begun);
         };
-        let error = match timeout(self.patience(), settling).await {
-            Ok(Ok(found)) => {
-                let start = |(owned, offset)| (owned, StartOffset::Offset(offset));
-                return Ok(found.into_iter().map(start).collect());
+        let committing = commit::commit(&self.cluster, &self.shared, &found);
+        match timeout_at(deadline, committing).await {
+            Ok(Ok(())) => {}
+            _ if self.commit != StartCommit::Required => {
+                tracing::debug!("the group's start offsets will be committed later");
             }
-            Ok(Err(error)) if !is_removal(error.reason()) => error,
-            Ok(Err(_)) | Err(_) => repeat(),
-        };
-        if self.commit == StartCommit::Required {
-            return Err(error);
+            Ok(Err(error)) if !is_removal(error.reason()) => return Err(error),
+            Ok(Err(_)) | Err(_) => {
+                let problem = "the group's start offsets could not be committed";
+                return Err(ApiError::new(Reason::RequestTimedOut, problem).into());
+            }
         }
-        tracing::debug!(%error, "the group's start offsets will be committed later");
-        Ok(begun)
+        let start = |(owned, offset)| (owned, StartOffset::Offset(offset));
+        Ok(found.into_iter().map(start).collect())
     }
 }
 
-/// Looks up the start offsets and commits them.
-async fn settle(
-    shared: Arc<Shared>,
+/// Looks up the start offsets.
+async fn find(
     cluster: Arc<Cluster>,
     begun: Vec<(Owned, StartOffset)>,
 ) -> Result<Vec<(Owned, Offset)>, Error> {
@@ -213,9 +211,7 @@ async fn settle(
     });
     let lookups: Vec<_> = lookups.collect();
     let lookups = stream::iter(lookups).buffered(LOOKUPS_AT_ONCE);
-    let found: Vec<_> = lookups.try_collect().await?;
-    commit::commit(&cluster, &shared, &found).await?;
-    Ok(found)
+    lookups.try_collect().await
 }
 
 /// The member's topics and their partition counts, read linearizably: an isolated broker's stale
