@@ -66,6 +66,9 @@ pub const VERSION: u32 = 1;
 /// The key of the [`Plan`]. Without this record the app starts as a new one.
 pub const PLAN_KEY: &str = "plan";
 
+/// The key of a list of the inputs that are tables. A reset writes it when it removes the plan.
+pub const TABLES_KEY: &str = "tables";
+
 /// The start of every [`task_key`].
 pub const TASK_KEY_PREFIX: &str = "task/";
 

@@ -56,10 +56,9 @@ impl Plan {
             topic: reading.topic.name.to_string(),
             partitions,
             moved_format: reading.moved_format,
-            is_table: reading.is_table,
             ..old.input(&reading.topic.name).cloned().unwrap_or_default()
         });
-        let inputs: Vec<_> = inputs.collect();
+        let mut inputs: Vec<_> = inputs.collect();
         let outputs: Vec<_> = stage.outputs().map(ToString::to_string).collect();
         let unchanged = old.stages.iter().find(|old| {
             !has_new_state
@@ -67,6 +66,10 @@ impl Plan {
                 && old.inputs == inputs
                 && old.outputs == outputs
         });
+        // Not part of the format: older plans do not have it.
+        for (input, (reading, _)) in inputs.iter_mut().zip(stage.inputs()) {
+            input.is_table = reading.is_table;
+        }
         let newest = old
             .stages
             .iter()

@@ -76,8 +76,9 @@ async fn replay(
         for _ in 0..RECORDS_PER_TRANSACTION {
             let Some(record) = &next else { break };
             match Origin::of(record).filter(|origin| app.topic(&origin.topic).is_none()) {
-                // One record can fail several times, as after a `flat_map`.
-                Some(origin) if !sent.insert(origin.clone()) => {}
+                // One record can fail several times, as after a `flat_map`. The timestamp tells it
+                // from one at the same offset of an input that was created anew.
+                Some(origin) if !sent.insert((origin.clone(), record.timestamp_ms)) => {}
                 Some(origin) => {
                     send_back(&transaction, record, &origin).await?;
                     counts.replayed += 1;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use highwater_client::{Admin, Client, Error, Offset, Record};
-use highwater_streams_plan::topics;
+use highwater_streams_plan::{TABLES_KEY, topics};
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -50,19 +50,13 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = client.admin();
     let app = StoredApp::get(&client, &options.app, &what).await?;
     app.require_stopped(&what)?;
-    let mut starts = Vec::new();
-    let (plan, mut of_tables) = (app.plan(&what)?, Vec::new());
+    let (tables, mut starts) = (app.tables(&what)?, Vec::new());
     for topic in inputs(&admin, &app, &what).await? {
-        let found = positions::find(&admin, &what, &topic, &[], options.to).await?;
-        if plan.input(&topic).is_some_and(|input| input.is_table) {
-            context.note(&format!("{topic} is a table, so it is read from its start"));
-            of_tables.extend(
-                found
-                    .iter()
-                    .map(|position| (topic.clone(), position.partition)),
-            );
-            continue;
-        }
+        let to = match tables.contains(&topic) {
+            true => OffsetSpec::Start,
+            false => options.to,
+        };
+        let found = positions::find(&admin, &what, &topic, &[], to).await?;
         starts.extend(found.iter().map(|position| Start {
             topic: topic.clone(),
             partition: position.partition,
@@ -71,7 +65,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let deed = format!("discard the state of app {}", app.name);
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    reset(&client, &app, &starts, &of_tables)
+    reset(&client, &app, &starts, &tables)
         .await
         .map_err(|error| {
             explain(&what, &error).remedy("run the command again before the app starts")
@@ -105,21 +99,17 @@ async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<String
         .collect())
 }
 
-/// Tables lose their offsets, so that a repeated reset, which finds no plan, leaves them alone.
 async fn reset(
     client: &Client,
     app: &StoredApp,
     starts: &[Start],
-    of_tables: &[(String, u32)],
+    tables: &[String],
 ) -> Result<(), Error> {
     let admin = client.admin().override_owner();
     // This comes first because it fails if a copy has started meanwhile.
     let offset = |start: &Start| (start.topic.clone(), start.partition, Offset(start.offset));
     let offsets: Vec<_> = starts.iter().map(offset).collect();
     admin.set_group_offsets(&app.name, &offsets).await?;
-    if !of_tables.is_empty() {
-        or_no_group(admin.delete_group_offsets(&app.name, of_tables).await)?;
-    }
     let kept = [topics::plan, topics::late, topics::dead].map(|topic| topic(&app.name));
     for topic in app
         .topics
@@ -130,7 +120,13 @@ async fn reset(
     }
     let plan = topics::plan(&app.name);
     let producer = client.producer().override_owner().build()?;
-    for key in app.records.keys() {
+    let tables = serde_json::Value::from(tables).to_string();
+    drop(
+        producer
+            .send(Record::to(&plan).key(TABLES_KEY).value(&tables))
+            .await?,
+    );
+    for key in app.records.keys().filter(|key| *key != TABLES_KEY) {
         drop(producer.send(Record::to(&plan).key(key)).await?);
     }
     producer.close().await

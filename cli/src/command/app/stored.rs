@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use highwater_client::{Admin, Client, Error, Reason, TopicDescription};
-use highwater_streams_plan::{PLAN_KEY, Plan, TaskStatus, task_key, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, TABLES_KEY, TaskStatus, task_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ pub(super) struct StoredApp {
     pub(super) topics: Vec<TopicDescription>,
     /// The member ids of its running copies.
     pub(super) copies: Vec<String>,
-    /// The content of its plan topic. Empty after a reset.
+    /// The content of its plan topic. A reset leaves only the names of its tables.
     pub(super) records: HashMap<String, Value>,
 }
 
@@ -62,6 +62,25 @@ impl StoredApp {
                 )
                 .remedy("use a highwater that is as new as the app's library")
             })
+    }
+
+    /// The inputs that it reads as tables.
+    pub(super) fn tables(&self, what: &str) -> Result<Vec<String>, Failure> {
+        if !self.records.contains_key(PLAN_KEY) {
+            let kept = self.records.get(TABLES_KEY);
+            return Ok(kept
+                .and_then(|names| Vec::deserialize(names).ok())
+                .unwrap_or_default());
+        }
+        let inputs = self
+            .plan(what)?
+            .stages
+            .into_iter()
+            .flat_map(|stage| stage.inputs);
+        Ok(inputs
+            .filter(|input| input.is_table)
+            .map(|input| input.topic)
+            .collect())
     }
 
     /// What a task reported last.
