@@ -1,8 +1,5 @@
 //! Records as text, JSON, CSV and TSV: what `highwater produce` reads and `highwater consume`
 //! prints.
-//!
-//! This is the command line's work for each byte. Release builds optimise it for speed, and the
-//! rest of the command line for size.
 
 mod csv_record;
 pub mod encoding;
