@@ -123,8 +123,8 @@ settings! {
         pub checkpoint_interval_bytes: u64 =
             highwater_storage::Config::default().checkpoint_interval_bytes, in 4096..=1 << 40;
         /// Free bytes of the disk below which produce is refused. Reads, trims and deletes still
-        /// work, so space can be freed. Files kept for reuse count as free. At least a quarter of the
-        /// reserve or of a journal file, whichever is less, stays free for checkpoints.
+        /// work, so space can be freed. Files kept for reuse count as free. At least a quarter of
+        /// the reserve or of a journal file, whichever is less, stays free for checkpoints.
         pub min_free_bytes: u64 = highwater_storage::Config::default().min_free_bytes,
             in 0..=1 << 50;
         /// Bytes set aside at start for journal and checkpoints, so that a full disk does not stop
