@@ -39,30 +39,36 @@ async fn a_listener_that_never_answers_silences_nobody() {
     run(&reached, &["topic", "create", "t", "-p", "3", "-r", "3"]).await;
     // The one that hangs is asked first.
     let addresses = format!("{advertised},{reached}");
-    let said = seek(async || unreachable(&addresses, 3).await).await;
-    assert_eq!(
-        said,
-        format!(
-            "{advertised} takes connections and does not answer; the others hear it: look at the \
-             network between here and it, and whether it is out of file handles"
-        )
+    let expected = format!(
+        "{advertised} takes connections and does not answer; the others hear it: look at the \
+         network between here and it, and whether it is out of file handles"
     );
-    let brokers = run(&addresses, &["cluster", "brokers"]).await;
-    let health = |at: usize| brokers[at]["health"].as_str();
-    assert!(health(0).is_some() && health(1).is_some(), "{brokers:#}");
-    assert_eq!(health(2), None);
+    // On a busy machine the others, too, may miss one look.
+    seek(async || (unreachable(&addresses, 3).await? == expected).then_some(())).await;
+    seek(async || {
+        let brokers = run(&addresses, &["cluster", "brokers"]).await;
+        let answers = |at: usize| brokers[at]["health"].is_string();
+        assert!(!answers(2), "{brokers:#}");
+        (answers(0) && answers(1)).then_some(())
+    })
+    .await;
     let looks = [
         &["cluster", "info"][..],
         &["topic", "explain", "t"],
         &["group", "explain", "nobody"],
-        &["top", "--once", "-i", "10ms"],
     ];
-    // Side by side, because each waits for the silent broker.
-    futures::future::join_all(looks.map(async |look| {
+    let looks = futures::future::join_all(looks.map(async |look| {
         let answer = run(&addresses, look).await;
         assert!(!answer.is_null(), "{look:?}");
-    }))
-    .await;
+    }));
+    // Side by side, because each waits for the silent broker.
+    let (_, top) = tokio::join!(looks, attempt(&addresses, &["top", "--once", "-i", "10ms"]));
+    let page: Value = serde_json::from_slice(&top.stdout).unwrap();
+    assert_eq!(page["brokers"].as_array().unwrap().len(), 3, "{page:#}");
+    assert_eq!(page["topics"][0]["partitions"], 3, "{page:#}");
+    // The silent broker may have been elected to coordinate the groups, which nobody else can list.
+    let lacks_groups = String::from_utf8_lossy(&top.stderr).contains("COORDINATOR_NOT_AVAILABLE");
+    assert_eq!(top.status.success(), !lacks_groups, "{top:?}");
     for broker in 1..=3 {
         cluster.stop(broker).await;
     }
