@@ -40,10 +40,15 @@ impl Caller {
             .map_or(Duration::ZERO, |quota| self.charge_to(quota, amount))
     }
 
+    /// How long the caller is to wait for what it has used already.
+    pub(crate) fn debt(&self, kind: QuotaKind) -> Duration {
+        self.charge(kind, 0)
+    }
+
     /// Counts a request that is never delayed, unless the caller is in debt: nothing slows such
     /// requests down, so their debt would grow without bound.
     pub(crate) fn count_urgent_request(&self) {
-        if self.charge(QuotaKind::Requests, 0).is_zero() {
+        if self.debt(QuotaKind::Requests).is_zero() {
             self.charge(QuotaKind::Requests, 1);
         }
     }

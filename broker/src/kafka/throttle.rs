@@ -74,7 +74,7 @@ pub(super) async fn affordable(
         return Ok(());
     };
     let mut waited = Duration::ZERO;
-    while caller.charge(kind, 0) >= BURST && waited < patience {
+    while caller.debt(kind) >= BURST && waited < patience {
         tokio::time::sleep(RECHECK).await;
         waited += RECHECK;
     }

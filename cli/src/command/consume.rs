@@ -8,10 +8,9 @@ use futures::FutureExt;
 use highwater_client::{
     Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Isolation, Offset, StartOffset,
 };
-use highwater_formats::Format;
-use highwater_formats::Record;
 use highwater_formats::format_string::FormatString;
 use highwater_formats::printer::{Form, Printer, Reader};
+use highwater_formats::{Format, Record};
 use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 

@@ -169,15 +169,18 @@ impl Starts {
         let deadline = Instant::now() + self.patience();
         let finding = find(Arc::clone(&self.cluster), begun.clone());
         // A partition without a leader must not hold up the others.
-        let Ok(Ok(found)) = timeout_at(deadline, finding).await else {
-            tracing::debug!("the group's start offsets will be looked up and committed later");
-            return Ok(begun);
+        let found = match timeout_at(deadline, finding).await {
+            Ok(Ok(found)) => found,
+            failed => {
+                tracing::debug!(?failed, "the group's start offsets will be looked up later");
+                return Ok(begun);
+            }
         };
         let committing = commit::commit(&self.cluster, &self.shared, &found);
         match timeout_at(deadline, committing).await {
             Ok(Ok(())) => {}
-            _ if self.commit != StartCommit::Required => {
-                tracing::debug!("the group's start offsets will be committed later");
+            failed if self.commit != StartCommit::Required => {
+                tracing::debug!(?failed, "the group's start offsets will be committed later");
             }
             Ok(Err(error)) if !is_removal(error.reason()) => return Err(error),
             Ok(Err(_)) | Err(_) => {
