@@ -71,45 +71,60 @@ pub(crate) struct SlowLogs {
 }
 
 impl SlowLogs {
-    /// Reads the logs until `run` has ended.
+    /// Reads the logs until `run` has ended. A broker that fails meanwhile is left out, because the
+    /// run shows what its failure costs.
+    ///
+    /// # Errors
+    /// The logs cannot be read at the start.
     pub(crate) async fn during<T>(
         admin: &Admin,
         run: impl Future<Output = T>,
     ) -> Result<(T, Self), Error> {
-        let failure = |error| Error::broker("cannot read the brokers' slow logs", error);
         let mut logs = Self::default();
         let poll = async {
+            if let Err(error) = logs.read(admin).await {
+                return error;
+            }
             loop {
-                if let Err(error) = logs.read(admin).await {
-                    return error;
-                }
                 tokio::time::sleep(POLL_INTERVAL).await;
+                let _left_out = logs.read(admin).await;
             }
         };
         let result = tokio::select! {
             result = run => result,
-            error = poll => return Err(failure(error)),
+            error = poll => return Err(Error::broker("cannot read the brokers' slow logs", error)),
         };
-        logs.read(admin).await.map_err(failure)?;
+        let _left_out = logs.read(admin).await;
         Ok((result, logs))
     }
 
+    /// Reads each log that can be read, and returns the first failure.
     async fn read(&mut self, admin: &Admin) -> Result<(), highwater_client::Error> {
         let brokers = admin.raw().metadata(&[]).await?.brokers;
+        let mut outcome = Ok(());
         for broker in brokers.iter().filter(|broker| broker.alive) {
-            let last_id = self.last_ids.entry(broker.broker_id).or_default();
-            for operation in admin.slow_operations(broker.broker_id, *last_id).await? {
-                *last_id = operation.id;
-                let age = operation.started.elapsed().unwrap_or_default();
-                let started = Instant::now().checked_sub(age);
-                self.operations.extend(started.map(|started| Operation {
-                    broker: broker.broker_id,
-                    kind: operation.kind,
-                    detail: operation.detail,
-                    duration_us: operation.duration.as_micros(),
-                    took: started..started + operation.duration,
-                }));
-            }
+            outcome = outcome.and(self.read_broker(admin, broker.broker_id).await);
+        }
+        outcome
+    }
+
+    async fn read_broker(
+        &mut self,
+        admin: &Admin,
+        broker: u32,
+    ) -> Result<(), highwater_client::Error> {
+        let last_id = self.last_ids.entry(broker).or_default();
+        for operation in admin.slow_operations(broker, *last_id).await? {
+            *last_id = operation.id;
+            let age = operation.started.elapsed().unwrap_or_default();
+            let started = Instant::now().checked_sub(age);
+            self.operations.extend(started.map(|started| Operation {
+                broker,
+                kind: operation.kind,
+                detail: operation.detail,
+                duration_us: operation.duration.as_micros(),
+                took: started..started + operation.duration,
+            }));
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use highwater_storage::Ticket;
+use highwater_storage::{SlowKind, SlowLog, Ticket};
 
 use super::machine::Machine;
 use super::request::Request;
@@ -23,6 +23,8 @@ const ALONE_AFTER: Duration = Duration::from_secs(2);
 const SUCCESSOR_ALONE_AFTER: Duration = Duration::from_millis(100);
 /// The longest round. Requests must reach their groups to be refused when the disk is stuck.
 const MAX_ROUND: Duration = Duration::from_millis(100);
+/// The least time between two entries in the slow log: each request of a fast sender waits.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection or stream whose requests keep their order and share a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,21 +81,31 @@ pub(super) struct FairQueue<M: Machine> {
     previous_round: Ticket,
     round_ends: Instant,
     contention: Contention,
+    slow_log: SlowLog,
+    next_report: Instant,
 }
 
 struct Sender<M: Machine> {
     spent_bytes: usize,
-    held: VecDeque<Request<M>>,
+    /// With the time of their arrival.
+    held: VecDeque<(Request<M>, Instant)>,
 }
 
 impl<M: Machine> FairQueue<M> {
-    pub(super) fn new(share_bytes: usize, contention: Contention, now: Instant) -> Self {
+    pub(super) fn new(
+        share_bytes: usize,
+        contention: Contention,
+        slow_log: SlowLog,
+        now: Instant,
+    ) -> Self {
         Self {
             share_bytes,
             senders: BTreeMap::new(),
             previous_round: Ticket::default(),
             round_ends: now,
             contention,
+            slow_log,
+            next_report: now,
         }
     }
 
@@ -108,29 +120,21 @@ impl<M: Machine> FairQueue<M> {
         let mut resumed = Vec::new();
         if journal.synced >= self.previous_round || now >= self.round_ends {
             (self.previous_round, self.round_ends) = (journal.submitted, now + MAX_ROUND);
-            self.senders.retain(|_, sender| !sender.held.is_empty());
-            for sender in self.senders.values_mut() {
-                sender.spent_bytes = 0;
-                while sender.spent_bytes < share_bytes
-                    && let Some(request) = sender.held.pop_front()
-                {
-                    sender.spent_bytes += request.bytes;
-                    resumed.push(request);
-                }
-            }
+            resumed = self.resume(share_bytes, now);
         }
         if share_bytes == usize::MAX && self.senders.is_empty() {
             return;
         }
         let arrived = requests.drain(..);
-        resumed.extend(arrived.filter_map(|request| self.pass_or_hold(request, share_bytes)));
+        resumed.extend(arrived.filter_map(|request| self.pass_or_hold(request, share_bytes, now)));
         requests.append(&mut resumed);
     }
 
     /// Takes all held requests, for the last turn.
     pub(super) fn drain(&mut self) -> Vec<Request<M>> {
         let senders = std::mem::take(&mut self.senders).into_values();
-        senders.flat_map(|sender| sender.held).collect()
+        let held = senders.flat_map(|sender| sender.held);
+        held.map(|(request, _)| request).collect()
     }
 
     /// The latest time at which held requests can proceed; `None` if there are none. The end of a
@@ -151,7 +155,35 @@ impl<M: Machine> FairQueue<M> {
         }
     }
 
-    fn pass_or_hold(&mut self, request: Request<M>, share_bytes: usize) -> Option<Request<M>> {
+    /// Gives each sender a new share, and takes the held requests that it covers.
+    fn resume(&mut self, share_bytes: usize, now: Instant) -> Vec<Request<M>> {
+        let (mut resumed, mut oldest) = (Vec::new(), now);
+        self.senders.retain(|_, sender| !sender.held.is_empty());
+        for sender in self.senders.values_mut() {
+            sender.spent_bytes = 0;
+            while sender.spent_bytes < share_bytes
+                && let Some((request, arrived)) = sender.held.pop_front()
+            {
+                sender.spent_bytes += request.bytes;
+                oldest = oldest.min(arrived);
+                resumed.push(request);
+            }
+        }
+        if now >= self.next_report {
+            self.slow_log.record(SlowKind::Share, now - oldest, || {
+                self.next_report = now + REPORT_INTERVAL;
+                format!("senders above their share: {}", self.senders.len())
+            });
+        }
+        resumed
+    }
+
+    fn pass_or_hold(
+        &mut self,
+        request: Request<M>,
+        share_bytes: usize,
+        now: Instant,
+    ) -> Option<Request<M>> {
         let Some(id) = request.sender else {
             return Some(request);
         };
@@ -163,7 +195,7 @@ impl<M: Machine> FairQueue<M> {
             sender.spent_bytes += request.bytes;
             return Some(request);
         }
-        sender.held.push_back(request);
+        sender.held.push_back((request, now));
         None
     }
 }
@@ -185,7 +217,7 @@ mod tests {
         fn new() -> Self {
             let now = Instant::now();
             Self {
-                queue: FairQueue::new(20, Contention::default(), now),
+                queue: FairQueue::new(20, Contention::default(), SlowLog::default(), now),
                 submitted: 0,
                 now,
             }
@@ -246,6 +278,19 @@ mod tests {
         other.now = turns.now;
         assert_eq!(other.turn(0, "b1"), "b1");
         assert_eq!(turns.turn(0, "a1 a2 a3 a4"), "a1 a2");
+    }
+
+    #[test]
+    fn waits_for_a_share_are_in_the_slow_log_once_a_second() {
+        let mut turns = Turns::new();
+        turns.turn(0, "b1 a1 a2 a3 a4 a5 a6 a7");
+        for (synced, later) in [(1, MAX_ROUND), (2, MAX_ROUND), (3, REPORT_INTERVAL)] {
+            turns.now += later;
+            turns.turn(synced, "");
+        }
+        let entries = turns.queue.slow_log.after(0).into_iter();
+        let waits: Vec<_> = entries.map(|entry| entry.duration).collect();
+        assert_eq!(waits, [MAX_ROUND, 2 * MAX_ROUND + REPORT_INTERVAL]);
     }
 
     #[test]

@@ -3,11 +3,11 @@
 //! One sync covers everything all shards submitted, and the next begins when it ends: there is no
 //! timer. A shard with nothing else to do runs the sync itself, because a hand-over between threads
 //! often costs more than a sync. A busy shard leaves the sync to the journal thread and starts its
-//! next turn. The thread that synced wakes the waiting shards.
+//! next turn, and so does every shard while syncs are slow. The thread that synced wakes the
+//! waiting shards.
 //!
 //! The journal thread also writes the heartbeat of a journal that fell idle (see
-//! [`Store::heartbeat_journal`]). While there are writes its timer therefore runs, and shows
-//! when the process is paused. Another thread prepares the next file when one is half full.
+//! [`Store::heartbeat_journal`]). Another thread prepares the next file when one is half full.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use highwater_storage::{Error as StorageError, SlowKind, Store};
 
 use super::instruments::Instruments;
+use super::pauses::PauseWatch;
 
 /// How long a journal must be idle before its heartbeat: half of what storage allows, since
 /// idleness is noticed one period late at most.
@@ -23,6 +24,9 @@ const HEARTBEAT_PERIOD: Duration = Duration::from_millis(5);
 
 /// The delay before retrying a sync that lacked disk space or a file handle.
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
+/// Beside a longer sync a hand-over costs little, and a shard that ran it would hold up work that
+/// needs no sync: cached writes, heartbeats of groups, messages of peers.
+const SLOW_SYNC: Duration = Duration::from_millis(2);
 
 /// A shard that may wait for a sync.
 pub(super) trait SyncWaiter: Send + Sync {
@@ -42,7 +46,10 @@ pub(super) struct Journal {
     file_wanted: Condvar,
     /// Whether a sync runs or is about to.
     is_syncing: AtomicBool,
+    /// Whether the last sync took [`SLOW_SYNC`] or longer.
+    is_slow: AtomicBool,
     clock: Arc<SyncClock>,
+    pauses: PauseWatch,
     /// Whether the journal thread looks after the heartbeat.
     is_armed: AtomicBool,
     /// Syncs since the start.
@@ -109,7 +116,9 @@ impl Journal {
             changed: Condvar::new(),
             file_wanted: Condvar::new(),
             is_syncing: AtomicBool::new(false),
+            is_slow: AtomicBool::new(false),
             clock: Arc::default(),
+            pauses: PauseWatch::new(),
             is_armed: AtomicBool::new(false),
             syncs: AtomicU64::new(0),
             failure: OnceLock::new(),
@@ -131,10 +140,10 @@ impl Journal {
         }
     }
 
-    /// Syncs on the calling thread. If a sync is running, the journal thread does the next one
-    /// instead. Returns true if everything submitted is durable.
+    /// Syncs on the calling thread. If a sync is running or the last was slow, the journal thread
+    /// does the next one instead. Returns true if everything submitted is durable.
     pub(super) fn sync_here(&self) -> bool {
-        if self.is_syncing.swap(true, Ordering::Acquire) {
+        if self.is_slow.load(Ordering::Relaxed) || self.is_syncing.swap(true, Ordering::Acquire) {
             self.request();
             return false;
         }
@@ -156,6 +165,7 @@ impl Journal {
         self.state().is_stopping = true;
         self.changed.notify_one();
         self.file_wanted.notify_one();
+        self.pauses.stop();
     }
 
     /// The thread that prepares files.
@@ -175,6 +185,11 @@ impl Journal {
                 return self.fail(&error.to_string());
             }
         }
+    }
+
+    /// The thread that looks for pauses.
+    pub(super) fn watch_pauses(&self) {
+        self.pauses.run(self.store.slow_log());
     }
 
     /// The journal thread.
@@ -215,14 +230,9 @@ impl Journal {
                     .unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
-            let due = Instant::now() + period;
             let waited = self.changed.wait_timeout(state, period);
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             state = guard;
-            let detail = || "the journal's thread woke up late".to_owned();
-            self.store
-                .slow_log()
-                .record(SlowKind::Pause, due.elapsed(), detail);
             if timeout.timed_out() {
                 let is_retry = std::mem::take(&mut state.is_retrying);
                 return if is_retry {
@@ -285,6 +295,7 @@ impl Journal {
 
     fn measured_sync(&self) -> Result<(), StorageError> {
         let (began, before) = (Instant::now(), self.store.synced());
+        self.pauses.extend();
         self.clock.set(Some(began));
         let synced = self.store.sync();
         self.clock.set(None);
@@ -294,6 +305,7 @@ impl Journal {
         let measured = self.measured_ticket.fetch_max(synced.0, Ordering::Relaxed);
         let turns = synced.0.saturating_sub(before.0.max(measured));
         if turns > 0 {
+            self.is_slow.store(took >= SLOW_SYNC, Ordering::Relaxed);
             let written = self.store.written_bytes();
             let measured = self.measured_bytes.swap(written, Ordering::Relaxed);
             let bytes = written.saturating_sub(measured);

@@ -44,6 +44,7 @@ pub mod machine;
 mod mailbox;
 mod membership;
 mod message;
+mod pauses;
 mod registry;
 mod replica;
 mod reply;

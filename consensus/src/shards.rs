@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use highwater_storage::Store;
+use highwater_storage::{SlowLog, Store};
 use tokio::sync::oneshot;
 
 use super::checkpoint::{CheckpointSignal, Checkpointer};
@@ -31,6 +31,7 @@ pub struct Shards<M: Machine> {
     counters: Arc<[Arc<ShardCounters>]>,
     checkpoints: Arc<CheckpointSignal>,
     sync_clock: Arc<SyncClock>,
+    slow_log: SlowLog,
 }
 
 /// The threads behind [`Shards`].
@@ -38,7 +39,7 @@ pub struct ShardThreads<M: Machine> {
     shards: Shards<M>,
     journal: Arc<Journal>,
     shard_threads: Vec<JoinHandle<()>>,
-    journal_threads: [JoinHandle<()>; 2],
+    journal_threads: [JoinHandle<()>; 3],
     checkpoint_thread: JoinHandle<()>,
     readers: Arc<DiskReadPool<M>>,
     reader_threads: Vec<JoinHandle<()>>,
@@ -69,6 +70,7 @@ impl<M: Machine> Clone for Shards<M> {
             counters: Arc::clone(&self.counters),
             checkpoints: Arc::clone(&self.checkpoints),
             sync_clock: Arc::clone(&self.sync_clock),
+            slow_log: self.slow_log.clone(),
         }
     }
 }
@@ -87,6 +89,7 @@ impl<M: Machine> Shards<M> {
         let waiters = ports
             .iter()
             .map(|port| Arc::clone(port) as Arc<dyn SyncWaiter>);
+        let slow_log = spec.store.slow_log().clone();
         let journal = Arc::new(Journal::new(
             Arc::clone(&spec.store),
             waiters.collect(),
@@ -105,7 +108,12 @@ impl<M: Machine> Shards<M> {
             counters.push(shard.counters());
             let thread = ShardThread {
                 shard,
-                fair_queue: FairQueue::new(config.fair_share_bytes, contention.clone(), now),
+                fair_queue: FairQueue::new(
+                    config.fair_share_bytes,
+                    contention.clone(),
+                    slow_log.clone(),
+                    now,
+                ),
                 port: Arc::clone(port),
                 store: Arc::clone(&spec.store),
                 journal: Arc::clone(&journal),
@@ -126,16 +134,12 @@ impl<M: Machine> Shards<M> {
             instruments: spec.instruments,
             last: Cell::new((now, 0)),
         };
-        let mut reader_threads = Vec::new();
-        for number in 0..config.reader_threads {
-            let readers = Arc::clone(&readers);
-            reader_threads.push(spawn(format!("reader-{number}"), move || readers.run())?);
-        }
         let shards = Self {
             ports: ports.into(),
             counters: counters.into(),
             checkpoints,
             sync_clock: journal.clock(),
+            slow_log,
         };
         let threads = ShardThreads {
             shards: shards.clone(),
@@ -143,8 +147,8 @@ impl<M: Machine> Shards<M> {
             journal,
             shard_threads,
             checkpoint_thread: spawn("checkpoint".to_owned(), move || checkpointer.run())?,
+            reader_threads: spawn_readers(&readers, config.reader_threads)?,
             readers,
-            reader_threads,
         };
         Ok((shards, threads))
     }
@@ -314,6 +318,11 @@ impl<M: Machine> Shards<M> {
         self.ports.iter().map(|port| port.mailbox.level())
     }
 
+    /// The slow log of the data directory.
+    pub fn slow_log(&self) -> &SlowLog {
+        &self.slow_log
+    }
+
     /// The controller numbers groups sequentially, so the id modulo the shard count spreads them.
     fn port(&self, group: GroupId) -> &ShardPort<M> {
         let count = self.ports.len() as u64;
@@ -351,14 +360,27 @@ impl<M: Machine> ShardThreads<M> {
     }
 }
 
-fn spawn_journal(journal: &Arc<Journal>) -> Result<[JoinHandle<()>; 2], Error> {
-    let (syncing, preparing) = (Arc::clone(journal), Arc::clone(journal));
+fn spawn_journal(journal: &Arc<Journal>) -> Result<[JoinHandle<()>; 3], Error> {
+    let thread = |name: &str, work: fn(&Journal)| {
+        let journal = Arc::clone(journal);
+        spawn(name.to_owned(), move || work(&journal))
+    };
     Ok([
-        spawn("journal".to_owned(), move || syncing.run())?,
-        spawn("journal-files".to_owned(), move || {
-            preparing.prepare_files()
-        })?,
+        thread("journal", Journal::run)?,
+        thread("journal-files", Journal::prepare_files)?,
+        thread("journal-pauses", Journal::watch_pauses)?,
     ])
+}
+
+fn spawn_readers<M: Machine>(
+    readers: &Arc<DiskReadPool<M>>,
+    count: usize,
+) -> Result<Vec<JoinHandle<()>>, Error> {
+    let thread = |number| {
+        let readers = Arc::clone(readers);
+        spawn(format!("reader-{number}"), move || readers.run())
+    };
+    (0..count).map(thread).collect()
 }
 
 fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {

@@ -5037,7 +5037,7 @@ pub struct HeartbeatRequest {
     #[prost(string, tag = "2")]
     pub member_id: ::prost::alloc::string::String,
     /// 0: join. The epoch of the last response: stay. -1: leave. -2: leave temporarily (static members
-    /// only); the instance keeps its partitions until it returns or its session expires.
+    /// only); the instance keeps its partitions, except those that are due to others, until it returns or its session expires.
     #[prost(int64, tag = "3")]
     pub member_epoch: i64,
     /// Empty, or the name of a static member: one that comes back under a new member id with its old partitions. The same in
@@ -9035,7 +9035,7 @@ pub struct SlowOperation {
     /// Counts the slow operations of the broker's process from 1, in the order in which they ended.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// "queue", "turn", "journal", "checkpoint", "sync", "write", "file", "write_back" or "pause". More may come.
+    /// "queue", "turn", "journal", "checkpoint", "sync", "write", "file", "write_back", "pause", "share" or "peer". More may come.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
     /// The file, relative to the data directory, or the amount of work.

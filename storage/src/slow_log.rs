@@ -15,7 +15,7 @@ const SLOW: Duration = Duration::from_millis(5);
 const VERY_SLOW: Duration = Duration::from_millis(100);
 /// Operations in each ring.
 const CAPACITY: usize = 2048;
-/// The least time between two lines in the broker's log.
+/// The least time between two lines in the broker's log, unless the second stall is twice as long.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What took long.
@@ -39,11 +39,15 @@ pub enum SlowKind {
     WriteBack,
     /// A thread woke up late: the process or the whole machine got no processor.
     Pause,
+    /// A request waited because its sender had used up its fair share.
+    Share,
+    /// Another broker was silent until it counted as down.
+    Peer,
 }
 
 impl SlowKind {
     /// Every kind.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Queue,
         Self::Turn,
         Self::Journal,
@@ -53,6 +57,8 @@ impl SlowKind {
         Self::File,
         Self::WriteBack,
         Self::Pause,
+        Self::Share,
+        Self::Peer,
     ];
 
     /// Its name in metrics and in the API.
@@ -67,6 +73,8 @@ impl SlowKind {
             Self::File => "file",
             Self::WriteBack => "write_back",
             Self::Pause => "pause",
+            Self::Share => "share",
+            Self::Peer => "peer",
         }
     }
 }
@@ -96,7 +104,20 @@ struct State {
     very_slow: VecDeque<SlowOperation>,
     totals: [Duration; SlowKind::ALL.len()],
     last_id: u64,
-    logged_at: Option<Instant>,
+    /// When an operation was logged last, and its duration.
+    logged: Option<(Instant, Duration)>,
+}
+
+impl State {
+    /// Whether a very slow operation gets a line in the broker's log.
+    fn takes_line(&mut self, duration: Duration, now: Instant) -> bool {
+        let is_news = |(at, last)| now - at >= LOG_INTERVAL || duration / 2 >= last;
+        let takes = self.logged.is_none_or(is_news);
+        if takes {
+            self.logged = Some((now, duration));
+        }
+        takes
+    }
 }
 
 impl SlowLog {
@@ -148,8 +169,8 @@ impl SlowLog {
             started: now.checked_sub(duration).unwrap_or(now),
             duration,
         };
-        // A checkpoint takes its time on purpose.
-        let is_very_slow = duration >= VERY_SLOW && kind != SlowKind::Checkpoint;
+        let is_on_purpose = matches!(kind, SlowKind::Checkpoint | SlowKind::Share);
+        let is_very_slow = duration >= VERY_SLOW && !is_on_purpose;
         let ring = if is_very_slow {
             &mut state.very_slow
         } else {
@@ -159,8 +180,7 @@ impl SlowLog {
             ring.pop_front();
         }
         ring.push_back(entry);
-        if is_very_slow && (state.logged_at).is_none_or(|at| now - at >= LOG_INTERVAL) {
-            state.logged_at = Some(now);
+        if is_very_slow && state.takes_line(duration, now) {
             drop(state);
             tracing::info!(
                 kind = kind.name(),
@@ -185,6 +205,14 @@ mod tests {
         let log = SlowLog::default();
         log.record(SlowKind::Turn, SLOW / 2, || unreachable!());
         assert_eq!(log.after(0), []);
+    }
+
+    #[test]
+    fn a_logged_stall_does_not_hide_a_much_longer_one() {
+        let (mut state, now) = (State::default(), Instant::now());
+        let lines = [2, 3, 4, 7, 1].map(|times| state.takes_line(VERY_SLOW * times, now));
+        assert_eq!(lines, [true, false, true, false, false]);
+        assert!(state.takes_line(VERY_SLOW, now + LOG_INTERVAL));
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::{DescribeResponse, Heartbeat, ShardPulse};
-use highwater_storage::{RaftIndex, StagedFrom, Staging};
+use highwater_storage::{RaftIndex, SlowKind, SlowLog, StagedFrom, Staging};
 use prometheus::IntCounter;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, info, warn};
@@ -42,6 +42,9 @@ pub(crate) trait Groups: Send + Sync + 'static {
 
     /// The broker of these replicas is back.
     fn greet_members(&self, replicas: HashSet<ReplicaId>);
+
+    /// Where a wait for another broker is recorded.
+    fn slow_log(&self) -> SlowLog;
 
     /// Reports their progress.
     fn pulse(&self) -> Pulse;
@@ -97,6 +100,10 @@ impl Groups for Shards<GroupMachine> {
                  gone"
             );
         }
+    }
+
+    fn slow_log(&self) -> SlowLog {
+        Self::slow_log(self).clone()
     }
 
     fn greet_members(&self, replicas: HashSet<ReplicaId>) {
@@ -303,6 +310,7 @@ impl Shared {
                 Change::Down(broker, cause) => {
                     groups.lose_leaders(self.routes.replicas_on(broker));
                     warn!(%broker, %cause, "broker is down");
+                    self.record_silence(broker, &groups.slow_log());
                     let labels = [&broker.to_string(), label(cause)];
                     self.metrics.downs.with_label_values(&labels).inc();
                     (broker, false)
@@ -314,6 +322,15 @@ impl Shared {
         if has_changed {
             let up = Arc::new(self.liveness().up().collect());
             self.up.send_replace(up);
+        }
+    }
+
+    /// Records how long the partitions of a broker that fell silent waited for their elections.
+    fn record_silence(&self, broker: BrokerId, slow_log: &SlowLog) {
+        let mut missing = self.missing().into_iter();
+        if let Some((_, Cause::Silent, unheard_ms)) = missing.find(|(one, ..)| *one == broker) {
+            let detail = || format!("broker {broker} was silent and counts as down");
+            slow_log.record(SlowKind::Peer, Duration::from_millis(unheard_ms), detail);
         }
     }
 

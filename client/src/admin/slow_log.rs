@@ -14,7 +14,8 @@ use crate::Error;
 pub struct SlowOperation {
     /// Rises with each operation until the broker restarts.
     pub id: u64,
-    /// `queue`, `turn`, `journal`, `checkpoint`, `sync`, `write`, `file`, `write_back` or `pause`.
+    /// `queue`, `turn`, `journal`, `checkpoint`, `sync`, `write`, `file`, `write_back`, `pause`,
+    /// `share` or `peer`.
     pub kind: String,
     /// The file, or the amount of work.
     pub detail: String,

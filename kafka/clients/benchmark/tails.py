@@ -100,9 +100,11 @@ def new(folder: Path, seconds: int) -> Figures:
 def fair(folder: Path, seconds: int) -> Figures:
     """1,000 records a second beside a producer with 32 MiB in flight."""
     with cluster(folder) as broker, ThreadPoolExecutor() as beside:
+        alone = bench(broker, "produce --rate 1000", seconds)["latency_us"]
         flood = beside.submit(bench, broker, "produce -p 32 --in-flight 512", seconds)
         light = bench(broker, "produce --rate 1000", seconds)["latency_us"]
-        return {**tail("light", light), "flood, MB/s": flood.result()["megabytes_per_second"]}
+        flooded = flood.result()["megabytes_per_second"]
+    return {**tail("alone", alone), **tail("beside", light), "flood, MB/s": flooded}
 
 
 def read_slowly(broker: Highwater, topic: str, seconds: int) -> None:

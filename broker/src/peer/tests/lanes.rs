@@ -104,6 +104,8 @@ async fn a_broker_that_stays_away_is_down_and_its_leaders_are_lost() {
     b.end().await;
     a.sees_up(&[]).await;
     assert!(!a.groups.lost.borrow().is_empty());
+    let waited = a.groups.slow_log.after(0).pop().unwrap();
+    assert_eq!(waited.detail, "broker 2 was silent and counts as down");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use highwater_consensus::Clock;
 use highwater_proto::{BrokerId, TopicId};
-use highwater_storage::{Offset, RaftIndex, StagedFrom, Staging, Term};
+use highwater_storage::{Offset, RaftIndex, SlowLog, StagedFrom, Staging, Term};
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -46,9 +46,14 @@ struct Recorder {
     delivered: watch::Sender<Vec<PeerMessage>>,
     lost: watch::Sender<Vec<HashSet<ReplicaId>>>,
     pulse: Mutex<Pulse>,
+    slow_log: SlowLog,
 }
 
 impl Groups for Arc<Recorder> {
+    fn slow_log(&self) -> SlowLog {
+        self.slow_log.clone()
+    }
+
     fn deliver(&self, message: PeerMessage) {
         self.delivered.send_modify(|all| all.push(message));
     }

@@ -66,15 +66,14 @@ pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
     let brokers = admin.raw().metadata(&[]).await.ok()?.brokers;
     let alive = brokers.iter().filter(|broker| broker.alive);
     let answers = join_all(alive.map(|broker| ask(admin, broker, RECENT))).await;
-    let holds_up_requests =
-        |entry: &Entry| ["queue", "turn", "journal", "pause"].contains(&&*entry.kind);
+    let is_stall = |entry: &Entry| ["queue", "turn", "journal", "pause"].contains(&&*entry.kind);
     let entries = answers.into_iter().flatten().flatten();
     let longest = entries
-        .filter(holds_up_requests)
+        .filter(is_stall)
         .max_by_key(|entry| entry.duration_ms)?;
     (longest.duration_ms >= STALL_MS).then(|| {
         format!(
-            "broker {} held up requests for {} ms at {} ({}); see `highwater cluster slowlog`",
+            "broker {} stalled for {} ms at {} ({}); see `highwater cluster slowlog`",
             longest.broker, longest.duration_ms, longest.started, longest.kind
         )
     })
@@ -82,7 +81,10 @@ pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
 
 async fn ask(admin: &Admin, broker: &Broker, last: Duration) -> Result<Vec<Entry>, Silence> {
     let mut found = question::ask(broker, admin.slow_operations(broker.broker_id, 0)).await?;
-    found.retain(|operation| operation.started.elapsed().unwrap_or_default() <= last);
+    found.retain(|operation| {
+        let ended = operation.started + operation.duration;
+        ended.elapsed().unwrap_or_default() <= last
+    });
     let entry = |operation: SlowOperation| Entry {
         broker: broker.broker_id,
         started: format!(
@@ -98,7 +100,7 @@ async fn ask(admin: &Admin, broker: &Broker, last: Duration) -> Result<Vec<Entry
 
 fn text(entries: &[Entry]) -> String {
     if entries.is_empty() {
-        return "no operation took 5 ms or longer\n".to_owned();
+        return "no finished operation took 5 ms or longer\n".to_owned();
     }
     let mut table = Table::new(["STARTED", "BROKER", "TOOK", "KIND", "DETAIL"]);
     for entry in entries {
