@@ -24,11 +24,11 @@ pub(super) struct ElectionClock {
     random: SplitMix64,
     /// The term, role and leader that the present limit was drawn for.
     seen: Option<(u64, StateRole, u64)>,
-    /// Set from the loss of a leader until the next one is known.
+    /// Set from the loss of a leader, or a new group's first campaign, until a leader is known.
     hurry: Option<Hurry>,
 }
 
-/// The leader is known to be gone.
+/// It is known that there is no leader.
 #[derive(Clone, Copy)]
 struct Hurry {
     /// How many other voters campaign before.
@@ -82,8 +82,8 @@ impl ElectionClock {
         }
     }
 
-    /// Schedules a staggered campaign after the leader was lost. The first replica campaigns at the
-    /// next tick.
+    /// Schedules a staggered campaign, because there is no leader. The first replica campaigns at
+    /// the next tick.
     pub(super) fn hurry(&mut self, raft: &mut Raft<LogStorage>, turn: u32) {
         self.seen = Some((raft.term, raft.state, raft.leader_id));
         self.hurry = Some(Hurry {

@@ -62,7 +62,7 @@ struct ReassignmentView<'a> {
 /// What to do next about a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// A change is in flight, or a replica must catch up.
+    /// A change is in flight, or a replica must come back or catch up.
     Wait,
     /// Change the members.
     Change(Vec<MemberChange>),
@@ -114,7 +114,7 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
             Step::Wait
         };
     }
-    if !new.iter().all(|id| role.has_caught_up(*id)) {
+    if !new.iter().all(|id| role.has_caught_up(*id)) || !role.has_majority_of(&target) {
         return Step::Wait;
     }
     let leaving = members.voters.iter().chain(&members.learners);
@@ -141,6 +141,14 @@ impl ReassignmentView<'_> {
     fn all_know(&self) -> bool {
         let mut voters = self.followers.iter().filter(|other| !other.is_learner);
         voters.all(|voter| voter.committed >= self.members_since)
+    }
+
+    /// Whether most of these members are in sync. Otherwise a change to them would stop the group,
+    /// and could be neither finished nor undone.
+    fn has_majority_of(&self, voters: &BTreeSet<ReplicaId>) -> bool {
+        let followers = self.followers.iter();
+        let behind = followers.filter(|other| voters.contains(&other.replica) && !other.is_in_sync);
+        2 * behind.count() < voters.len()
     }
 
     /// Whether a learner may become a voter. One that was never heard counts as in sync at first.

@@ -75,8 +75,15 @@ impl Group {
         if self.followers.term != self.node.raft.term {
             return true;
         }
-        self.followers.quiet_ticks(id.0) < self.config.election_ticks
-            && progress.matched >= self.followers.reached
+        self.is_heard(id) && progress.matched >= self.followers.reached
+    }
+
+    /// Whether a member responded within about an election timeout. An answer counts at once,
+    /// because an idle sole voter gets no further tick.
+    fn is_heard(&self, id: ReplicaId) -> bool {
+        let progress = self.node.raft.prs().get(id.0);
+        progress.is_some_and(|progress| progress.recent_active)
+            || self.followers.quiet_ticks(id.0) < self.config.election_ticks
     }
 
     /// The in-sync voters in order, including this leader; empty on a non-leader.
@@ -145,8 +152,7 @@ impl Group {
     /// the log. `None` if this replica has no such followers.
     pub(crate) fn needed_by_followers(&self) -> Option<RaftIndex> {
         let answers = |follower: &FollowerStatus| {
-            !self.is_gone(follower.replica)
-                && self.followers.quiet_ticks(follower.replica.0) < self.config.election_ticks
+            !self.is_gone(follower.replica) && self.is_heard(follower.replica)
         };
         let needed = |follower: FollowerStatus| match follower.log_copy {
             Some(_) => RaftIndex(0),

@@ -17,6 +17,10 @@ impl Group {
         if !raft.promotable() || !self.may_campaign() {
             return Err(Ignored::NotNow);
         }
+        if raft.term == 0 && !self.is_sole_voter() {
+            // The other founders may not have started yet, and then drop the request.
+            self.clock.hurry(&mut self.node.raft, 0);
+        }
         self.node.campaign().map_err(|_| Ignored::NotNow)
     }
 
@@ -63,7 +67,8 @@ impl Group {
         self.clock.asked(raft, has_all);
     }
 
-    /// The best next leader: the voter with the longest log, preferring recently active ones.
+    /// The best next leader: the voter with the longest log, preferring recently active ones. In a
+    /// quiescent group, one whose broker is down still counts as active.
     pub(crate) fn successor(&self) -> Option<ReplicaId> {
         let raft = &self.node.raft;
         let others = self.members.voters.iter().filter(|id| **id != self.replica);
@@ -71,7 +76,12 @@ impl Group {
             .filter_map(|id| Some((*id, raft.prs().get(id.0)?)))
             .max_by_key(|(id, progress)| {
                 let rank = std::cmp::Reverse(id.0);
-                (progress.recent_active, progress.matched, rank)
+                (
+                    !self.is_gone(*id),
+                    progress.recent_active,
+                    progress.matched,
+                    rank,
+                )
             })
             .map(|(id, _)| id)
     }

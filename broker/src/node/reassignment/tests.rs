@@ -106,6 +106,31 @@ fn a_cancelled_change_is_undone_unless_it_was_made() {
 }
 
 #[test]
+fn no_change_is_made_to_voters_without_a_majority_in_sync() {
+    for (target, learners, goes_on) in [
+        (&[3][..], &[][..], false),
+        (&[1, 3], &[], false),
+        (&[3, 4], &[4], false),
+        (&[1, 2], &[], true),
+        (&[1, 3, 4], &[4], true),
+    ] {
+        let members = members(&[1, 2, 3], learners);
+        let mut followers = followers(&members, 1, 5_000, 5_000);
+        followers[1].is_in_sync = false;
+        let step = decide(&ReassignmentView {
+            partition: &moving(&[1, 2, 3], target, false),
+            members: &members,
+            members_since: SINCE,
+            is_changing: false,
+            followers: &followers,
+            commit: COMMIT,
+            may_begin: true,
+        });
+        assert_eq!(step != Step::Wait, goes_on, "{target:?}");
+    }
+}
+
+#[test]
 fn nothing_is_begun_before_a_change_is_over() {
     let partition = moving(&[1, 2, 3], &[1, 2, 4], false);
     let members = members(&[1, 2, 3], &[4]);
