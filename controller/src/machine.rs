@@ -272,7 +272,11 @@ impl ControllerMachine {
         let topic = self.find(&command.name, command.topic_id)?;
         let now = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         self.check_partitions(now, command.total)?;
-        let (count, factor) = (command.total - now, topic.replication_factor);
+        // Reassignments may have given every partition more replicas, in different numbers.
+        let sizes = topic.partitions.iter().map(|one| one.coming().len());
+        let least = sizes.min().and_then(|size| u32::try_from(size).ok());
+        let factor = topic.replication_factor.max(least.unwrap_or(0));
+        let count = command.total - now;
         let assigned = assigned_partitions(view, count, factor, &command.assignments)?;
         check_replication_factor(view, factor)?;
         if command.validate_only {
