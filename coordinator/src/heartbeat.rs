@@ -40,16 +40,7 @@ pub(super) fn decide(
             return Ok(Response::Done);
         }
         HeartbeatKind::LeaveForAWhile => {
-            let record = find(update.group(), heartbeat)?;
-            if record.member.instance.is_none() {
-                let problem = "only a member with an instance id can leave for a while";
-                return Err(Error::Invalid { problem });
-            }
-            let held = CurrentAssignment {
-                is_away: true,
-                ..record.held.as_ref().clone()
-            };
-            set_held(update, &heartbeat.member, held);
+            leave_for_a_while(update, heartbeat)?;
             return Ok(Response::Done);
         }
     }
@@ -60,6 +51,27 @@ pub(super) fn decide(
     let before = Arc::clone(&find(update.group(), heartbeat)?.held);
     reconcile(update, heartbeat, known);
     Ok(answer(update.group(), heartbeat, known, &before))
+}
+
+/// Keeps a static member's partitions for its return, except those that are due to others.
+fn leave_for_a_while(update: &mut GroupUpdate, heartbeat: &Heartbeat) -> Result<(), Error> {
+    let group = update.group();
+    let record = find(group, heartbeat)?;
+    if record.member.instance.is_none() {
+        let problem = "only a member with an instance id can leave for a while";
+        return Err(Error::Invalid { problem });
+    }
+    let mut held = record.held.as_ref().clone();
+    held.revoking.clear();
+    held.assigned
+        .retain(|partition, _| record.target.contains(partition));
+    if held != *record.held {
+        // Fences the commits that it prepared for them: see `reconcile`.
+        held.epoch = group.epoch.next();
+    }
+    held.is_away = true;
+    set_held(update, &heartbeat.member, held);
+    Ok(())
 }
 
 /// Removes members whose timeout still applies, then recomputes the target once.

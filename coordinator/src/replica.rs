@@ -154,6 +154,9 @@ impl CoordinatorReplica {
             });
         } else if presence == HeartbeatKind::Leave {
             heard.note(SoftUpdate::MemberLeft { group, member });
+        } else if presence == HeartbeatKind::LeaveForAWhile {
+            // It has nothing left to revoke. Its session ends when it would have.
+            heard.note(renewal(&group, &member, at, 0));
         }
         Ok(decision)
     }

@@ -362,7 +362,7 @@ impl GroupConsumer {
     /// [`GroupConsumer::done`] or [`GroupConsumer::commit`] was called for it. A rebalance listener
     /// is first notified that all partitions are revoked, or that they are lost if the member was
     /// removed from the group, and can commit too. The partitions of a static member stay reserved
-    /// for it until its session times out.
+    /// for it until its session times out, except those that are already due to others.
     ///
     /// # Errors
     /// The commit failed, or the member was removed from the group since the last `recv`. It leaves
