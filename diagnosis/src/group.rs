@@ -215,13 +215,28 @@ impl<'a> Case<'a> {
             }
             None => {
                 let why = format!(
-                    "the group has no members{since_when}; {lag}; start one: highwater consume {} \
-                     -g {}",
-                    self.place.topic, group.group
+                    "the group has no members{since_when}; {lag}; {}start one: highwater consume \
+                     {} -g {}",
+                    self.outside_commit_text().unwrap_or_default(),
+                    self.place.topic,
+                    group.group
                 );
                 Verdict::new(Cause::NoMember, why)
             }
         }
+    }
+
+    /// A warning if the empty group was just committed to: a member would fence that program.
+    fn outside_commit_text(&self) -> Option<String> {
+        let (group, at_ms) = (self.group, self.committed?.at_ms);
+        let ago = since(at_ms, group.now_ms);
+        (group.empty_since_ms < Some(at_ms) && ago <= group.commits_within_ms).then(|| {
+            format!(
+                "a seek, or a program that assigns partitions itself, committed {} ago; unless \
+                 such a program reads it, ",
+                span(ago)
+            )
+        })
     }
 
     fn explain_revocation(&self, holder: &MemberFacts, target: &MemberFacts) -> Verdict {
@@ -420,7 +435,10 @@ impl<'a> Case<'a> {
                 end - start.min(end)
             );
         };
-        match end.saturating_sub(committed.offset) {
+        if committed.offset > end {
+            return format!("it committed {}, beyond the end at {end}", committed.offset);
+        }
+        let left = match end.saturating_sub(committed.offset.max(start)) {
             0 => "nothing is left to read".to_owned(),
             lag => {
                 let age = committed.next_record_ms.map_or(String::new(), |then_ms| {
@@ -434,6 +452,10 @@ impl<'a> Case<'a> {
                 };
                 format!("{lag} {records} {verb} left to read{age}")
             }
+        };
+        match start.saturating_sub(committed.offset) {
+            0 => left,
+            lost => format!("{left}, and retention or a trim deleted {lost} unread"),
         }
     }
 }

@@ -476,6 +476,21 @@ fn members_that_are_not_there_are_told() {
 }
 
 #[test]
+fn an_empty_group_is_told_of_lost_records_and_of_commits_from_outside() {
+    let said = |offset, empty_ms_ago| {
+        let mut facts = group(owner(), offset, 3_000);
+        facts.members.clear();
+        facts.empty_since_ms = Some(NOW_MS - empty_ms_ago);
+        explain_partition(&facts, &replicated())
+    };
+    let lost = ["10 records are left to read", "deleted 6 unread; start one"];
+    assert_said(&said(4, 500), Cause::NoMember, &lost);
+    assert_said(&said(99, 500), Cause::NoMember, &["beyond the end at 20"]);
+    let outside = ["assigns partitions itself, committed 3 s ago; unless"];
+    assert_said(&said(15, 7_000), Cause::NoMember, &outside);
+}
+
+#[test]
 fn every_cause_has_a_name_of_its_own_that_is_documented() {
     let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
     let page = std::fs::read_to_string(page).unwrap();
