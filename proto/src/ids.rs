@@ -67,6 +67,12 @@ impl Sequence {
         let sum = (i64::from(self.0) + i64::from(count)) & i64::from(i32::MAX);
         Self(i32::try_from(sum).expect("masked to 31 bits"))
     }
+
+    /// Whether it follows `other` by less than half of all sequences.
+    #[must_use]
+    pub fn is_after(self, other: Self) -> bool {
+        (1..=i32::MAX / 2).contains(&(self.0.wrapping_sub(other.0) & i32::MAX))
+    }
 }
 
 impl Offset {
@@ -164,6 +170,8 @@ mod tests {
         assert_eq!(Sequence(i32::MAX - 2).plus(5), Sequence(2));
         assert_eq!(Sequence(7).plus(0), Sequence(7));
         assert_eq!(Sequence(0).plus(u32::MAX), Sequence(i32::MAX));
+        assert!(Sequence(0).is_after(Sequence(i32::MAX)));
+        assert!(!Sequence(i32::MAX).is_after(Sequence(0)) && !Sequence(7).is_after(Sequence(7)));
     }
 
     #[test]

@@ -149,7 +149,7 @@ settings! {
         pub max_wait_ms: u32 = 30_000;
         /// How long a request waits for a partition to elect its leader, regardless of the
         /// request's own wait time. After a start, a partition holds its election when it is first
-        /// needed.
+        /// needed. A Kafka fetch that has records of other partitions waits 200 ms.
         pub leader_wait_ms: u32 = 2_000;
         /// Partitions in one request or assignment. Each is looked up and waited for.
         pub max_partitions: usize = 10_000, in 1..=1 << 20;

@@ -171,8 +171,8 @@ settings! {
     /// What happens by the clock.
     pub struct UpkeepConfig {
         /// Interval between checks of retention and `segment.ms` on all partitions. Records may
-        /// stay that much longer, plus a twentieth of `retention.ms`. Data beyond `retention.bytes`
-        /// is removed within a second.
+        /// stay up to three intervals longer, plus a twentieth of `retention.ms`. Data beyond
+        /// `retention.bytes` is removed within a second.
         pub retention_check_ms: u32 = 60_000, in 10..=86_400_000;
         /// Interval between disk checks. A check tells the log and the other brokers when the disk
         /// becomes full or has space again, and records when a failure began.

@@ -18,8 +18,8 @@ use crate::access::Caller;
 use crate::config::FetchConfig;
 use crate::net::AnswerCharges;
 use crate::ops::{
-    FilteredBy, Form, Found, Isolation, Marks, PartitionReader, PollLimits, Polled, ReadFrom,
-    Reader,
+    FilteredBy, Form, Found, Isolation, Leaderless, Marks, PartitionReader, PollLimits, Polled,
+    ReadFrom, Reader,
 };
 
 /// The fetch service.
@@ -39,6 +39,7 @@ impl FetchService for Fetch {
             min_bytes: u64::from(request.min_bytes),
             max_bytes: u64::from(request.max_bytes),
             deadline: Instant::now() + Duration::from_millis(u64::from(request.max_wait_ms)),
+            leaderless: Leaderless::Waits,
         };
         let form = form(request.format, request.accepts_gaps)?;
         let wanted = &request.partitions;

@@ -25,6 +25,7 @@ use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::produce::Pipeline;
 use super::sasl::{self, Sasl};
 use super::throttle;
+use crate::budget::Budget;
 use crate::login::{self, Session, session_expired};
 use crate::net::{self, ConnectionInfo, Listener};
 
@@ -32,6 +33,8 @@ use crate::net::{self, ConnectionInfo, Listener};
 const BUFFER_BYTES: usize = 2048;
 /// Requests of a connection that await their responses.
 const MAX_IN_FLIGHT: usize = 1024;
+/// The same while memory is short: the default of Kafka's idempotent producers.
+const FEW_IN_FLIGHT: u32 = 5;
 /// Responses that are written together.
 const MAX_GATHERED: usize = 16;
 /// Memory of a decoded element, by which `requests.max_elements` bounds a request.
@@ -40,6 +43,18 @@ const ELEMENT_BYTES: usize = 128;
 const LINGER: Duration = Duration::from_secs(1);
 
 type Input = BufReader<ReadHalf<net::Connection>>;
+
+/// The part of its connection's window that a Produce request takes. Producers that are ahead of
+/// the disk must leave memory for consumers and metadata, so fewer requests overlap as it runs out.
+/// A few overlap for long, because it may be slow consumers who hold the memory.
+fn produce_share(request_bytes: usize, window_bytes: u32, budget: &Budget) -> u32 {
+    let least = match (budget.free_bytes(), budget.total_bytes()) {
+        (free, total) if free > total / 2 => 0,
+        (free, total) if free > total / 8 => window_bytes / FEW_IN_FLIGHT,
+        _ => window_bytes,
+    };
+    u32::try_from(request_bytes).map_or(window_bytes, |bytes| bytes.clamp(least, window_bytes))
+}
 
 /// Serves Kafka's clients until `stop`, then answers what they have sent. Dropping the future cuts
 /// all connections off. `first_method` is the number of the first served API in the metrics.
@@ -160,14 +175,11 @@ impl Connection {
         let separate = sasl::needs_no_login(head.api).then(login::separate_budget);
         let budget = separate.as_ref().unwrap_or(&operations.budget);
         let is_produce = head.api == ApiKey::Produce;
-        // Producers that are ahead of the disk must leave memory for consumers and metadata.
-        let overlaps = is_produce && budget.free_bytes() > budget.total_bytes() / 2;
-        let share = u32::try_from(head.size).ok();
-        let share = share.filter(|bytes| overlaps && *bytes <= self.window_bytes);
-        let turn = self
-            .window
-            .acquire_many(share.unwrap_or(self.window_bytes))
-            .await;
+        let share = match is_produce {
+            true => produce_share(head.size, self.window_bytes, budget),
+            false => self.window_bytes,
+        };
+        let turn = self.window.acquire_many(share).await;
         self.await_quotas(head.api, session.as_deref()).await?;
         let reading = head.read_frame(input, budget, limits);
         let reading = unless_stalled(self.patience(), reading);

@@ -20,8 +20,8 @@ use super::metadata::LeaderHints;
 use super::{ids, items};
 use crate::budget::Charge;
 use crate::ops::{
-    FilteredBy, Form, Found, Isolation, PartitionName, PartitionReader, PollLimits, Polled,
-    ReadFrom, Reader,
+    FilteredBy, Form, Found, Isolation, Leaderless, PartitionName, PartitionReader, PollLimits,
+    Polled, ReadFrom, Reader,
 };
 
 /// One response takes at most this part of the free memory: clients ask for 50 MiB by default.
@@ -98,6 +98,7 @@ async fn poll(
         min_bytes: at_most(request.min_bytes, config.max_bytes).min(max_bytes),
         max_bytes,
         deadline: Instant::now() + wait,
+        leaderless: Leaderless::Fails,
     };
     match reader.poll(&readers, limits, Form::Batches).await {
         Ok(answer) => {

@@ -109,13 +109,13 @@ pub(super) fn partition(
     let is_online = |id: &BrokerId| reachable.iter().any(|broker| broker.id == *id);
     let leader = partition.leader.filter(is_online);
     let is_in_sync = |id: &BrokerId| leader == Some(*id) || partition.in_sync.contains(id);
-    let replicas = || partition.replicas.iter().copied();
+    let replicas = || partition.replicas.iter().chain(&partition.adding).copied();
     MetadataResponsePartition {
         error_code: leader.map_or(ErrorCode::LeaderNotAvailable, |_| ErrorCode::None),
         partition_index,
         leader_id: leader.map_or(-1, ids::node_id),
         leader_epoch: ids::leader_epoch(partition.leader_epoch),
-        replica_nodes: ids::node_ids(&partition.replicas),
+        replica_nodes: replicas().map(ids::node_id).collect(),
         isr_nodes: replicas()
             .filter(is_online)
             .filter(is_in_sync)
@@ -169,7 +169,7 @@ async fn create_missing(
             continue;
         }
         // The client asks again, and gets its topic when the debt is paid.
-        if !call.caller.charge(QuotaKind::Mutations, 0).is_zero() {
+        if !call.caller.debt(QuotaKind::Mutations).is_zero() {
             return;
         }
         let topic = NewTopic {

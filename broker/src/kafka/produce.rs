@@ -12,7 +12,7 @@ use highwater_kafka::messages::{
     TopicProduceResponse,
 };
 use highwater_proto::batch::ProducerStamp;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, TopicId};
 use tokio::time::Instant;
 
 use super::call::Call;
@@ -41,8 +41,26 @@ const RETRIED_WITHIN: Duration = Duration::from_secs(120);
 #[derive(Default)]
 pub(super) struct Pipeline {
     lanes: Lanes,
-    /// That oldest batch and when it came, by a hash of producer and partition.
-    oldest_open: Mutex<HashMap<u64, (ProducerStamp, Instant)>>,
+    /// That oldest batch, by a hash of producer, topic name and partition.
+    oldest_open: Mutex<HashMap<u64, OpenBatch>>,
+}
+
+/// A batch that this connection has not seen acknowledged.
+#[derive(Clone, Copy)]
+struct OpenBatch {
+    stamp: ProducerStamp,
+    arrived: Instant,
+    /// `None` if the topic did not exist yet.
+    topic_id: Option<TopicId>,
+}
+
+impl OpenBatch {
+    /// Whether `next` must wait for this batch, because it may still come again.
+    fn holds_up(&self, next: &Self) -> bool {
+        let is_topic_gone = self.topic_id.is_some() && self.topic_id != next.topic_id;
+        let may_come = !is_topic_gone && next.arrived - self.arrived <= RETRIED_WITHIN;
+        may_come && next.stamp.sequence.is_after(self.stamp.sequence)
+    }
 }
 
 /// A batch that was sent to its partition.
@@ -152,9 +170,13 @@ impl Pipeline {
             let key = open
                 .hasher()
                 .hash_one((stamp.id, stamp.epoch, to.topic, to.partition));
-            let this = (stamp, Instant::now());
+            let this = OpenBatch {
+                stamp,
+                arrived: Instant::now(),
+                topic_id: appender.topic_id(to),
+            };
             let oldest = open.entry(key).or_insert(this);
-            if oldest.0 == stamp || this.1 - oldest.1 > RETRIED_WITHIN {
+            if !oldest.holds_up(&this) {
                 *oldest = this;
                 batch.first_sequence = FirstSequence::Any;
             }
@@ -179,7 +201,7 @@ impl Pipeline {
         Ok(appended)
     }
 
-    fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, (ProducerStamp, Instant)>> {
+    fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, OpenBatch>> {
         lock(&self.oldest_open)
     }
 }

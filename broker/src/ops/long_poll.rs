@@ -1,15 +1,29 @@
 //! Long polling: waits until several partitions together have enough data for one response.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_proto::ApiError;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::reader::{Form, Found, Marks, PartitionReader, Read, Reader, Room};
+use super::reader::{Awaited, Form, Found, Marks, PartitionReader, Read, Reader, Room};
 use crate::access::{Caller, QuotaKind};
 use crate::budget::Charge;
+
+/// With [`Leaderless::Fails`], how long records wait for the elections of other partitions. One that
+/// was not used since the broker started needs less.
+const HOLD_FOR_ELECTIONS: Duration = Duration::from_millis(200);
+
+/// What a poll does about a partition that has no leader after the first wait for elections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Leaderless {
+    /// It is waited for until the deadline.
+    Waits,
+    /// It fails at once, so that the client asks for the others without it.
+    Fails,
+}
 
 /// How much data to wait for, and how long.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +34,7 @@ pub(crate) struct PollLimits {
     pub(crate) max_bytes: u64,
     /// The latest time for the response.
     pub(crate) deadline: Instant,
+    pub(crate) leaderless: Leaderless,
 }
 
 /// The read result or error of one partition.
@@ -57,15 +72,17 @@ impl Reader {
         let changed = Arc::new(Notify::new());
         let opened = || readers.iter().filter_map(|reader| reader.as_ref().ok());
         let _watches: Vec<_> = opened().map(|reader| reader.watch(&changed)).collect();
-        let leaders_by = Instant::now() + self.patience();
-        join_all(opened().map(|reader| reader.await_leader(leaders_by))).await;
+        self.await_elections(readers, limits.leaderless).await;
         let caller = opened().next().map(|reader| &reader.caller);
         let max_bytes = caller
             .map_or(u64::MAX, Caller::fetch_allowance)
             .min(limits.max_bytes);
         loop {
             let is_last = Instant::now() >= limits.deadline || self.stop.is_cancelled();
-            let answer = self.look(readers, max_bytes, is_last, form).await?;
+            let gives_up = |awaited| {
+                is_last || (awaited == Awaited::Leader && limits.leaderless == Leaderless::Fails)
+            };
+            let answer = self.look(readers, max_bytes, gives_up, form).await?;
             if is_last || answer.is_urgent || answer.available_bytes >= limits.min_bytes {
                 self.metrics.records.fetched(answer.offsets, answer.bytes);
                 if let Some(caller) = caller {
@@ -83,11 +100,36 @@ impl Reader {
         }
     }
 
+    async fn await_elections(
+        &self,
+        readers: &[Result<PartitionReader, ApiError>],
+        leaderless: Leaderless,
+    ) {
+        let by = Instant::now() + self.patience();
+        let elections = readers
+            .iter()
+            .flatten()
+            .map(|reader| reader.await_leader(by));
+        let held_records = async {
+            loop {
+                tokio::time::sleep(HOLD_FOR_ELECTIONS).await;
+                if readers.iter().flatten().any(PartitionReader::has_records) {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = join_all(elections) => {}
+            () = held_records, if leaderless == Leaderless::Fails => {}
+        }
+    }
+
     async fn look(
         &self,
         readers: &[Result<PartitionReader, ApiError>],
         max_bytes: u64,
-        is_last: bool,
+        gives_up: impl Fn(Awaited) -> bool,
         form: Form,
     ) -> Result<Answer, ApiError> {
         let nothing = self.budget.try_charge(0);
@@ -113,7 +155,7 @@ impl Reader {
             };
             match self.read(reader, room, form).await {
                 Ok(read) => match read.found {
-                    Found::Awaits(awaited) if is_last => {
+                    Found::Awaits(awaited) if gives_up(awaited) => {
                         answer.fail(Some(read.marks), reader.give_up(awaited));
                     }
                     _ => {

@@ -55,6 +55,8 @@ pub(crate) struct PartitionMetadata {
     pub(crate) leader_epoch: u64,
     /// The preferred leader first.
     pub(crate) replicas: Vec<BrokerId>,
+    /// The other brokers that a move is giving a replica. One of them may lead already.
+    pub(crate) adding: Vec<BrokerId>,
     /// The in-sync replicas. Empty within a [`ClusterMetadata`], whose version and watchers do not
     /// track them.
     pub(crate) in_sync: Vec<BrokerId>,
@@ -168,10 +170,13 @@ impl Sources<'_> {
         let partitions = topic.numbered().map(|(index, partition)| {
             let hosted = self.hosted.get(topic.id, index).map(AsRef::as_ref);
             let (leader, term) = self.leaders.of(partition, hosted);
+            let replicas = replica_brokers(partition);
+            let adding = partition.adding().map(|replica| replica.broker);
             PartitionMetadata {
                 leader,
                 leader_epoch: term.0,
-                replicas: replica_brokers(partition),
+                adding: adding.filter(|broker| !replicas.contains(broker)).collect(),
+                replicas,
                 in_sync: Vec::new(),
             }
         });

@@ -55,7 +55,7 @@ pub(crate) use groups::{
 };
 pub(crate) use isolation::{FilteredBy, Isolation};
 pub(crate) use limits::within;
-pub(crate) use long_poll::{PollLimits, Polled};
+pub(crate) use long_poll::{Leaderless, PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use named::Named;
 pub(crate) use offsets::{FoundOffset, OffsetAt};

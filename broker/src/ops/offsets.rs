@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_proto::{ApiError, Reason, batch};
-use highwater_storage::{Error, FrameKind, LogReader, Offset, Term};
+use highwater_storage::{Error, Frame, FrameKind, LogReader, Offset, Term};
 use tokio::time::Instant;
 
 use super::isolation::Isolation;
@@ -78,10 +78,7 @@ impl Reader {
             )),
             OffsetAt::Timestamp(time) => self.at_time(&partition, time).await?.and_then(timed),
             OffsetAt::Record(offset) => self.time_at(&partition, offset).await?.and_then(timed),
-            OffsetAt::MaxTimestamp => match self.search(&partition, max_timestamp).await? {
-                Some(time) => self.at_time(&partition, time).await?.and_then(timed),
-                None => None,
-            },
+            OffsetAt::MaxTimestamp => self.newest(&partition).await?.and_then(timed),
             // A sole replica whose log failed serves without an epoch.
             OffsetAt::EndOfEpoch(epoch) if epoch > leader_epoch && leader_epoch > 0 => None,
             OffsetAt::EndOfEpoch(epoch) => {
@@ -141,6 +138,16 @@ impl Reader {
             readable_end(&shared, log, committed_only, most)
         })
         .await
+    }
+
+    /// The first record with the largest timestamp, and that time.
+    async fn newest(&self, partition: &HostedPartition) -> Result<Option<RecordTime>, ApiError> {
+        let most = self.config.fetch.max_decompressed_bytes as usize;
+        let largest = move |log: &LogReader, held| max_timestamp(log, held, most);
+        match self.search(partition, largest).await? {
+            Some(time) => self.at_time(partition, time).await,
+            None => Ok(None),
+        }
     }
 
     /// The first record at or after an offset, and its time.
@@ -228,9 +235,22 @@ fn end_of_term(log: &LogReader, held: Range<Offset>, term: Term) -> Result<Offse
     Ok(low)
 }
 
-/// The largest timestamp of the batches with the offsets `held`.
-fn max_timestamp(log: &LogReader, held: Range<Offset>) -> Result<Option<i64>, Error> {
+/// The largest timestamp of the records with the offsets `held`.
+fn max_timestamp(
+    log: &LogReader,
+    held: Range<Offset>,
+    max_decompressed_bytes: usize,
+) -> Result<Option<i64>, Error> {
     const READ_BYTES: u64 = 1 << 20;
+    let time_of = |frame: &Frame| {
+        if frame.base_offset >= held.start || frame.kind != FrameKind::Batch {
+            return Some(frame.max_timestamp_ms);
+        }
+        // A trim went through this batch. A damaged one is reported to its readers.
+        let records = batch::Records::open(frame.payload.clone(), max_decompressed_bytes).ok()?;
+        let left = (records.map_while(Result::ok)).filter(|record| record.offset.0 >= held.start.0);
+        left.map(|record| record.timestamp_ms).max()
+    };
     let mut largest = None;
     for segment in log.segments() {
         let mut from = segment.base_offset.max(held.start);
@@ -242,7 +262,7 @@ fn max_timestamp(log: &LogReader, held: Range<Offset>) -> Result<Option<i64>, Er
         // The segment's own maximum may be that of a trimmed or uncommitted record.
         while from < upto {
             let frames = log.read(from, upto, READ_BYTES)?.frames;
-            largest = largest.max(frames.iter().map(|frame| frame.max_timestamp_ms).max());
+            largest = largest.max(frames.iter().filter_map(time_of).max());
             from = frames.last().map_or(upto, |frame| frame.next_offset());
         }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::task::AtomicWaker;
 use highwater_consensus::Clock;
 use highwater_proto::transaction::Producer;
-use highwater_proto::{ApiError, Reason, TopicIdPartition, batch};
+use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, batch};
 use highwater_storage::Offset;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -205,6 +205,11 @@ impl Appender {
         let partition = named::partition(&self.partitions, caller, Permission::Write, named)?;
         let config = partition.shared.config();
         Ok(Writable { partition, config })
+    }
+
+    /// The id of a partition's topic, if it exists, wherever the partition is.
+    pub(crate) fn topic_id(&self, named: PartitionName<'_>) -> Option<TopicId> {
+        Some(self.partitions.identify(named).ok()?.topic)
     }
 
     /// Checks a batch as its producer made it. It is passed on byte for byte.

@@ -408,6 +408,12 @@ impl PartitionReader {
         watch
     }
 
+    /// Whether the partition has a leader, and records for this reader.
+    pub(super) fn has_records(&self) -> bool {
+        let view = View::of(&self.partition.shared);
+        !view.role.is_opening() && self.offset() < self.end(Marks::of(&view))
+    }
+
     /// Waits until the partition has a leader, at most until `by`.
     pub(super) async fn await_leader(&self, by: tokio::time::Instant) {
         self.partition.await_leader(by).await;

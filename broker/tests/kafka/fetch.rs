@@ -22,6 +22,22 @@ async fn offset_at(client: &mut Connection, timestamp: i64) -> (i64, i64) {
     (found.offset, found.timestamp)
 }
 
+async fn trim(client: &mut Connection, offset: i64) {
+    let partitions = vec![DeleteRecordsPartition {
+        partition_index: 0,
+        offset,
+    }];
+    let topics = vec![DeleteRecordsTopic {
+        name: "t".to_owned(),
+        partitions,
+    }];
+    let request = DeleteRecordsRequest {
+        topics,
+        timeout_ms: 60_000,
+    };
+    client.ask(2, request).await;
+}
+
 #[tokio::test]
 async fn a_fetch_waits_for_its_minimum_or_its_time() {
     let (broker, mut consumer) = start(builder(), &[]).await;
@@ -121,26 +137,13 @@ async fn offsets_are_found_by_time_among_the_records_that_are_held() {
     ] {
         assert_eq!(offset_at(&mut client, asked).await, found, "{asked}");
     }
-    let partitions = vec![DeleteRecordsPartition {
-        partition_index: 0,
-        offset: 2,
-    }];
-    let topics = vec![DeleteRecordsTopic {
-        name: "t".to_owned(),
-        partitions,
-    }];
-    client
-        .ask(
-            2,
-            DeleteRecordsRequest {
-                topics,
-                timeout_ms: 60_000,
-            },
-        )
-        .await;
+    trim(&mut client, 2).await;
     for (asked, found) in [(-2, (2, -1)), (-3, (4, 50)), (35, (4, 50)), (60, (-1, -1))] {
         assert_eq!(offset_at(&mut client, asked).await, found, "{asked}");
     }
+    // Through a batch, behind its latest record.
+    trim(&mut client, 5).await;
+    assert_eq!(offset_at(&mut client, -3).await, (5, 40));
 }
 
 #[tokio::test]

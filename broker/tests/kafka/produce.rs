@@ -134,6 +134,24 @@ async fn no_batch_overtakes_a_first_one_that_was_refused() {
 }
 
 #[tokio::test]
+async fn a_batch_that_a_deleted_topic_refused_does_not_hold_up_its_successor() {
+    let (broker, mut client) = start(builder(), &[]).await;
+    assert_eq!(client.append(idempotent(0, 1)).await, Ok(0));
+    assert_eq!(
+        client.append(idempotent(3, 1)).await,
+        Err(ErrorCode::OutOfOrderSequenceNumber)
+    );
+    let request = v1::DeleteTopicRequest {
+        name: "t".to_owned(),
+        ..Default::default()
+    };
+    let mut admin = v1::admin_service_client::AdminServiceClient::new(grpc(&broker));
+    admin.delete_topic(request).await.unwrap();
+    create(&broker, &[]).await;
+    assert_eq!(client.append(idempotent(4, 1)).await, Ok(0));
+}
+
+#[tokio::test]
 async fn fields_that_a_client_leaves_open_are_filled_in_unless_the_batch_is_damaged() {
     let (_broker, mut client) = start(builder(), &[]).await;
     // The large one is read on another thread.

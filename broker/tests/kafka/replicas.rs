@@ -7,6 +7,7 @@ use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
 use highwater_proto::batch::Compression;
+use highwater_proto::v1;
 
 use crate::connection::Connection;
 use crate::records::*;
@@ -104,6 +105,52 @@ async fn every_replica_describes_its_producers() {
         .await;
         assert_eq!(producer_id, 7);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_that_has_records_names_the_partition_without_a_majority() {
+    let mut brokers = cluster().await;
+    let request = v1::CreateTopicRequest {
+        name: "sole".to_owned(),
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let mut admin = v1::admin_service_client::AdminServiceClient::new(grpc(&brokers[0]));
+    admin.create_topic(request).await.unwrap();
+    let mut append = produce(batch(&[1]));
+    append.topic_data[0].name = "sole".to_owned();
+    let (holder, mut client) = eventually(async || {
+        for (place, broker) in brokers.iter().enumerate() {
+            let mut client = Connection::to(broker).await;
+            if produced(&client.ask(12, append.clone()).await).is_ok() {
+                return Some((place, client));
+            }
+        }
+        None
+    })
+    .await;
+    let holder = brokers.remove(holder);
+    drop(brokers);
+    let mut admin = v1::admin_service_client::AdminServiceClient::new(grpc(&holder));
+    eventually(async || {
+        let request = v1::DescribeTopicRequest {
+            name: "t".to_owned(),
+            ..Default::default()
+        };
+        let described = admin.describe_topic(request).await.ok()?.into_inner();
+        let standing = described.partitions[0].replica.as_ref()?.standing();
+        (standing == v1::ReplicaStanding::Leaderless).then_some(())
+    })
+    .await;
+    let mut both = long_poll(0, 1);
+    both.topics.push(FetchTopic {
+        topic: "sole".to_owned(),
+        ..both.topics[0].clone()
+    });
+    let topics = client.ask(12, both).await.responses;
+    let [without, sole] = [0, 1].map(|place| &topics[place].partitions[0]);
+    assert!(!sole.records.0.concat().is_empty(), "{sole:?}");
+    assert_eq!(without.error_code, ErrorCode::NotLeaderOrFollower);
 }
 
 #[tokio::test(flavor = "multi_thread")]
