@@ -53,12 +53,12 @@ def error_name(futures: dict[Any, Future[Any]]) -> str | None:
 
 
 def retried(question: Callable[[], int]) -> int:
-    """Asks until the answer is positive: admin requests fail during a failover."""
+    """Asks until the answer is positive: requests fail in a failover, and metadata lags."""
 
     def attempt() -> int:
         try:
             return max(question(), 0)
-        except KafkaException as error:
+        except (KafkaException, KeyError) as error:
             print(f"Asking again after {error}")
             return 0
 

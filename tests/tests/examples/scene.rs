@@ -146,11 +146,16 @@ impl Scene {
     /// Ends the broker that leads a partition as a crash does.
     pub(crate) fn kill_leader(&mut self, topic: &str, partition: usize) {
         let admin = self.client.admin();
-        let described = self
-            .runtime
-            .block_on(admin.raw().describe_topic(topic))
-            .unwrap();
-        let leader = described.partitions[partition].leader_broker_id.unwrap();
+        let give_up_at = Instant::now() + PATIENCE;
+        // On a busy machine the leader may count as down for a moment.
+        let leader = loop {
+            let described = self.runtime.block_on(admin.raw().describe_topic(topic));
+            if let Some(leader) = described.unwrap().partitions[partition].leader_broker_id {
+                break leader;
+            }
+            assert!(Instant::now() < give_up_at, "the partition has no leader");
+            std::thread::sleep(LOOK_AGAIN_AFTER);
+        };
         self.cluster.kill(leader).unwrap();
     }
 

@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use highwater_broker::Broker;
 use highwater_broker::fs::{CrashMode, Fault, FsOperation, SimFs};
-use highwater_client::{NewTopic, Offset};
+use highwater_client::{Client, NewTopic, Offset};
 use highwater_proto::v1;
-use serde_json::Value;
 use tonic::transport::Endpoint;
 use v1::fetch_service_client::FetchServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 use v1::subscribe_request::Request as Asked;
 
 use super::stage::{
-    Cluster, Member, Stage, of_group, of_topic, run, seek, topics, until, until_says,
+    Cluster, Member, Stage, attempt, of_group, of_topic, run, seek, topics, until, until_says,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,7 +88,21 @@ async fn a_leader_that_cannot_be_reached_from_here() {
     .await;
     let addresses = cluster.addresses_of(&[1, 2]);
     run(&addresses, &["topic", "create", "t", "-p", "3", "-r", "3"]).await;
-    let led = partition_where(&addresses, |one| one["leader"] == 3).await;
+    let led = seek(async || {
+        let described = run(&addresses, &["topic", "describe", "t"]).await;
+        let partitions = described[0]["partitions"].as_array().unwrap();
+        let led = partitions.iter().find(|one| one["leader"] == 3);
+        if led.is_none() {
+            // It lost its first election, or was not heard when the topic was placed.
+            attempt(
+                &addresses,
+                &["cluster", "transfer-leader", "t", "0", "--to", "3"],
+            )
+            .await;
+        }
+        led?["partition"].as_u64()
+    })
+    .await;
     let place = (Some("t"), Some(led));
     let said = until(
         &addresses,
@@ -113,6 +126,11 @@ async fn replicas_that_do_not_hear_each_other() {
     let addresses = cluster.addresses();
     run(&addresses, &["topic", "create", "t", "-p", "1", "-r", "3"]).await;
     of_topic(&addresses, 0, "serving").await;
+    // A broker that is cut off before it knows the topic never tells of it.
+    let admin = Client::connect(&addresses).await.unwrap().admin();
+    for broker in admin.raw().metadata(&[]).await.unwrap().brokers {
+        seek(async || admin.raw().describe_topic_on(&broker, "t").await.ok()).await;
+    }
     drop(passages);
     let words = [
         "its replicas on brokers 1, 2, 3 elect one",
@@ -127,17 +145,6 @@ async fn replicas_that_do_not_hear_each_other() {
         &words,
     )
     .await;
-}
-
-/// The partition of `t` of which something is so, once there is one.
-async fn partition_where(addresses: &str, is_so: impl Fn(&Value) -> bool) -> u64 {
-    seek(async || {
-        let described = run(addresses, &["topic", "describe", "t"]).await;
-        let partitions = described[0]["partitions"].as_array().unwrap();
-        let found = partitions.iter().find(|one| is_so(one))?;
-        found["partition"].as_u64()
-    })
-    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
