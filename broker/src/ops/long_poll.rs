@@ -12,8 +12,8 @@ use super::reader::{Awaited, Form, Found, Marks, PartitionReader, Read, Reader, 
 use crate::access::{Caller, QuotaKind};
 use crate::budget::Charge;
 
-/// With [`Leaderless::Fails`], how long records wait for the elections of other partitions. One that
-/// was not used since the broker started needs less.
+/// With [`Leaderless::Fails`], how long records wait for the elections of other partitions. One
+/// that was not used since the broker started needs less.
 const HOLD_FOR_ELECTIONS: Duration = Duration::from_millis(200);
 
 /// What a poll does about a partition that has no leader after the first wait for elections.

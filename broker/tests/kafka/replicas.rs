@@ -135,6 +135,7 @@ async fn a_fetch_that_has_records_names_the_partition_without_a_majority() {
     eventually(async || {
         let request = v1::DescribeTopicRequest {
             name: "t".to_owned(),
+            as_known_here: true,
             ..Default::default()
         };
         let described = admin.describe_topic(request).await.ok()?.into_inner();
