@@ -27,10 +27,6 @@ use highwater_storage::Offset;
 
 use super::transactions::TransactionView;
 
-/// Sequences wrap around: one at least this far behind the last counts as ahead of it.
-const HALF_CIRCLE: u64 = 1 << 30;
-const CIRCLE: u64 = 1 << 31;
-
 /// How far a producer got in its newest epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
@@ -95,20 +91,13 @@ impl Progress {
             return SequenceCheck::Next;
         }
         // Records from the batch's first to the last stored one, around the circle.
-        let reach = distance(stamp.sequence, self.next);
-        let count = u64::from(record_count);
-        if reach <= self.records && reach < HALF_CIRCLE && reach >= count {
+        let reach = self.next.since(stamp.sequence).map(u64::from);
+        if reach.is_some_and(|reach| (record_count.into()..=self.records).contains(&reach)) {
             SequenceCheck::Stored
         } else {
             SequenceCheck::OutOfOrder
         }
     }
-}
-
-/// The distance from `from` to `to`, with wraparound.
-fn distance(from: Sequence, to: Sequence) -> u64 {
-    let steps = i64::from(to.0) - i64::from(from.0);
-    steps.rem_euclid(CIRCLE.cast_signed()).unsigned_abs()
 }
 
 /// A producer's batch in the log.
@@ -406,6 +395,7 @@ mod tests {
 
     #[test]
     fn sequences_wrap_around_to_zero() {
+        const CIRCLE: u64 = 1 << 31;
         let before = progress(i32::MAX - 1, CIRCLE - 2);
         assert_eq!(
             before.place(&stamp(3, i32::MAX - 1), 4),

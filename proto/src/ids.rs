@@ -68,10 +68,18 @@ impl Sequence {
         Self(i32::try_from(sum).expect("masked to 31 bits"))
     }
 
-    /// Whether it follows `other` by less than half of all sequences.
+    /// By how many records it follows `other`. Sequences wrap around, so one that follows by half
+    /// of all sequences or more counts as earlier: `None`.
+    #[must_use]
+    pub fn since(self, other: Self) -> Option<u32> {
+        let records = self.0.wrapping_sub(other.0) & i32::MAX;
+        (records <= i32::MAX / 2).then_some(records.unsigned_abs())
+    }
+
+    /// Whether it follows `other`, in the sense of [`Sequence::since`].
     #[must_use]
     pub fn is_after(self, other: Self) -> bool {
-        (1..=i32::MAX / 2).contains(&(self.0.wrapping_sub(other.0) & i32::MAX))
+        self.since(other).is_some_and(|records| records > 0)
     }
 }
 

@@ -173,7 +173,8 @@ impl Pipeline {
             let this = OpenBatch {
                 stamp,
                 arrived: Instant::now(),
-                topic_id: appender.topic_id(to),
+                topic_id: (partition.as_ref())
+                    .map_or_else(|_| appender.topic_id(to), |opened| Some(opened.topic_id())),
             };
             let oldest = open.entry(key).or_insert(this);
             if !oldest.holds_up(&this) {

@@ -69,6 +69,10 @@ impl Writable {
         ownership.check(&self.partition.topic.name, &self.config, group)
     }
 
+    pub(crate) fn topic_id(&self) -> TopicId {
+        self.partition.topic.id
+    }
+
     pub(super) fn id(&self) -> TopicIdPartition {
         self.partition.id()
     }
