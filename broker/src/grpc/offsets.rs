@@ -11,7 +11,7 @@ use v1::offsets_service_server::OffsetsService;
 use super::decode::{caller, invalid, isolation, partition};
 use super::encode::item_error;
 use crate::access::Caller;
-use crate::ops::{FoundOffset, Isolation, OffsetAt, Reader, within};
+use crate::ops::{ElectionWait, FoundOffset, Isolation, OffsetAt, Reader, within};
 
 /// The offsets service.
 #[derive(Clone)]
@@ -24,6 +24,7 @@ impl Offsets {
         item: &v1::ListOffsetsItem,
         isolation: Isolation,
         accepts_gaps: bool,
+        wait: &ElectionWait,
     ) -> Result<FoundOffset, ApiError> {
         let spec = item.spec.as_ref().and_then(|spec| spec.spec);
         let spec = spec.ok_or_else(|| {
@@ -39,7 +40,9 @@ impl Offsets {
             Spec::AtOffset(offset) => OffsetAt::Record(Offset(offset)),
         };
         let named = partition(item.partition.as_ref())?;
-        self.0.find_offset(caller, named, None, at, isolation).await
+        self.0
+            .find_offset(caller, named, None, at, isolation, wait)
+            .await
     }
 }
 
@@ -56,8 +59,10 @@ impl OffsetsService for Offsets {
         let most = self.0.config.offsets.max_items;
         within(items.len(), "offsets", "offsets.max_items", most)?;
         let mut offsets = Vec::with_capacity(items.len());
+        let wait = ElectionWait::default();
         for item in items {
-            let (found, error) = match self.find(&caller, &item, isolation, accepts_gaps).await {
+            let finding = self.find(&caller, &item, isolation, accepts_gaps, &wait);
+            let (found, error) = match finding.await {
                 Ok(found) => (Some(found), None),
                 Err(error) => {
                     let error = item_error(&self.0.metrics, "ListOffsets", error);

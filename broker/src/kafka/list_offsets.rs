@@ -12,7 +12,7 @@ use highwater_kafka::messages::{
 
 use super::call::Call;
 use super::{ids, items};
-use crate::ops::{FoundOffset, Isolation, OffsetAt, PartitionName, Reader, within};
+use crate::ops::{ElectionWait, FoundOffset, Isolation, OffsetAt, PartitionName, Reader, within};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -122,14 +122,14 @@ async fn find(
         return vec![nothing(call.code(&error)); queries.len()];
     }
     let mut found = Vec::with_capacity(queries.len());
-    let mut seen = HashSet::new();
+    let (mut seen, wait) = (HashSet::new(), &ElectionWait::default());
     for some in queries.chunks(AT_ONCE) {
         let mut round = Vec::new();
         for &query in some {
             let is_new = seen.insert((query.0.topic, query.0.partition));
             round.push(async move {
                 match is_new {
-                    true => find_one(reader, call, query).await,
+                    true => find_one(reader, call, query, wait).await,
                     false => nothing(call.code(&items::repeated())),
                 }
             });
@@ -139,7 +139,12 @@ async fn find(
     found
 }
 
-async fn find_one(reader: &Reader, call: &Call, query: Query<'_>) -> ListOffsetsPartitionResponse {
+async fn find_one(
+    reader: &Reader,
+    call: &Call,
+    query: Query<'_>,
+    wait: &ElectionWait,
+) -> ListOffsetsPartitionResponse {
     let (partition, known_epoch, at, isolation) = query;
     match reader
         .find_offset(
@@ -148,6 +153,7 @@ async fn find_one(reader: &Reader, call: &Call, query: Query<'_>) -> ListOffsets
             ids::known_term(known_epoch),
             at,
             isolation,
+            wait,
         )
         .await
     {

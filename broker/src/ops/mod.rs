@@ -58,7 +58,7 @@ pub(crate) use limits::within;
 pub(crate) use long_poll::{Leaderless, PollLimits, Polled};
 pub(crate) use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use named::Named;
-pub(crate) use offsets::{FoundOffset, OffsetAt};
+pub(crate) use offsets::{ElectionWait, FoundOffset, OffsetAt};
 pub(crate) use ownership::Ownership;
 pub(crate) use placement::{CopyProgress, Election, Move, Placement};
 pub(crate) use produce::{

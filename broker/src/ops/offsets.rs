@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::{ApiError, Reason, batch};
@@ -49,6 +51,13 @@ pub(crate) struct FoundOffset {
     pub(crate) leader_epoch: u64,
 }
 
+/// Shared by the partitions of one request: once an election has taken too long, it waits for no
+/// further ones.
+#[derive(Debug, Default)]
+pub(crate) struct ElectionWait {
+    is_over: AtomicBool,
+}
+
 impl Reader {
     /// Finds an offset in a partition that is led here.
     ///
@@ -62,10 +71,11 @@ impl Reader {
         known_epoch: Option<u64>,
         at: OffsetAt,
         isolation: Isolation,
+        wait: &ElectionWait,
     ) -> Result<FoundOffset, ApiError> {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
-        let leader_epoch = self.leader_epoch(&partition, known_epoch).await?;
+        let leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
         let shared = &partition.shared;
         let end = isolation.end(Marks::of(&position::View::of(shared)));
         let timed = |(offset, timestamp_ms)| (offset < end).then_some((offset, Some(timestamp_ms)));
@@ -98,10 +108,14 @@ impl Reader {
         &self,
         partition: &HostedPartition,
         known_epoch: Option<u64>,
+        wait: &ElectionWait,
     ) -> Result<u64, ApiError> {
-        let role = partition
-            .await_leader(Instant::now() + self.patience())
-            .await;
+        let patience = match wait.is_over.load(Ordering::Relaxed) {
+            true => Duration::ZERO,
+            false => self.patience(),
+        };
+        let role = partition.await_leader(Instant::now() + patience).await;
+        wait.is_over.fetch_or(role.is_none(), Ordering::Relaxed);
         let role = role.ok_or_else(position::still_opening)?;
         let term = position::leader_term(partition, role, known_epoch)
             .map_err(|error| self.partitions.with_leader_of(partition, error))?;
