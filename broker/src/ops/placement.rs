@@ -305,7 +305,8 @@ impl Placement {
         }
         let to = self.successor(here, wanted)?;
         self.controller.transfer_leader_here(here.group, to)?;
-        let by = Instant::now() + self.config.requests.timeout();
+        // Raft gives up much earlier. The client must get this answer before its own timeout.
+        let by = Instant::now() + self.config.requests.timeout() / 4;
         let handed_over = here.shared.wait_until(by, |now| now != role);
         handed_over.await.map(drop).ok_or_else(|| {
             ApiError::new(
