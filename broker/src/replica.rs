@@ -158,6 +158,13 @@ impl Machine for GroupMachine {
     /// Only coordinators use this.
     type Heard = coordinator::Heard;
 
+    fn batch_bytes(command: &Command) -> Option<usize> {
+        match command {
+            Command::Partition(command) => PartitionReplica::batch_bytes(command),
+            Command::Controller(_) | Command::Coordinator(_) => None,
+        }
+    }
+
     fn decide(
         &self,
         command: Command,

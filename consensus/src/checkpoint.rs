@@ -141,10 +141,8 @@ impl<M: Machine> Checkpointer<M> {
                     }
                 }
             }
-            // Shards may have waited for it.
-            for port in &self.ports {
-                port.mailbox.wake();
-            }
+            // They ask for the next one if it is due.
+            self.wake_shards();
         }
         if let Err(error) = self.try_checkpoint() {
             tracing::error!(%error, "the last checkpoint failed");
@@ -199,8 +197,14 @@ impl<M: Machine> Checkpointer<M> {
         for answer in answers {
             captured.extend(answer.blocking_recv().map_err(|_| Error::ShardBusy)?);
         }
-        checkpoint.finish(captured)?;
+        checkpoint.finish_and_tell(captured, || self.wake_shards())?;
         Ok(())
+    }
+
+    fn wake_shards(&self) {
+        for port in &self.ports {
+            port.mailbox.wake();
+        }
     }
 
     /// Tells the shards which logs failed while they were synced, or that the whole directory did.

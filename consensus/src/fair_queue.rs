@@ -169,11 +169,10 @@ impl<M: Machine> FairQueue<M> {
                 resumed.push(request);
             }
         }
-        if now >= self.next_report {
-            self.slow_log.record(SlowKind::Share, now - oldest, || {
-                self.next_report = now + REPORT_INTERVAL;
-                format!("senders above their share: {}", self.senders.len())
-            });
+        if now >= self.next_report && now - oldest >= SlowLog::SHORTEST {
+            self.next_report = now + REPORT_INTERVAL;
+            let detail = || format!("senders above their share: {}", self.senders.len());
+            self.slow_log.record(SlowKind::Share, now - oldest, detail);
         }
         resumed
     }

@@ -58,6 +58,7 @@ mod testing;
 mod thread;
 mod waiters;
 mod wall_clock;
+mod workers;
 
 pub use config::{Config, TERM_LIMIT};
 pub use counters::ShardCounters;
@@ -70,7 +71,7 @@ pub use instruments::Instruments;
 pub use mailbox::{Inbox, MailboxLevel};
 pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
-pub use replica::{Rewritable, RewriteStep};
+pub use replica::{NewFile, Rewritable, RewriteStep};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
     Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, ReplicaStatus,

@@ -225,6 +225,11 @@ pub trait Machine: Send + 'static {
     /// leader starts without it.
     type Heard: Default;
 
+    /// The size of the batch that `command` would append, so that a segment file can be ready.
+    fn batch_bytes(_command: &Self::Command) -> Option<usize> {
+        None
+    }
+
     /// Checks `command` against the applied state plus this term's proposals. It is deterministic
     /// and does not change the machine. Called on a serving leader only. Every error is definite:
     /// nothing was written. `next_index` is the index of the first proposed entry. Unreplicated

@@ -16,6 +16,7 @@ mod execute;
 mod fetch;
 mod leadership;
 mod log_copy;
+mod next_file;
 mod quarantine;
 mod read;
 mod rewrite;
@@ -43,6 +44,7 @@ use super::request::Request;
 use super::waiters::Waiters;
 use super::{Error, GroupId, ReplicaId};
 
+pub use self::next_file::NewFile;
 pub use self::rewrite::{Rewritable, RewriteStep};
 pub(super) use self::start::Start;
 
@@ -68,10 +70,12 @@ pub(super) struct GroupReplica<M: Machine> {
     log_copy: Option<log_copy::LogCopy>,
     /// The last index of proposals that are in the log before Raft hands them out.
     written_ahead: Option<RaftIndex>,
-    /// Effects whose write waits for disk space or a file handle. Raft is not polled meanwhile.
+    /// Effects whose write waits for a file, disk space or a handle. Raft is not polled meanwhile.
     blocked: Option<Box<Effects>>,
-    /// Whether the last write was blocked.
+    /// Whether the last write failed for lack of space or a handle.
     is_held_up: bool,
+    /// Whether a capture found it blocked. One that is blocked often would never be captured.
+    is_capture_owed: bool,
     /// The newest write of this turn, whose ticket is not known yet.
     unsubmitted: Option<WriteNumber>,
     /// Writes whose ticket is not done, in order.
@@ -117,6 +121,8 @@ pub(super) struct TurnContext<'a> {
     pub(super) catch_up_scheduler: CatchUpScheduler<DiskRead>,
     /// Entries that have to be read elsewhere.
     pub(super) disk_reads: Vec<DiskRead>,
+    /// Segment files that have to be created elsewhere.
+    pub(super) new_files: Vec<NewFile>,
     /// Frames that have to come from another broker.
     pub(super) pulls: Vec<Pull>,
     /// Commands decided or refused, and the bytes they held.
@@ -260,6 +266,9 @@ impl<M: Machine> GroupReplica<M> {
             while let Some(effects) = self.next_effects()? {
                 if !self.carry_out(effects, context)? {
                     return Ok(());
+                }
+                if self.is_capture_owed {
+                    self.capture_state(&mut context.turn)?;
                 }
             }
             self.publish();

@@ -291,6 +291,11 @@ pub enum ShardOperation<M: Machine> {
     },
     /// Entries that a follower needs were read from the disk.
     Fetched(FinishedRead),
+    /// A [`NewFile`](super::NewFile) has run.
+    FileCreated {
+        /// The group that may wait for it.
+        group: GroupId,
+    },
     /// Starts staging frames for a [`Pull`](super::Pull).
     Stage {
         /// The group.
@@ -454,6 +459,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::MembersBack { .. } => return f.write_str("MembersBack"),
             Self::LeadersLost { .. } => return f.write_str("LeadersLost"),
             Self::Capture { .. } => return f.write_str("Capture"),
+            Self::FileCreated { group } => return write!(f, "FileCreated({})", group.0),
             Self::Fetched(read) => return write!(f, "Fetched({})", read.group.0),
             Self::Rewrite { replica, .. } => return write!(f, "Rewrite({})", replica.0),
             Self::Fail { replica, .. } => return write!(f, "Fail({})", replica.0),

@@ -27,7 +27,7 @@ use super::machine::{Machine, Refusal, Timestamp};
 use super::mailbox::Inbox;
 use super::message::{Leadership, PeerMessage};
 use super::registry::{Registry, Slot};
-use super::replica::{GroupReplica, Released, TurnContext};
+use super::replica::{GroupReplica, NewFile, Released, TurnContext};
 use super::request::{Answer, ReplicaStatus};
 use super::{Config, Error, GroupId};
 
@@ -75,6 +75,9 @@ pub struct TurnReport {
     /// Reads to run outside the shard. Put the operation that [`DiskRead::run`] returns into the
     /// mailbox.
     pub disk_reads: Vec<DiskRead>,
+    /// Files to create outside the shard. Put the operation that [`NewFile::run`] returns into the
+    /// mailbox.
+    pub new_files: Vec<NewFile>,
     /// Frames that are to be pulled from other brokers: [`Pull`] says how.
     pub pulls: Vec<Pull>,
     /// Requests that no longer wait in the shard.
@@ -135,6 +138,7 @@ impl<M: Machine> Shard<M> {
             leaderships: Vec::new(),
             catch_up_scheduler: std::mem::take(&mut self.catch_up_scheduler),
             disk_reads: Vec::new(),
+            new_files: Vec::new(),
             pulls: Vec::new(),
             released: Released::default(),
             counters: &counters,
@@ -177,6 +181,7 @@ impl<M: Machine> Shard<M> {
             messages: context.outbox,
             leaderships: context.leaderships,
             disk_reads: context.disk_reads,
+            new_files: context.new_files,
             pulls: context.pulls,
             released_messages: released.messages,
             released_bytes: released.bytes,

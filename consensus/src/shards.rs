@@ -11,7 +11,6 @@ use tokio::sync::oneshot;
 
 use super::checkpoint::{CheckpointSignal, Checkpointer};
 use super::counters::ShardCounters;
-use super::disk_read::DiskReadPool;
 use super::fair_queue::{Contention, FairQueue};
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncClock, SyncWaiter};
@@ -22,8 +21,12 @@ use super::reply::{Outcome, Reply};
 use super::request::{Acks, Answer, ReplicaStatus, Request, ShardOperation};
 use super::shard::Shard;
 use super::thread::{ShardPort, ShardThread};
+use super::workers::Workers;
 use super::{Config, Error, GroupId};
 use crate::Clock;
+
+/// Threads that create segment files. With two, one slow file holds up no other log.
+const FILE_THREADS: usize = 2;
 
 /// A handle to all groups of a broker. Clones share the same shards.
 pub struct Shards<M: Machine> {
@@ -41,8 +44,8 @@ pub struct ShardThreads<M: Machine> {
     shard_threads: Vec<JoinHandle<()>>,
     journal_threads: [JoinHandle<()>; 3],
     checkpoint_thread: JoinHandle<()>,
-    readers: Arc<DiskReadPool<M>>,
-    reader_threads: Vec<JoinHandle<()>>,
+    workers: [Arc<Workers>; 2],
+    worker_threads: Vec<JoinHandle<()>>,
 }
 
 /// What [`Shards::start`] needs.
@@ -96,11 +99,9 @@ impl<M: Machine> Shards<M> {
             spec.instruments.clone(),
         ));
         let checkpoints = Arc::new(CheckpointSignal::default());
-        let readers = Arc::new(DiskReadPool::default());
+        let (readers, file_creators) = (Arc::<Workers>::default(), Arc::<Workers>::default());
         let (contention, now) = (Contention::default(), Instant::now());
-
-        let mut counters = Vec::new();
-        let mut shard_threads = Vec::new();
+        let (mut counters, mut shard_threads) = (Vec::new(), Vec::new());
         for (number, port) in ports.iter().enumerate() {
             let mut seeds = highwater_storage::SplitMix64::new((spec.seed)());
             let random = Box::new(move || seeds.next_u64());
@@ -120,6 +121,7 @@ impl<M: Machine> Shards<M> {
                 checkpoints: Arc::clone(&checkpoints),
                 transport: (spec.transport)(),
                 readers: Arc::clone(&readers),
+                file_creators: Arc::clone(&file_creators),
                 instruments: spec.instruments.clone(),
                 clock: spec.clock.clone(),
                 tick_interval: Duration::from_millis(config.tick_interval_ms),
@@ -147,8 +149,10 @@ impl<M: Machine> Shards<M> {
             journal,
             shard_threads,
             checkpoint_thread: spawn("checkpoint".to_owned(), move || checkpointer.run())?,
-            reader_threads: spawn_readers(&readers, config.reader_threads)?,
-            readers,
+            worker_threads: spawn_workers("reader", &readers, config.reader_threads)
+                .chain(spawn_workers("segment-files", &file_creators, FILE_THREADS))
+                .collect::<Result<_, _>>()?,
+            workers: [readers, file_creators],
         };
         Ok((shards, threads))
     }
@@ -341,8 +345,8 @@ impl<M: Machine> ShardThreads<M> {
             shard_threads,
             journal_threads,
             checkpoint_thread,
-            readers,
-            reader_threads,
+            workers,
+            worker_threads,
         } = self;
         shards.checkpoints.stop();
         join(checkpoint_thread);
@@ -352,8 +356,8 @@ impl<M: Machine> ShardThreads<M> {
         for thread in shard_threads {
             join(thread);
         }
-        readers.stop();
-        reader_threads.into_iter().for_each(join);
+        workers.iter().for_each(|workers| workers.stop());
+        worker_threads.into_iter().for_each(join);
         journal.request();
         journal.stop();
         journal_threads.into_iter().for_each(join);
@@ -372,15 +376,15 @@ fn spawn_journal(journal: &Arc<Journal>) -> Result<[JoinHandle<()>; 3], Error> {
     ])
 }
 
-fn spawn_readers<M: Machine>(
-    readers: &Arc<DiskReadPool<M>>,
+fn spawn_workers(
+    name: &str,
+    workers: &Arc<Workers>,
     count: usize,
-) -> Result<Vec<JoinHandle<()>>, Error> {
-    let thread = |number| {
-        let readers = Arc::clone(readers);
-        spawn(format!("reader-{number}"), move || readers.run())
-    };
-    (0..count).map(thread).collect()
+) -> impl Iterator<Item = Result<JoinHandle<()>, Error>> {
+    (0..count).map(move |number| {
+        let workers = Arc::clone(workers);
+        spawn(format!("{name}-{number}"), move || workers.run())
+    })
 }
 
 fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {

@@ -7,15 +7,23 @@ use std::time::{Duration, Instant};
 use highwater_storage::{Pressure, SlowKind, Store};
 
 use super::checkpoint::CheckpointSignal;
-use super::disk_read::DiskReadPool;
+use super::disk_read::DiskRead;
 use super::fair_queue::{FairQueue, JournalProgress};
 use super::instruments::Instruments;
 use super::journal::{Journal, SyncWaiter};
 use super::machine::{Machine, Timestamp};
 use super::mailbox::{Inbox, Mailbox, Take, Wait};
 use super::message::PeerTransport;
+use super::replica::NewFile;
 use super::shard::{Shard, TurnReport};
+use super::workers::{Priority, Workers};
 use crate::Clock;
+
+/// Disk reads that wait for a thread. Further ones are dropped.
+const MAX_WAITING_READS: usize = 256;
+/// Files from this size on are for logs that are written fast. They do not wait behind the first
+/// files of a new topic with thousands of partitions.
+const LARGE_FILE_BYTES: u64 = 1 << 20;
 
 /// What the outside knows of a shard's thread.
 pub(super) struct ShardPort<M: Machine> {
@@ -70,7 +78,8 @@ pub(super) struct ShardThread<M: Machine> {
     pub(super) journal: Arc<Journal>,
     pub(super) checkpoints: Arc<CheckpointSignal>,
     pub(super) transport: Box<dyn PeerTransport>,
-    pub(super) readers: Arc<DiskReadPool<M>>,
+    pub(super) readers: Arc<Workers>,
+    pub(super) file_creators: Arc<Workers>,
     pub(super) instruments: Instruments,
     pub(super) clock: Clock,
     pub(super) tick_interval: Duration,
@@ -160,7 +169,10 @@ impl<M: Machine> ShardThread<M> {
             self.transport.pull(report.pulls);
         }
         for read in report.disk_reads {
-            self.readers.submit(read, &self.port);
+            self.read_aside(read);
+        }
+        for file in report.new_files {
+            self.create_aside(file);
         }
         let mailbox = &self.port.mailbox;
         mailbox.release(report.released_messages, report.released_bytes);
@@ -176,6 +188,30 @@ impl<M: Machine> ShardThread<M> {
         ticks.run(report.wants_ticks);
         let next = ticks.next.into_iter().chain(held_until).min();
         next.map_or(Wait::ForEver, Wait::Until)
+    }
+
+    fn read_aside(&self, read: DiskRead) {
+        if self.readers.waiting() >= MAX_WAITING_READS {
+            return;
+        }
+        let port = Arc::clone(&self.port);
+        self.readers.submit(Priority::Normal, move || {
+            if port.mailbox.operate(read.run()).is_err() {
+                tracing::debug!("a shard refused a disk read; it will ask again");
+            }
+        });
+    }
+
+    /// The queue needs no limit: a log orders one file for a segment at a time.
+    fn create_aside(&self, file: NewFile) {
+        let priority = match file.bytes() {
+            LARGE_FILE_BYTES.. => Priority::High,
+            _ => Priority::Normal,
+        };
+        let port = Arc::clone(&self.port);
+        self.file_creators.submit(priority, move || {
+            let _has_stopped = port.mailbox.operate_anyway(file.run());
+        });
     }
 }
 

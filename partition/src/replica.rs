@@ -55,6 +55,13 @@ impl Machine for PartitionReplica {
     type Error = Error;
     type Heard = ();
 
+    fn batch_bytes(command: &Command) -> Option<usize> {
+        match command {
+            Command::Produce { batch, .. } => Some(batch.len()),
+            _ => None,
+        }
+    }
+
     fn decide(
         &self,
         command: Command,

@@ -12,12 +12,12 @@ use crate::error::{Error, Result, Scope};
 use crate::fs::{self, Fs, Shortage};
 use crate::identity::{Format, Identity};
 use crate::journal::{Journal, Random};
-use crate::log::{Frontiers, LogShared, Sealed};
+use crate::log::{Frontiers, LogShared, NextFile, NextFiles, Sealed};
 use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::pool::Pool;
 use crate::run_mark::RunMark;
-use crate::segment::{ActiveSegment, SealedSegment, SegmentFiles, SegmentSpec};
+use crate::segment::{ActiveSegment, Generation, SealedSegment, SegmentFiles, SegmentSpec};
 use crate::slow_log::SlowLog;
 use crate::space::{Gauge, Space};
 use crate::{LogId, Offset};
@@ -31,6 +31,7 @@ pub(crate) struct Directory {
     pub(crate) config: Config,
     pub(crate) identity: Mutex<Identity>,
     pub(crate) files: Arc<SegmentFiles>,
+    pub(crate) next_files: NextFiles,
     pub(crate) pool: Arc<Pool>,
     pub(crate) journal: Journal,
     pub(crate) poison: Arc<Poison>,
@@ -80,6 +81,7 @@ pub(crate) struct Deleted {
     pub(crate) log: LogId,
     pub(crate) directory: String,
     pub(crate) segments: Vec<Sealed>,
+    pub(crate) next_file: Option<Arc<NextFile>>,
     /// The first checkpoint without it; `None` before there is one.
     pub(crate) gone_since: Option<u64>,
 }
@@ -159,6 +161,24 @@ impl Directory {
         }
     }
 
+    /// Creates the file of a later segment, if it fits above the minimum as it is.
+    ///
+    /// # Errors
+    /// Nothing is left behind, and the failure does not count as a full disk.
+    pub(crate) fn place_segment(
+        &self,
+        directory: &Path,
+        generation: Generation,
+        file_bytes: u64,
+    ) -> Result<()> {
+        if !self.files.has_pooled(file_bytes) {
+            self.gauge.check(file_bytes)?;
+        }
+        self.files.place(directory, generation, file_bytes)?;
+        self.gauge.granted();
+        Ok(())
+    }
+
     /// A pooled file needs no new space. For a new file, pooled files are deleted as needed to keep
     /// the minimum free.
     fn create_for_records(
@@ -213,9 +233,10 @@ impl Directory {
         }
     }
 
-    /// Deletes one pooled file. Returns false if only the reserve is left.
+    /// Deletes one file that is pooled or created ahead. Returns false if only the reserve is left.
     fn give_back(&self) -> fs::Result<bool> {
-        Ok(self.files.give_back()? || self.pool.give_back()?)
+        let was_pooled = self.files.give_back()? || self.pool.give_back()?;
+        Ok(was_pooled || self.next_files.give_back(&*self.fs))
     }
 
     /// The disk space. Spare pooled files count as available.

@@ -8,8 +8,6 @@ use std::time::{Duration, Instant};
 
 use crate::mutex::lock;
 
-/// Shorter operations are not recorded.
-const SLOW: Duration = Duration::from_millis(5);
 /// Longer operations have a ring of their own. On a disk where every sync is slow they would
 /// otherwise be forgotten within seconds.
 const VERY_SLOW: Duration = Duration::from_millis(100);
@@ -43,11 +41,13 @@ pub enum SlowKind {
     Share,
     /// Another broker was silent until it counted as down.
     Peer,
+    /// All requests waited for a checkpoint to make room in the journal.
+    JournalFull,
 }
 
 impl SlowKind {
     /// Every kind.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Queue,
         Self::Turn,
         Self::Journal,
@@ -59,6 +59,7 @@ impl SlowKind {
         Self::Pause,
         Self::Share,
         Self::Peer,
+        Self::JournalFull,
     ];
 
     /// Its name in metrics and in the API.
@@ -75,6 +76,7 @@ impl SlowKind {
             Self::Pause => "pause",
             Self::Share => "share",
             Self::Peer => "peer",
+            Self::JournalFull => "journal_full",
         }
     }
 }
@@ -121,6 +123,9 @@ impl State {
 }
 
 impl SlowLog {
+    /// Shorter operations are not recorded.
+    pub const SHORTEST: Duration = Duration::from_millis(5);
+
     /// Runs `operation`, and records it if it is slow.
     pub fn time<T>(
         &self,
@@ -136,7 +141,7 @@ impl SlowLog {
 
     /// Records an operation that has just ended, if it was slow.
     pub fn record(&self, kind: SlowKind, duration: Duration, detail: impl FnOnce() -> String) {
-        if duration >= SLOW {
+        if duration >= Self::SHORTEST {
             self.push(kind, duration, &detail());
         }
     }
@@ -203,7 +208,7 @@ mod tests {
     #[test]
     fn a_fast_operation_is_not_even_described() {
         let log = SlowLog::default();
-        log.record(SlowKind::Turn, SLOW / 2, || unreachable!());
+        log.record(SlowKind::Turn, SlowLog::SHORTEST / 2, || unreachable!());
         assert_eq!(log.after(0), []);
     }
 
@@ -220,11 +225,11 @@ mod tests {
         let log = SlowLog::default();
         log.record(SlowKind::Turn, VERY_SLOW, || "stall".to_owned());
         for _ in 0..5_000 {
-            log.record(SlowKind::Sync, SLOW, String::new);
+            log.record(SlowKind::Sync, SlowLog::SHORTEST, String::new);
         }
         let kept = log.after(0);
         assert_eq!((kept.len(), &*kept[0].detail), (CAPACITY + 1, "stall"));
         assert_eq!(log.after(4_999).len(), 2);
-        assert_eq!(log.total(SlowKind::Sync), SLOW * 5_000);
+        assert_eq!(log.total(SlowKind::Sync), SlowLog::SHORTEST * 5_000);
     }
 }

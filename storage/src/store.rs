@@ -5,10 +5,11 @@ mod metadata;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crate::checkpoint::{Checkpoint, LogStart, Progress};
 use crate::config::Config;
-use crate::directory::{Deleted, Directory, Registered};
+use crate::directory::{Directory, Registered};
 use crate::error::{Error, Result};
 use crate::fs::{Fs, LockGuard};
 use crate::identity::Identity;
@@ -215,15 +216,10 @@ impl Store {
     /// Deletes a log. Its files are removed once no checkpoint or journal references them.
     pub fn delete_log(&self, turn: &mut Turn, log: Log) {
         turn.add(&Record::LogDeleted { log: log.id() });
-        let (id, directory, segments) = log.into_deleted();
+        let deleted = log.into_deleted();
         let mut registry = self.directory.registry();
-        registry.logs.remove(&id);
-        registry.deleted.push(Deleted {
-            log: id,
-            directory,
-            segments,
-            gone_since: None,
-        });
+        registry.logs.remove(&deleted.log);
+        registry.deleted.push(deleted);
     }
 
     /// Begins a turn: a set of journal records submitted together.
@@ -304,12 +300,8 @@ impl Store {
     /// How urgent a checkpoint is.
     pub fn checkpoint_pressure(&self) -> Pressure {
         let interval = self.directory.config.checkpoint_interval_bytes;
-        let written = self
-            .directory
-            .journal
-            .written_bytes()
-            .saturating_sub(self.progress.covered_bytes());
-        if written >= interval.saturating_mul(2) {
+        let written = self.progress.uncovered_bytes(&self.directory);
+        if (self.progress).is_full(&self.directory, interval.saturating_mul(2)) {
             Pressure::TurnsMustWait
         } else if self.progress.is_running() {
             Pressure::None
@@ -321,6 +313,11 @@ impl Store {
         } else {
             Pressure::None
         }
+    }
+
+    /// How long turns have been waiting for a checkpoint, if they are.
+    pub fn journal_full_for(&self) -> Option<Duration> {
+        self.progress.full_for()
     }
 
     /// Whether records are refused for lack of space that a checkpoint would free by deleting
@@ -350,9 +347,11 @@ impl Store {
     }
 
     /// Closes segments unused since the last call, so that idle logs hold no files open. Segments
-    /// that no checkpoint has synced stay open. Blocks.
+    /// that no checkpoint has synced stay open. Removes files that were created ahead and are
+    /// unused as long. Blocks.
     pub fn close_unused_segments(&self) {
         self.directory.files.close_unused();
+        self.directory.next_files.remove_unused(&*self.directory.fs);
     }
 
     /// Begins a checkpoint; one at a time.
@@ -362,7 +361,7 @@ impl Store {
     pub fn begin_checkpoint(&self) -> Result<Checkpoint> {
         self.directory.check()?;
         let is_busy = self.checkpoint_pressure() > Pressure::None
-            || self.written_bytes() >= self.progress.covered_bytes() + BUSY_BYTES;
+            || self.progress.uncovered_bytes(&self.directory) >= BUSY_BYTES;
         self.progress.begin()?;
         // Syncs wait while the checkpoint rolls the journal.
         let prepared = if is_busy {
@@ -424,6 +423,7 @@ impl Store {
         self.sync()?;
         self.directory.journal.heartbeat()?;
         self.directory.frontiers.sync_all(|_, all| all)?;
+        while self.directory.next_files.give_back(&*self.directory.fs) {}
         let health = self.health();
         if health.poisoned.is_none() && health.poisoned_logs.is_empty() {
             let directory = &self.directory;

@@ -27,8 +27,8 @@ struct Gathered {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Decides the queued commands, or refuses them, or lets them wait for the election of an
-    /// unstarted group. True when Raft has something to do because of it.
+    /// Decides the queued commands, or refuses them, or lets them wait for a segment file or the
+    /// election of an unstarted group. True when Raft has something to do because of it.
     pub(super) fn decide(&mut self, context: &mut TurnContext<'_>) -> Result<bool, Error> {
         if self.queue.is_empty() {
             return Ok(false);
@@ -42,11 +42,16 @@ impl<M: Machine> GroupReplica<M> {
                 return Ok(false);
             }
         }
-        let Consensus::Running(group) = &self.consensus else {
+        let Consensus::Running(group) = &mut self.consensus else {
             return Ok(false);
         };
         // Commands wait until a leadership transfer ends.
         if !group.takes_proposals() {
+            return Ok(false);
+        }
+        let batches = self.queue.iter();
+        let batches = batches.filter_map(|request| M::batch_bytes(&request.command));
+        if !context.is_disk_full && context.awaits_file(self.group_id, group.log_mut(), batches) {
             return Ok(false);
         }
         let first = group.last_index().next();

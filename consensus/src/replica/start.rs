@@ -169,6 +169,7 @@ impl<M: Machine> GroupReplica<M> {
             log_copy: None,
             written_ahead: None,
             blocked: None,
+            is_capture_owed: false,
             is_held_up: false,
             is_unpublished: true,
             announced: (Term(0), Vec::new()),

@@ -145,6 +145,7 @@ impl<M: Machine> Shard<M> {
                     self.quarantine(slot, &Error::LogFailed { replica, reason });
                 }
             }
+            ShardOperation::FileCreated { group } => self.with_group(group, |_| Ok(())),
             ShardOperation::Fetched(read) => {
                 self.with_group(read.group, |replica| replica.fetched(read));
             }

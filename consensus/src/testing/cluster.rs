@@ -21,8 +21,8 @@ use self::node::{Node, Running};
 use super::machine::{Add, Seen, WordError, Words};
 use crate::machine::Timestamp;
 use crate::{
-    Acks, DiskRead, GroupId, Leadership, LogSource, MemberChange, Members, Outcome, PeerMessage,
-    ReplicaId, Reply, ReplySink, Request, ShardOperation, snapshot,
+    Acks, DiskRead, GroupId, Leadership, LogSource, MemberChange, Members, NewFile, Outcome,
+    PeerMessage, ReplicaId, Reply, ReplySink, Request, ShardOperation, snapshot,
 };
 
 /// Rounds after which a cluster that does not come to rest is given up.
@@ -92,6 +92,8 @@ impl Stage for Cluster {
             "away" => self.transfer_away(command),
             "stick" => self.stick(command.number(0)?, true),
             "unstick" => self.stick(command.number(0)?, false),
+            "hold-files" => self.hold_files(command.number(0)?, true),
+            "release-files" => self.hold_files(command.number(0)?, false),
             "members" => self.change_members(command),
             "members-since" => self.members_since(command),
             "deliver" => self.deliver(command),
@@ -246,7 +248,27 @@ impl Cluster {
             said.push(format!("{number}: sends {}", describe(&message.message)));
             self.in_flight.push(message);
         }
+        match &mut self.running(number)?.held_files {
+            Some(held) => held.extend(report.new_files),
+            None => said.extend(self.create_files(number, report.new_files)?),
+        }
         Ok(said)
+    }
+
+    /// `hold-files 1`: node 1 creates no segment files, until `release-files 1`.
+    fn hold_files(&mut self, number: u64, holds: bool) -> Result<Vec<String>, String> {
+        let held_files = &mut self.running(number)?.held_files;
+        let held = std::mem::replace(held_files, holds.then(Vec::new));
+        self.create_files(number, held.unwrap_or_default())
+    }
+
+    fn create_files(&mut self, number: u64, files: Vec<NewFile>) -> Result<Vec<String>, String> {
+        if files.is_empty() {
+            return Ok(vec![]);
+        }
+        let created = files.into_iter().map(NewFile::run);
+        self.running(number)?.inbox.operations.extend(created);
+        self.turn(number)
     }
 
     /// `stick 1`: from now on no sync of node 1 ends. `unstick 1`: they do.
@@ -559,8 +581,8 @@ impl Cluster {
         Ok(said)
     }
 
-    /// `fault 1 sync|write|create journal [no-space]`: the next such operation on a path that
-    /// contains the word fails.
+    /// `fault 1 sync|write|create journal [no-space] [times=2]`: the next such operations on a
+    /// path that contains the word fail. A segment file is tried twice: ahead, and by its append.
     fn fault(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
         let operation = match command.argument(1)? {
             "sync" => FsOperation::SyncData,
@@ -572,7 +594,9 @@ impl Cluster {
         if command.arguments.contains(&"no-space") {
             fault = fault.no_space();
         }
-        self.node(command.number(0)?)?.fs.inject(fault);
+        let times = listed(command, "times")?.pop().unwrap_or(1);
+        let fs = &self.node(command.number(0)?)?.fs;
+        (0..times).for_each(|_| fs.inject(fault.clone()));
         Ok(vec![])
     }
 

@@ -93,6 +93,10 @@ impl Machine for Words {
     type Error = WordError;
     type Heard = ();
 
+    fn batch_bytes(Add(word): &Add) -> Option<usize> {
+        (word.starts_with('#')).then(|| entry_of(word.clone()).data.len())
+    }
+
     fn decide(
         &self,
         Add(word): Add,

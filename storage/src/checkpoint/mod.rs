@@ -16,30 +16,31 @@
 //!   interval's worth of bytes was written since.
 
 mod carry;
+mod clean_up;
 mod entry;
 mod file;
 mod progress;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
 use carry::Carried;
+pub(crate) use clean_up::remove_log_directory;
 pub(crate) use entry::{Applied, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snapshot};
 pub(crate) use file::{
     Contents, DIRECTORY, FILES, read, read_whole, snapshot_path, write, write_whole,
 };
 pub(crate) use progress::Progress;
 
-use crate::LogId;
 use crate::directory::{Directory, Registry};
 use crate::error::{Error, Result, Scope};
 use crate::fs;
 use crate::journal::Start;
 use crate::log::Sealed;
+use crate::{LogId, SlowKind};
 
 /// A checkpoint in progress. Its steps: [`crate::Store::begin_checkpoint`],
 /// [`Checkpoint::sync_segments`] on any thread, [`crate::Log::capture`] for each changed log on
@@ -151,7 +152,19 @@ impl Checkpoint {
     /// [`Error::Invalid`] when a log of [`Checkpoint::changed`] is neither captured nor deleted; a
     /// retriable one: the last checkpoint stays, try again later; [`Error::Poisoned`]: the
     /// directory takes no more writes.
-    pub fn finish(mut self, captured: Vec<CapturedLog>) -> Result<()> {
+    pub fn finish(self, captured: Vec<CapturedLog>) -> Result<()> {
+        self.finish_and_tell(captured, || {})
+    }
+
+    /// The same. `has_room` is called when turns may go on, before any file is removed.
+    ///
+    /// # Errors
+    /// As [`Checkpoint::finish`].
+    pub fn finish_and_tell(
+        mut self,
+        captured: Vec<CapturedLog>,
+        has_room: impl FnOnce(),
+    ) -> Result<()> {
         self.directory.check()?;
         let Some(begun) = &self.begun else {
             return Ok(());
@@ -173,7 +186,12 @@ impl Checkpoint {
         for log in directory.registry().logs.values() {
             log.shared.note_checkpointed(log.clean_offset);
         }
+        if let Some(waited) = self.progress.full_for() {
+            let detail = || format!("until checkpoint {number}");
+            (directory.slow_log).record(SlowKind::JournalFull, waited, detail);
+        }
         let kept = self.progress.advance(number, journal, covered_bytes);
+        has_room();
         if let Err(error) = self.clean_up(number, kept) {
             // The next start removes the leftover files.
             tracing::warn!(%error, "files that are not needed any more could not be removed");
@@ -253,58 +271,6 @@ impl Checkpoint {
                 .collect(),
         }
     }
-
-    /// Removes files that neither the two retained checkpoints nor their journal reference.
-    fn clean_up(&self, number: u64, older: Start) -> Result<()> {
-        let directory = &self.directory;
-        let fs = &*directory.fs;
-        for old in FILES.list(fs)?.into_iter().filter(|old| old + 1 < number) {
-            fs.remove_file(&FILES.path(old))?;
-        }
-        directory.journal.release_below(older.file)?;
-        let (retired, deleted) = {
-            let mut registry = directory.registry();
-            let retired: Vec<_> = registry
-                .retired
-                .extract_if(.., |(since, _)| *since < number)
-                .collect();
-            let is_gone = |deleted: &mut crate::directory::Deleted| {
-                deleted.gone_since.is_some_and(|since| since < number)
-            };
-            let deleted: Vec<_> = registry.deleted.extract_if(.., is_gone).collect();
-            (retired, deleted)
-        };
-        for (_, sealed) in retired {
-            directory.files.retire(sealed.segment)?;
-        }
-        for deleted in deleted {
-            deleted
-                .segments
-                .into_iter()
-                .try_for_each(|sealed| directory.files.retire(sealed.segment))?;
-            remove_log_directory(fs, Path::new(&deleted.directory))?;
-            // Only now may another log take its place.
-            directory.registry().directories.remove(&deleted.directory);
-        }
-        directory.files.collect()?;
-        self.remove_snapshots()?;
-        directory.restore_reserve();
-        Ok(())
-    }
-
-    /// Removes the snapshot files that neither this checkpoint nor the one before names.
-    fn remove_snapshots(&self) -> Result<()> {
-        let named: BTreeSet<PathBuf> = {
-            let registry = self.directory.registry();
-            let logs = registry.logs.values();
-            logs.filter_map(|log| log.snapshot_file.clone()).collect()
-        };
-        let before = self.progress.swap_snapshots(named.clone());
-        remove_unnamed_snapshots(&*self.directory.fs, |path| {
-            named.contains(path) || before.contains(path)
-        })?;
-        Ok(())
-    }
 }
 
 impl Drop for Checkpoint {
@@ -336,37 +302,6 @@ impl Begun {
             carried: Carried::default(),
         })
     }
-}
-
-/// Removes the snapshot files for which `is_named` is false.
-pub(crate) fn remove_unnamed_snapshots(
-    fs: &dyn fs::Fs,
-    is_named: impl Fn(&PathBuf) -> bool,
-) -> fs::Result<()> {
-    for entry in fs.list(Path::new(DIRECTORY))? {
-        let path = Path::new(DIRECTORY).join(&entry.name);
-        if entry.name.ends_with(".snapshot") && !is_named(&path) {
-            fs.remove_file(&path)?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes the directory of a deleted log, and its parent if that becomes empty. Unknown files are
-/// kept.
-pub(crate) fn remove_log_directory(fs: &dyn fs::Fs, path: &Path) -> fs::Result<()> {
-    for directory in path
-        .ancestors()
-        .take_while(|path| path.components().count() > 1)
-    {
-        match fs.list(directory) {
-            Ok(entries) if entries.is_empty() => fs.remove_dir(directory)?,
-            Err(error) if error.is_not_found() => {}
-            Ok(_) => break,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 /// Writes a new file, using reserved space if needed. After a transient error the file is ignored

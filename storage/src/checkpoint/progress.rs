@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use super::Begun;
+use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::journal::Start;
 use crate::mutex::lock;
@@ -23,6 +25,8 @@ struct ProgressState {
     is_running: bool,
     /// Bytes that were written when the newest checkpoint began.
     covered_bytes: u64,
+    /// Since when turns wait for the next checkpoint.
+    full_since: Option<Instant>,
     /// The snapshot files that the newest checkpoint names.
     snapshots: BTreeSet<PathBuf>,
     /// The progress of the last attempt, if it was aborted.
@@ -38,6 +42,7 @@ impl Progress {
             journal,
             is_running: false,
             covered_bytes: 0,
+            full_since: None,
             snapshots,
             abandoned: None,
         };
@@ -85,8 +90,25 @@ impl Progress {
         self.state().is_running
     }
 
-    pub(crate) fn covered_bytes(&self) -> u64 {
-        self.state().covered_bytes
+    /// Bytes that were written after the newest checkpoint began.
+    pub(crate) fn uncovered_bytes(&self, directory: &Directory) -> u64 {
+        let written_bytes = directory.journal.written_bytes();
+        written_bytes.saturating_sub(self.state().covered_bytes)
+    }
+
+    /// Whether `limit_bytes` or more are uncovered. Records since when that is so.
+    pub(crate) fn is_full(&self, directory: &Directory, limit_bytes: u64) -> bool {
+        let written_bytes = directory.journal.written_bytes();
+        let mut state = self.state();
+        let is_full = written_bytes.saturating_sub(state.covered_bytes) >= limit_bytes;
+        if is_full {
+            state.full_since.get_or_insert_with(Instant::now);
+        }
+        is_full
+    }
+
+    pub(crate) fn full_for(&self) -> Option<Duration> {
+        self.state().full_since.map(|since| since.elapsed())
     }
 
     /// Makes checkpoint `number` the newest. Returns where the journal of the one before begins.
@@ -94,6 +116,7 @@ impl Progress {
         let mut state = self.state();
         state.newest = number;
         state.covered_bytes = written_bytes;
+        state.full_since = None;
         std::mem::replace(&mut state.journal, journal)
     }
 

@@ -201,7 +201,7 @@ impl Fs for RealFs {
     }
 
     fn free_bytes(&self) -> Result<u64> {
-        self.run(FsOperation::Stat, Path::new(""), |full| {
+        self.run(FsOperation::Stat, Path::new("."), |full| {
             let stat = rustix::fs::statvfs(full)?;
             Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
         })

@@ -218,13 +218,7 @@ impl Log {
                 };
                 let (least, wanted) = (file_bytes(None), file_bytes(last_bytes));
                 let spec = self.next_spec(header.index, header.base_offset, wanted);
-                let opened = match self.directory.create_segment(
-                    self.shared.id(),
-                    &self.directory_path(),
-                    spec,
-                    least,
-                    is_produce,
-                ) {
+                let opened = match self.open_segment(spec, bytes, least, is_produce) {
                     Ok(opened) => opened,
                     Err(error) => {
                         self.next_generation = generation;
@@ -252,6 +246,25 @@ impl Log {
                 .end = at + 1;
         }
         Ok(runs)
+    }
+
+    /// Opens a segment for a first frame of `frame_bytes`, in the prepared file or a new one.
+    fn open_segment(
+        &mut self,
+        spec: SegmentSpec,
+        frame_bytes: u64,
+        least_bytes: u64,
+        is_produce: bool,
+    ) -> Result<ActiveSegment> {
+        let (log, path) = (self.shared.id(), self.directory_path());
+        if let Some(file_bytes) = self.take_prepared(&spec, frame_bytes) {
+            let prepared = SegmentSpec { file_bytes, ..spec };
+            // After a failure a new file is tried, which knows ways around a shortage.
+            if let Ok(segment) = self.directory.files.adopt(log, &path, prepared) {
+                return Ok(segment);
+            }
+        }
+        (self.directory).create_segment(log, &path, spec, least_bytes, is_produce)
     }
 
     fn write_run(

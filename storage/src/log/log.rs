@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::head::Head;
+use super::next_file::NextFile;
 use super::shared::{Frontier, LogShared, View};
 use super::{AppliedState, Cleaned, Damage, HardState, LogReader, LogSpec, SegmentInfo};
 use crate::checkpoint::{CapturedLog, LogStart};
-use crate::directory::Directory;
+use crate::directory::{Deleted, Directory};
 use crate::error::{Error, Result};
 use crate::journal::{Record, Ticket, Turn};
 use crate::segment::{ActiveSegment, Generation, SealedSegment, Segment};
@@ -40,6 +41,8 @@ pub struct Log {
     pub(super) sealed: Vec<Sealed>,
     pub(super) active: Option<Active>,
     pub(super) heads: Vec<Head>,
+    /// The file that was ordered for the next segment.
+    pub(super) next_file: Option<Arc<NextFile>>,
     /// Segments removed since the last capture.
     pub(super) retired: Vec<Sealed>,
     pub(super) damage: Option<Damage>,
@@ -98,6 +101,7 @@ impl Log {
             sealed: parts.sealed,
             active: None,
             heads: parts.heads,
+            next_file: None,
             retired: vec![],
             damage: parts.damage,
             wrote_journal: false,
@@ -383,7 +387,8 @@ impl Log {
 
     /// Sets generations aside for segments that another thread writes.
     pub(super) fn reserve_generations(&mut self, count: u32) -> Result<std::ops::Range<u32>> {
-        let first = self.next_generation.0;
+        // An ordered file may have the name of the next one.
+        let first = self.next_generation.0 + u32::from(self.next_file.is_some());
         if first > u32::MAX / 2 {
             return Err(Error::invalid(format!(
                 "log {} has used up its generations",
@@ -437,8 +442,8 @@ impl Log {
             .collect()
     }
 
-    /// Takes the log apart: its id, its directory and its segments.
-    pub(crate) fn into_deleted(mut self) -> (LogId, String, Vec<Sealed>) {
+    /// Takes the log apart, for checkpoints to remove its files.
+    pub(crate) fn into_deleted(mut self) -> Deleted {
         self.seal_active();
         let mut segments = std::mem::take(&mut self.sealed);
         segments.append(&mut self.retired);
@@ -447,11 +452,13 @@ impl Log {
             next_offset: self.next_offset,
             ..View::default()
         });
-        (
-            self.id(),
-            std::mem::take(&mut self.spec.directory),
+        Deleted {
+            log: self.id(),
+            directory: std::mem::take(&mut self.spec.directory),
             segments,
-        )
+            next_file: self.next_file.take(),
+            gone_since: None,
+        }
     }
 
     pub(super) fn last_file_bytes(&self) -> Option<u64> {

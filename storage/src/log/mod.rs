@@ -10,6 +10,7 @@ mod head;
 mod install;
 #[expect(clippy::module_inception, reason = "the noun of this folder")]
 mod log;
+mod next_file;
 mod reader;
 mod repair;
 mod retention;
@@ -24,6 +25,8 @@ pub(crate) use frontiers::Frontiers;
 pub(crate) use head::{Head, take_frame};
 pub use log::Log;
 pub(crate) use log::{LogParts, Sealed};
+pub use next_file::{FileOrder, Preparation};
+pub(crate) use next_file::{NextFile, NextFiles};
 pub use reader::{Batches, LogReader};
 pub use rewrite::{Rewrite, Rewritten};
 pub(crate) use shared::{Frontier, LogShared};

@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::fs::Fs;
 use crate::identity::Identity;
 use crate::journal::{Journal, Random, Start};
-use crate::log::{AppliedState, Frontier, Frontiers, Log, LogParts, LogShared, Sealed};
+use crate::log::{AppliedState, Frontier, Frontiers, Log, LogParts, LogShared, NextFiles, Sealed};
 use crate::poison::Poison;
 use crate::pool::Pool;
 use crate::run_mark::RunMark;
@@ -66,6 +66,7 @@ impl Restored {
             fs,
             config,
             files,
+            next_files: NextFiles::default(),
             pool,
             journal,
             poison,
@@ -130,6 +131,7 @@ fn tombstones(deleted: &BTreeMap<LogId, String>) -> Vec<Deleted> {
         log: *log,
         directory: directory.clone(),
         segments: vec![],
+        next_file: None,
         gone_since: None,
     };
     deleted.iter().map(tombstone).collect()

@@ -105,12 +105,52 @@ impl SegmentFiles {
         directory: &Path,
         spec: SegmentSpec,
     ) -> fs::Result<ActiveSegment> {
+        let file = self.place(directory, spec.generation, spec.file_bytes)?;
+        self.begin(log, path_of(directory, spec.generation), spec, file)
+    }
+
+    /// Puts a file under the name of a segment, and writes nothing into it.
+    ///
+    /// # Errors
+    /// As [`SegmentFiles::create`].
+    pub(crate) fn place(
+        &self,
+        directory: &Path,
+        generation: Generation,
+        file_bytes: u64,
+    ) -> fs::Result<Arc<dyn File>> {
         self.fs.create_dir_all(directory)?;
+        let path = path_of(directory, generation);
+        match self.take(file_bytes, &path)? {
+            Some(file) => Ok(file),
+            None => self.allocate(&path, file_bytes),
+        }
+    }
+
+    /// Makes a segment of a file from [`SegmentFiles::place`].
+    ///
+    /// # Errors
+    /// As [`SegmentFiles::create`].
+    pub(crate) fn adopt(
+        self: &Arc<Self>,
+        log: LogId,
+        directory: &Path,
+        spec: SegmentSpec,
+    ) -> fs::Result<ActiveSegment> {
         let path = path_of(directory, spec.generation);
-        let file = match self.take(spec.file_bytes, &path)? {
-            Some(file) => file,
-            None => self.allocate(&path, spec.file_bytes)?,
-        };
+        match self.fs.open(&path) {
+            Ok(file) => self.begin(log, path, spec, file),
+            Err(error) => self.fs.discard_file(&path).and(Err(error)),
+        }
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        log: LogId,
+        path: PathBuf,
+        spec: SegmentSpec,
+        file: Arc<dyn File>,
+    ) -> fs::Result<ActiveSegment> {
         if let Err(error) = file.write_all_at(&header::encode(log, &spec), 0) {
             drop(file);
             // Not into the pool: on some file systems it takes room to write a file again.

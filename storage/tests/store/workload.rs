@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_storage::fs::SimFs;
 use highwater_storage::{
-    AppliedState, Frame, FrameKind, HardState, Log, LogId, LogSpec, NewFrame, Offset, Pressure,
-    RaftIndex, Result, StagedFrom, Store, Term, Ticket, Turn,
+    AppliedState, FileOrder, Frame, FrameKind, HardState, Log, LogId, LogSpec, NewFrame, Offset,
+    Pressure, RaftIndex, Result, StagedFrom, Store, Term, Ticket, Turn,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -46,6 +46,7 @@ struct Live {
     /// Changes since their turn began: they have no ticket yet.
     unsubmitted: Vec<Change>,
     appended: Vec<(Ticket, RaftIndex)>,
+    orders: Vec<FileOrder>,
     /// What was let go since the turn began.
     leaving: Vec<(Offset, RaftIndex)>,
 }
@@ -336,6 +337,7 @@ impl Live {
             may_cache,
             unsubmitted: Vec::new(),
             appended: Vec::new(),
+            orders: Vec::new(),
             leaving: Vec::new(),
         }
     }
@@ -394,9 +396,19 @@ impl Live {
             next_offset = next_offset.plus(frame.offset_count);
             new.push(frame);
         }
+        self.prepare(&new, random);
         let appended = self.log.append(turn, &new);
         self.record(Change::Append(added));
         appended
+    }
+
+    /// Files are created ahead of their appends, by orders that may be late.
+    fn prepare(&mut self, new: &[NewFrame], random: &mut StdRng) {
+        let sizes = new.iter().map(|frame| frame.payload.len());
+        self.orders.extend(self.log.prepare_append(sizes).order);
+        if random.random_ratio(2, 3) {
+            self.orders.drain(..).for_each(FileOrder::run);
+        }
     }
 
     fn new_frame(&self, index: RaftIndex, random: &mut StdRng) -> NewFrame {

@@ -1,7 +1,8 @@
 //! What the other threads of a simulated broker do, each at its virtual time: syncs, checkpoints,
-//! reads for followers.
+//! reads for followers, new segment files.
 
-use highwater_broker::raft::{DiskRead, ReplicaId};
+use highwater_broker::raft::{DiskRead, NewFile, ReplicaId, ShardOperation};
+use highwater_broker::replica::GroupMachine;
 use highwater_storage::{Error as StorageError, Ticket};
 
 use super::checkpointing::Stepped;
@@ -182,9 +183,20 @@ impl World {
         }
     }
 
-    pub(super) fn finish_disk_read(&mut self, id: NodeId, read: DiskRead) {
+    pub(super) fn begin_new_file(&mut self, id: NodeId, file: NewFile) {
+        let takes = self.jitter.within(20..=10 * MS);
+        let event = Event::NewFile(id, self.nodes[id.0].life, file);
+        self.schedule.after(takes, event);
+    }
+
+    /// Does the work of another thread, and tells the shard.
+    pub(super) fn finish_aside(
+        &mut self,
+        id: NodeId,
+        work: impl FnOnce() -> ShardOperation<GroupMachine>,
+    ) {
         if let Some(process) = &mut self.nodes[id.0].process {
-            process.operate(read.run());
+            process.operate(work());
             self.plan_turn(id);
         }
     }

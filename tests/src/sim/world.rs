@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_broker::partition::PartitionRole;
-use highwater_broker::raft::{DiskRead, Members, PeerMessage, ReplicaId};
+use highwater_broker::raft::{DiskRead, Members, NewFile, PeerMessage, ReplicaId};
 
 use super::ageing::Ageing;
 use super::attempt::Attempt;
@@ -42,6 +42,7 @@ pub(super) enum Event {
     Heartbeat(NodeId, u64, u64),
     Checkpoint(NodeId, u64),
     DiskRead(NodeId, u64, Box<DiskRead>),
+    NewFile(NodeId, u64, NewFile),
     Pull(NodeId, u64, Box<Pulling>),
     Upkeep(NodeId, u64),
     Clean(NodeId, u64, Box<Cleaning>),
@@ -199,6 +200,7 @@ impl World {
             | Event::Upkeep(node, life)
             | Event::Clean(node, life, _)
             | Event::DiskRead(node, life, _)
+            | Event::NewFile(node, life, _)
             | Event::Pull(node, life, _) => self.happen_to(node, life, event),
             Event::Deliver(node, _) | Event::Request(node, _) if self.is_paused(node) => {
                 self.nodes[node.0].unread.push(event);
@@ -329,7 +331,11 @@ impl World {
             Event::Heartbeat(_, _, syncs) => self.heartbeat(id, syncs),
             Event::Checkpoint(..) => self.step_checkpoint(id),
             Event::DiskRead(_, _, read) => {
-                self.finish_disk_read(id, *read);
+                self.finish_aside(id, || read.run());
+                Ok(())
+            }
+            Event::NewFile(_, _, file) => {
+                self.finish_aside(id, || file.run());
                 Ok(())
             }
             Event::Clean(_, _, cleaning) => self.step_cleaning(id, *cleaning),
@@ -409,6 +415,9 @@ impl World {
         }
         for read in report.disk_reads {
             self.begin_disk_read(id, read);
+        }
+        for file in report.new_files {
+            self.begin_new_file(id, file);
         }
         for pull in report.pulls {
             self.begin_pull(id, pull);

@@ -42,6 +42,8 @@ pub(super) struct Running {
     pub(super) announced: Vec<Leadership>,
     /// What is being pulled for its replicas.
     pub(super) pulls: Vec<Receiving>,
+    /// The segment files that wait, while none is created.
+    pub(super) held_files: Option<Vec<crate::NewFile>>,
 }
 
 pub(super) type Answered<T> = oneshot::Receiver<Result<T, Error>>;
@@ -81,6 +83,7 @@ impl Node {
             leaving: Vec::new(),
             announced: Vec::new(),
             pulls: Vec::new(),
+            held_files: None,
         });
         for log in opened.logs {
             let group = log.log.id().0 / 100 + 1;

@@ -5,6 +5,8 @@ mod damage;
 mod disk;
 mod format;
 mod inspect;
+mod next_file;
+mod pressure;
 mod recovery;
 mod repair;
 mod rewrite;

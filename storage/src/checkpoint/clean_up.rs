@@ -1,0 +1,121 @@
+//! Removes the files that neither the two retained checkpoints nor their journal reference.
+//!
+//! A deleted topic can leave thousands. Writes stop when the next checkpoint is late, so removal
+//! yields to it, and goes on afterwards.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use super::{Checkpoint, DIRECTORY, FILES};
+use crate::directory::Deleted;
+use crate::error::Result;
+use crate::fs;
+use crate::journal::Start;
+
+/// Files and directories of deleted logs that each checkpoint removes, however busy the store is.
+const LEAST_REMOVALS: usize = 32;
+
+impl Checkpoint {
+    /// Cleans up after checkpoint `number`. The journal of the one before begins at `older`.
+    pub(super) fn clean_up(&self, number: u64, older: Start) -> Result<()> {
+        let directory = &self.directory;
+        let fs = &*directory.fs;
+        for old in FILES.list(fs)?.into_iter().filter(|old| old + 1 < number) {
+            fs.remove_file(&FILES.path(old))?;
+        }
+        directory.journal.release_below(older.file)?;
+        self.retire_segments(number)?;
+        self.remove_deleted(number)?;
+        directory.files.collect()?;
+        self.remove_snapshots()?;
+        directory.restore_reserve();
+        Ok(())
+    }
+
+    fn is_next_due(&self) -> bool {
+        let directory = &self.directory;
+        self.progress.uncovered_bytes(directory) >= directory.config.checkpoint_interval_bytes
+    }
+
+    /// Keeps pace with the writers: it retires more than they can fill between two checkpoints.
+    fn retire_segments(&self, number: u64) -> Result<()> {
+        let directory = &self.directory;
+        let is_gone = |(since, _): &mut (u64, _)| *since < number;
+        let mut gone: Vec<_> = (directory.registry().retired.extract_if(.., is_gone)).collect();
+        let mut owed_bytes = directory.config.checkpoint_interval_bytes.saturating_mul(4);
+        while let Some((_, sealed)) = gone.pop_if(|_| owed_bytes > 0 || !self.is_next_due()) {
+            owed_bytes = owed_bytes.saturating_sub(sealed.segment.spec().file_bytes);
+            directory.files.retire(sealed.segment)?;
+        }
+        directory.registry().retired.append(&mut gone);
+        Ok(())
+    }
+
+    fn remove_deleted(&self, number: u64) -> Result<()> {
+        let directory = &self.directory;
+        let is_gone = |log: &mut Deleted| log.gone_since.is_some_and(|since| since < number);
+        let mut gone: Vec<_> = (directory.registry().deleted.extract_if(.., is_gone)).collect();
+        let mut removals = 0..LEAST_REMOVALS;
+        let mut goes_on = || removals.next().is_some() || !self.is_next_due();
+        while let Some(mut log) = gone.pop_if(|_| goes_on()) {
+            if let Some(sealed) = log.segments.pop() {
+                directory.files.retire(sealed.segment)?;
+                gone.push(log);
+                continue;
+            }
+            if let Some(next_file) = &log.next_file {
+                next_file.give_up(&*directory.fs);
+            }
+            remove_log_directory(&*directory.fs, Path::new(&log.directory))?;
+            // Only now may another log take its place.
+            directory.registry().directories.remove(&log.directory);
+        }
+        directory.registry().deleted.append(&mut gone);
+        Ok(())
+    }
+
+    /// Removes the snapshot files that neither this checkpoint nor the one before names.
+    fn remove_snapshots(&self) -> Result<()> {
+        let named: BTreeSet<PathBuf> = {
+            let registry = self.directory.registry();
+            let logs = registry.logs.values();
+            logs.filter_map(|log| log.snapshot_file.clone()).collect()
+        };
+        let before = self.progress.swap_snapshots(named.clone());
+        remove_unnamed_snapshots(&*self.directory.fs, |path| {
+            named.contains(path) || before.contains(path)
+        })?;
+        Ok(())
+    }
+}
+
+/// Removes the snapshot files for which `is_named` is false.
+fn remove_unnamed_snapshots(
+    fs: &dyn fs::Fs,
+    is_named: impl Fn(&PathBuf) -> bool,
+) -> fs::Result<()> {
+    for entry in fs.list(Path::new(DIRECTORY))? {
+        let path = Path::new(DIRECTORY).join(&entry.name);
+        if entry.name.ends_with(".snapshot") && !is_named(&path) {
+            fs.remove_file(&path)?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the directory of a deleted log, and its parent if that becomes empty. Unknown files are
+/// kept.
+pub(crate) fn remove_log_directory(fs: &dyn fs::Fs, path: &Path) -> fs::Result<()> {
+    for directory in path
+        .ancestors()
+        .take_while(|path| path.components().count() > 1)
+    {
+        match fs.list(directory) {
+            Ok(entries) if entries.is_empty() => fs.remove_dir(directory)?,
+            Err(error) if error.is_not_found() => {}
+            Ok(_) => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
