@@ -98,7 +98,7 @@ pub(crate) async fn run(
 ) -> Result<Answer, Error> {
     let end_to_end_title = format!("End to end at {} records/s", options.rate);
     let alone = measure_alone(options, target, topic).await?;
-    let (end_to_end, spikes) = measure_end_to_end(options, target, topic).await?;
+    let (end_to_end, spikes, gap) = measure_end_to_end(options, target, topic).await?;
     let mut text = format!(
         "{}\n{}\n{}\n{}",
         section("One record in flight, until it is acknowledged"),
@@ -112,6 +112,7 @@ pub(crate) async fn run(
             section("Slowest records"),
             timeline::text(spikes)
         );
+        text.extend(gap);
     }
     let checked = alone.check().and_then(|()| end_to_end.check());
     let report = alone.with(WithEndToEnd {
@@ -213,7 +214,7 @@ async fn measure_end_to_end(
     options: &Options,
     target: &Target,
     topic: &Topic,
-) -> Result<(Report<()>, Option<Vec<Spike>>), Error> {
+) -> Result<(Report<()>, Option<Vec<Spike>>, Option<String>), Error> {
     let consumer = consumer(&target.client, topic).await?;
     let counter = Arc::new(Counter::default());
     let window = options.records.window();
@@ -243,10 +244,12 @@ async fn measure_end_to_end(
         (run.await, None)
     };
     let (tally, observed) = measured?;
+    let gap = slow_logs.as_ref().and_then(SlowLogs::gap);
     let spikes = slow_logs.map(|logs| logs.explain(&tally.spikes, window.from));
     Ok((
         Report::new(window, tally, observed, None, Bound::None, ()),
         spikes,
+        gap,
     ))
 }
 

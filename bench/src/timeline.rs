@@ -1,7 +1,7 @@
 //! `highwater bench latency --timeline`: the slowest records, and what the brokers did meanwhile.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -15,8 +15,6 @@ use crate::error::Error;
 const SPIKE: Duration = Duration::from_millis(10);
 /// Spikes in the table for people. JSON has all.
 const SHOWN_SPIKES: usize = 10;
-/// Operations that are named for one spike.
-const SHOWN_OPERATIONS: usize = 5;
 /// Time between two readings of the slow logs, which forget.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -68,6 +66,8 @@ impl Operation {
 pub(crate) struct SlowLogs {
     last_ids: BTreeMap<u32, u64>,
     operations: Vec<Operation>,
+    /// The first failure to read a log.
+    failure: Option<highwater_client::Error>,
 }
 
 impl SlowLogs {
@@ -87,15 +87,28 @@ impl SlowLogs {
             }
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                let _left_out = logs.read(admin).await;
+                logs.read_what_is_there(admin).await;
             }
         };
         let result = tokio::select! {
             result = run => result,
             error = poll => return Err(Error::broker("cannot read the brokers' slow logs", error)),
         };
-        let _left_out = logs.read(admin).await;
+        logs.read_what_is_there(admin).await;
         Ok((result, logs))
+    }
+
+    /// A line on the operations that are missing, if there may be any.
+    pub(crate) fn gap(&self) -> Option<String> {
+        let failure = self.failure.as_ref()?;
+        Some(format!(
+            "operations may be missing, because a slow log was not read: {failure}\n"
+        ))
+    }
+
+    async fn read_what_is_there(&mut self, admin: &Admin) {
+        let failure = self.read(admin).await.err();
+        self.failure = self.failure.take().or(failure);
     }
 
     /// Reads each log that can be read, and returns the first failure.
@@ -143,7 +156,9 @@ impl SlowLogs {
             let outside_syncs_and_pauses_us =
                 outside(|operation| operation.is_journal_sync() || operation.kind == "pause");
             operations.sort_by_key(|operation| Reverse(length(&shared(operation))));
-            operations.truncate(SHOWN_OPERATIONS);
+            // The longest of each kind: causes are shorter than the waits that they cause.
+            let mut kinds = BTreeSet::new();
+            operations.retain(|one| kinds.insert((one.kind.clone(), one.is_journal_sync())));
             Spike {
                 at_seconds: (spike.start - start).as_secs_f64(),
                 latency_us: length(spike).as_micros(),
@@ -271,7 +286,7 @@ mod tests {
         let brief: Vec<_> = explained.iter().map(brief).collect();
         assert_eq!(
             brief,
-            [(100_000, 30_000, 10_000, 4), (20_000, 20_000, 20_000, 0)]
+            [(100_000, 30_000, 10_000, 3), (20_000, 20_000, 20_000, 0)]
         );
         assert!(text(&explained).contains("broker 1: sync 130 ms (topics/1)"));
     }

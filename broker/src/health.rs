@@ -8,6 +8,7 @@ mod repair;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use highwater_consensus::now_ms;
 use highwater_storage::{LogId, Store};
@@ -18,6 +19,9 @@ use crate::tls::Tls;
 
 pub(crate) use log_finding::{Help, LogFinding, Trouble};
 pub(crate) use repair::repair_command;
+
+/// Shorter waits are the normal back-pressure on producers that are faster than the disk.
+const LONG_WAIT_FOR_CHECKPOINT: Duration = Duration::from_secs(3);
 
 /// Whether the broker serves clients. Clones share the state, which starts as not ready.
 #[derive(Clone, Debug, Default)]
@@ -251,6 +255,17 @@ impl Health {
             );
             let full = finding(HealthState::Critical, "DISK_FULL", message);
             found.push((None, full));
+        }
+        if let Some(waited) = self.store.journal_full_for()
+            && waited >= LONG_WAIT_FOR_CHECKPOINT
+        {
+            let message = format!(
+                "the journal is full, and all writes have waited {} s for a checkpoint to make \
+                 room; they resume automatically. See `highwater cluster slowlog`, and check the \
+                 disk",
+                waited.as_secs()
+            );
+            found.push((None, finding(HealthState::Warning, "JOURNAL_FULL", message)));
         }
         first_found.date_all(&mut found, now_ms());
         found.into_iter().map(|(_, finding)| finding).collect()

@@ -68,6 +68,8 @@ causes! {
     OpenTransaction = "open_transaction", Waiting;
     /// The broker that leads has no memory left for requests.
     Throttled = "throttled", Waiting;
+    /// The broker that leads waits for a checkpoint to make room in its journal.
+    JournalFull = "journal_full", Waiting;
     /// Fewer replicas are in sync than the topic requires.
     NotEnoughInSync = "not_enough_in_sync", Stuck;
     /// The disk of the broker that leads is full down to the reserve.

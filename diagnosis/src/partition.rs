@@ -59,7 +59,14 @@ impl PartitionFacts {
             )
         };
         let since = self.since_when();
-        format!("{what}; {since}if this persists, see: highwater cluster health")
+        let moving = self.moving.as_ref().map_or(String::new(), |moving| {
+            let to: Vec<String> = moving.to.iter().map(u32::to_string).collect();
+            format!(
+                "its move may also need a majority of {}; ",
+                brokers_text(&to)
+            )
+        });
+        format!("{what}; {moving}{since}if this persists, see: highwater cluster health")
     }
 
     /// Whether its leader refused the request for lack of memory, so that nothing else is known.
@@ -191,6 +198,10 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
             finding.text()
         );
         return Some(Verdict::new(Cause::DiskFloor, why));
+    }
+    if let Some(finding) = facts.finding("JOURNAL_FULL") {
+        let why = format!("on broker {leader}, which leads it, {}", finding.text());
+        return Some(Verdict::new(Cause::JournalFull, why));
     }
     let needed = facts.min_in_sync;
     if !facts.in_sync.is_empty() && facts.in_sync.len() < needed {

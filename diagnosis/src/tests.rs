@@ -261,6 +261,9 @@ fn a_leader_that_takes_no_records_says_why() {
     facts.leader_findings = vec![old_finding("DISK_FULL", "full")];
     let words = ["broker 1, which leads it, has refused records for 5 min: full"];
     assert_said(&of_topic(&facts), Cause::DiskFloor, &words);
+    facts.leader_findings = vec![finding("JOURNAL_FULL", "the journal is full")];
+    let words = ["on broker 1, which leads it, the journal is full"];
+    assert_said(&of_topic(&facts), Cause::JournalFull, &words);
     let mut facts = replicated();
     facts.leader_findings = vec![finding("DIRECTORY_FAILED", "sync failed")];
     assert_said(

@@ -9035,7 +9035,8 @@ pub struct SlowOperation {
     /// Counts the slow operations of the broker's process from 1, in the order in which they ended.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// "queue", "turn", "journal", "checkpoint", "sync", "write", "file", "write_back", "pause", "share" or "peer". More may come.
+    /// "queue", "turn", "journal", "checkpoint", "sync", "write", "file", "write_back", "pause", "share", "peer" or
+    /// "journal_full". More may come.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
     /// The file, relative to the data directory, or the amount of work.

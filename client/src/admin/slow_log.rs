@@ -15,7 +15,7 @@ pub struct SlowOperation {
     /// Rises with each operation until the broker restarts.
     pub id: u64,
     /// `queue`, `turn`, `journal`, `checkpoint`, `sync`, `write`, `file`, `write_back`, `pause`,
-    /// `share` or `peer`.
+    /// `share`, `peer` or `journal_full`.
     pub kind: String,
     /// The file, or the amount of work.
     pub detail: String,

@@ -19,6 +19,8 @@ use crate::failure::Failure;
 const RECENT: Duration = Duration::from_mins(5);
 /// The shortest stall that it mentions.
 const STALL_MS: u128 = 100;
+/// The kinds of operations that hold up all writes.
+const STALLS: [&str; 5] = ["queue", "turn", "journal", "journal_full", "pause"];
 
 /// Options of `highwater cluster slowlog`.
 #[derive(Debug, Args)]
@@ -56,9 +58,14 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     entries.sort_by_key(|entry| Reverse(entry.duration_ms));
+    let is_any = !entries.is_empty();
     entries.truncate(options.count);
     entries.sort_by(|one, other| one.started.cmp(&other.started));
-    context.answer(|| text(&entries), || &entries)
+    let text = || match is_any {
+        true => table(&entries),
+        false => "no finished operation took 5 ms or longer\n".to_owned(),
+    };
+    context.answer(text, || &entries)
 }
 
 /// A sentence on the longest recent stall of any broker that answers, if there was one.
@@ -66,7 +73,7 @@ pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
     let brokers = admin.raw().metadata(&[]).await.ok()?.brokers;
     let alive = brokers.iter().filter(|broker| broker.alive);
     let answers = join_all(alive.map(|broker| ask(admin, broker, RECENT))).await;
-    let is_stall = |entry: &Entry| ["queue", "turn", "journal", "pause"].contains(&&*entry.kind);
+    let is_stall = |entry: &Entry| STALLS.contains(&&*entry.kind);
     let entries = answers.into_iter().flatten().flatten();
     let longest = entries
         .filter(is_stall)
@@ -98,10 +105,7 @@ async fn ask(admin: &Admin, broker: &Broker, last: Duration) -> Result<Vec<Entry
     Ok(found.into_iter().map(entry).collect())
 }
 
-fn text(entries: &[Entry]) -> String {
-    if entries.is_empty() {
-        return "no finished operation took 5 ms or longer\n".to_owned();
-    }
+fn table(entries: &[Entry]) -> String {
     let mut table = Table::new(["STARTED", "BROKER", "TOOK", "KIND", "DETAIL"]);
     for entry in entries {
         let took = format!("{} ms", entry.duration_ms);

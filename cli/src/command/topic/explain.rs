@@ -1,7 +1,5 @@
 //! `highwater topic explain`
 
-use std::io::{self, IsTerminal};
-
 use clap::Args;
 use highwater_diagnosis::Brokers;
 
@@ -24,7 +22,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     const WHAT: &str = "cannot explain topics";
     let admin = context.connect_soon(WHAT).await?.admin();
     let names = options.selection.names_seen(&admin, context).await?;
-    let brokers = Brokers::ask(&admin).await;
+    let (brokers, stall) = tokio::join!(Brokers::ask(&admin), recent_stall(&admin));
     let brokers = brokers.map_err(|error| explain(WHAT, &error))?;
     let mut lines = Vec::new();
     for name in names {
@@ -37,9 +35,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     context.answer(|| verdict_table(&lines).to_string(), || &lines)?;
-    if io::stderr().is_terminal()
-        && let Some(stall) = recent_stall(&admin).await
-    {
+    if let Some(stall) = stall {
         context.note(&stall);
     }
     Ok(())
