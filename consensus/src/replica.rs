@@ -59,6 +59,8 @@ pub(super) struct GroupReplica<M: Machine> {
     serving_from: RaftIndex,
     /// Commands that wait to be decided.
     queue: VecDeque<Request<M>>,
+    /// Messages that wait for this turn's drive, or for a segment file.
+    messages: VecDeque<PeerMessage>,
     /// Callers whose entries are in flight.
     waiters: Waiters<M>,
     /// Pending read index requests.
@@ -70,12 +72,10 @@ pub(super) struct GroupReplica<M: Machine> {
     log_copy: Option<log_copy::LogCopy>,
     /// The last index of proposals that are in the log before Raft hands them out.
     written_ahead: Option<RaftIndex>,
-    /// Effects whose write waits for a file, disk space or a handle. Raft is not polled meanwhile.
+    /// Effects whose write waits for disk space or a file handle. Raft is not polled meanwhile.
     blocked: Option<Box<Effects>>,
-    /// Whether the last write failed for lack of space or a handle.
+    /// Whether the last write was blocked.
     is_held_up: bool,
-    /// Whether a capture found it blocked. One that is blocked often would never be captured.
-    is_capture_owed: bool,
     /// The newest write of this turn, whose ticket is not known yet.
     unsubmitted: Option<WriteNumber>,
     /// Writes whose ticket is not done, in order.
@@ -125,7 +125,7 @@ pub(super) struct TurnContext<'a> {
     pub(super) new_files: Vec<NewFile>,
     /// Frames that have to come from another broker.
     pub(super) pulls: Vec<Pull>,
-    /// Commands decided or refused, and the bytes they held.
+    /// Commands and messages that were dealt with, and the bytes they held.
     pub(super) released: Released,
     pub(super) counters: &'a ShardCounters,
 }
@@ -150,8 +150,9 @@ impl Released {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Handles a peer's message. Misaddressed and invalid messages are dropped.
-    pub(super) fn message(&mut self, message: PeerMessage) -> Result<(), Error> {
+    /// Passes a peer's message to Raft. Misaddressed and invalid messages are dropped.
+    fn step(&mut self, message: PeerMessage, released: &mut Released) -> Result<(), Error> {
+        released.add(message.bytes());
         let from = message.from();
         self.handle(Event::Message(message.message), |ignored| {
             tracing::debug!(from = from.0, ?ignored, "dropped a message");
@@ -263,18 +264,16 @@ impl<M: Machine> GroupReplica<M> {
         self.check_readers()?;
         self.take_copied()?;
         loop {
+            let has_more = self.step_queued(context)?;
             while let Some(effects) = self.next_effects()? {
                 if !self.carry_out(effects, context)? {
                     return Ok(());
-                }
-                if self.is_capture_owed {
-                    self.capture_state(&mut context.turn)?;
                 }
             }
             self.publish();
             self.answer_acks();
             self.announce(context);
-            if !(self.decide(context)? | self.ask_reads()?) {
+            if !(has_more | self.decide(context)? | self.ask_reads()?) {
                 return Ok(());
             }
         }
@@ -351,6 +350,7 @@ impl<M: Machine> GroupReplica<M> {
     /// are refused.
     pub(super) fn stop(mut self) -> (Option<Log>, Released) {
         let mut released = Released::default();
+        self.drop_messages(&mut released);
         for request in self.queue.drain(..) {
             released.add(request.bytes);
             request.reply.refuse(Refusal::UnknownGroup);

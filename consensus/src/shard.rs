@@ -152,8 +152,11 @@ impl<M: Machine> Shard<M> {
             context.catch_up_scheduler.tick();
         }
         for message in inbox.messages.drain(..) {
-            context.released.add(message.bytes());
-            self.with_group(message.group, |replica| replica.message(message));
+            let released = &mut context.released;
+            match self.replicas.slot(message.group) {
+                Some(slot) => self.with(slot, |replica| replica.message(message, released)),
+                None => released.add(message.bytes()),
+            }
         }
         for request in inbox.requests.drain(..) {
             match self.replicas.slot(request.group) {

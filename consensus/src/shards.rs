@@ -89,9 +89,7 @@ impl<M: Machine> Shards<M> {
         let ports: Vec<_> = (0..spec.count.get())
             .map(|_| Arc::new(ShardPort::new(Mailbox::new(&config))))
             .collect();
-        let waiters = ports
-            .iter()
-            .map(|port| Arc::clone(port) as Arc<dyn SyncWaiter>);
+        let waiters = ports.iter().map(|port| port.clone() as Arc<dyn SyncWaiter>);
         let slow_log = spec.store.slow_log().clone();
         let journal = Arc::new(Journal::new(
             Arc::clone(&spec.store),
@@ -101,6 +99,7 @@ impl<M: Machine> Shards<M> {
         let checkpoints = Arc::new(CheckpointSignal::default());
         let (readers, file_creators) = (Arc::<Workers>::default(), Arc::<Workers>::default());
         let (contention, now) = (Contention::default(), Instant::now());
+
         let (mut counters, mut shard_threads) = (Vec::new(), Vec::new());
         for (number, port) in ports.iter().enumerate() {
             let mut seeds = highwater_storage::SplitMix64::new((spec.seed)());

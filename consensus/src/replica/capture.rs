@@ -55,10 +55,10 @@ impl<M: Machine> GroupReplica<M> {
         let Consensus::Running(group) = &mut self.consensus else {
             return Ok(());
         };
-        self.is_capture_owed = self.blocked.is_some();
-        if self.is_capture_owed {
-            // Entries that Raft handed out wait behind a write, so Raft is ahead of the machine.
-            // The previous capture is the last one that is consistent at one index.
+        if self.blocked.is_some() {
+            // Entries that Raft handed out wait behind a write that lacks disk space, so Raft is
+            // ahead of the machine. The previous capture is the last one that is consistent at one
+            // index.
             return Ok(());
         }
         let (index, term) = group.applied();

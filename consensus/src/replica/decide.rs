@@ -28,7 +28,7 @@ struct Gathered {
 
 impl<M: Machine> GroupReplica<M> {
     /// Decides the queued commands, or refuses them, or lets them wait for a segment file or the
-    /// election of an unstarted group. True when Raft has something to do because of it.
+    /// election of an unstarted group. True when Raft has something to do, or more can be decided.
     pub(super) fn decide(&mut self, context: &mut TurnContext<'_>) -> Result<bool, Error> {
         if self.queue.is_empty() {
             return Ok(false);
@@ -49,23 +49,26 @@ impl<M: Machine> GroupReplica<M> {
         if !group.takes_proposals() {
             return Ok(false);
         }
-        let batches = self.queue.iter();
-        let batches = batches.filter_map(|request| M::batch_bytes(&request.command));
-        if !context.is_disk_full && context.awaits_file(self.group_id, group.log_mut(), batches) {
-            return Ok(false);
-        }
+        let batches = (self.queue.iter()).map(|request| M::batch_bytes(&request.command));
+        let count = match context.is_disk_full {
+            true => self.queue.len(),
+            false => context.with_room(self.group_id, group.log_mut(), batches),
+        };
         let first = group.last_index().next();
         let mut gathered = Gathered {
             first,
             next: first,
-            entries: Vec::with_capacity(self.queue.len()),
+            entries: Vec::with_capacity(count),
             bytes: 0,
         };
-        while let Some(request) = self.queue.pop_front() {
+        let waiting = self.queue.len() - count;
+        while self.queue.len() > waiting
+            && let Some(request) = self.queue.pop_front()
+        {
             context.released.add(request.bytes);
             self.decide_one(request, &mut gathered, context);
         }
-        self.propose(gathered, context)
+        Ok(self.propose(gathered, context)? || (count > 0 && waiting > 0))
     }
 
     fn decide_one(

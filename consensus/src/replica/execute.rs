@@ -1,7 +1,5 @@
 //! Executes Raft's effects: writes to the log, sends messages and applies committed entries.
 
-use highwater_storage::FrameKind;
-
 use super::{Consensus, GroupReplica, TurnContext};
 use crate::Error;
 use crate::effects::{Applicable, Effects, Write};
@@ -19,11 +17,7 @@ impl<M: Machine> GroupReplica<M> {
     ) -> Result<bool, Error> {
         self.install_snapshot(&mut effects.write, context)?;
         match self.write(&mut effects.write, context) {
-            Ok(true) => {}
-            Ok(false) => {
-                self.blocked = Some(Box::new(effects));
-                return Ok(false);
-            }
+            Ok(()) => {}
             Err(error) if error.is_retriable() => {
                 if !std::mem::replace(&mut self.is_held_up, true) {
                     tracing::warn!(
@@ -66,16 +60,15 @@ impl<M: Machine> GroupReplica<M> {
         Ok(true)
     }
 
-    /// Performs `write`, clearing the truncation from it once that is done. False if its batches
-    /// wait for a file.
+    /// Performs `write`, clearing the truncation from it once that is done.
     fn write(
         &mut self,
         write: &mut Write,
         context: &mut TurnContext<'_>,
-    ) -> highwater_storage::Result<bool> {
-        let (group, written_ahead) = (self.group_id, self.written_ahead);
+    ) -> highwater_storage::Result<()> {
+        let written_ahead = self.written_ahead.take();
         let Some(log) = self.log_mut() else {
-            return Ok(true);
+            return Ok(());
         };
         if let Some(first_removed) = write.truncate_from {
             log.truncate_suffix(&mut context.turn, first_removed)?;
@@ -85,20 +78,14 @@ impl<M: Machine> GroupReplica<M> {
         let ahead = write
             .frames
             .partition_point(|frame| Some(frame.index) <= written_ahead);
-        let frames = &write.frames[ahead..];
-        if !frames.is_empty() {
-            let batches = frames.iter().filter(|frame| frame.kind == FrameKind::Batch);
-            if context.awaits_file(group, log, batches.map(|frame| frame.payload.len())) {
-                return Ok(false);
-            }
-            log.append(&mut context.turn, frames)?;
+        if ahead < write.frames.len() {
+            log.append(&mut context.turn, &write.frames[ahead..])?;
         }
         context.counters.wrote(&write.frames);
         if let Some(hard_state) = write.hard_state {
             log.set_hard_state(&mut context.turn, hard_state);
         }
-        self.written_ahead = None;
-        Ok(true)
+        Ok(())
     }
 
     fn apply(&mut self, applicable: Applicable) -> Result<(), Error> {

@@ -35,6 +35,7 @@ impl<M: Machine> GroupReplica<M> {
         {
             *log = Some(Box::new(group.into_log()));
         }
+        self.drop_messages(&mut released);
         self.blocked = None;
         self.log_copy = None;
         self.unsubmitted = None;

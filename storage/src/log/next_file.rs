@@ -8,6 +8,7 @@
 //! reports errors. Nothing references the file before the append, so a start removes it.
 
 use std::collections::VecDeque;
+use std::iter::Peekable;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,12 +26,14 @@ use crate::segment::{Generation, SegmentSpec, next_file_bytes, path_of};
 const LAST_PART: u64 = 16;
 
 /// What [`Log::prepare_append`] found.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Preparation {
     /// To be run on another thread.
     pub order: Option<FileOrder>,
-    /// Whether the append needs a file whose order, this or an earlier one, has not run yet.
-    pub must_wait: bool,
+    /// How many of the batches fit into the files that are there.
+    pub fitting: usize,
+    /// Whether an order, this or an earlier one, has yet to run.
+    pub is_pending: bool,
 }
 
 /// A segment file to create.
@@ -60,6 +63,15 @@ struct State {
     tried: Option<(Generation, bool)>,
     /// The file on disk, and its size.
     placed: Option<(Generation, u64)>,
+}
+
+/// How far the next file is.
+enum Ordered {
+    /// With the order, if it is new.
+    Pending(Option<FileOrder>),
+    /// With its size.
+    Placed(u64),
+    LeftToAppend,
 }
 
 /// The files that were created ahead, so that those of logs that fell idle can be removed.
@@ -153,31 +165,43 @@ impl Log {
     /// Orders the next file if batches of these sizes need it, or the active segment is nearly
     /// full.
     pub fn prepare_append(&mut self, batch_bytes: impl IntoIterator<Item = usize>) -> Preparation {
+        let frames = batch_bytes.into_iter();
+        let frames = frames.map(|bytes| frame_bytes(u32::try_from(bytes).unwrap_or(u32::MAX)));
+        let mut frames = frames.peekable();
         let active = self.active.as_ref().map(|active| &active.segment);
         let active_bytes = active.map(|active| active.spec().file_bytes);
         let mut left = active.map_or(0, |active| active.spec().file_bytes - active.end().position);
-        let frames = batch_bytes.into_iter();
-        let mut beyond = frames
-            .map(|bytes| frame_bytes(u32::try_from(bytes).unwrap_or(u32::MAX)))
-            .skip_while(|bytes| left.checked_sub(*bytes).map(|rest| left = rest).is_some());
-        let first = beyond.next();
-        let others: u64 = beyond.sum();
+        let mut preparation = Preparation {
+            order: None,
+            fitting: fill(&mut left, &mut frames),
+            is_pending: false,
+        };
+        let beyond: Vec<_> = frames.collect();
+        let first = beyond.first().copied();
         if first.is_none() && active_bytes.is_none_or(|bytes| left >= bytes / LAST_PART) {
-            return Preparation::default();
+            return preparation;
         }
-        let first_bytes = first.unwrap_or(0);
-        let all = BLOCK_BYTES + self.head_bytes() + first_bytes + others;
+        let start = BLOCK_BYTES + self.head_bytes();
+        let all = (start + beyond.iter().sum::<u64>()).next_power_of_two();
         let file_bytes = next_file_bytes(
             active_bytes.or_else(|| self.last_file_bytes()),
-            (self.directory.config.first_segment_bytes).max(all.next_power_of_two()),
+            self.directory.config.first_segment_bytes.max(all),
             self.spec.max_segment_bytes,
-            first_bytes,
+            first.unwrap_or(0),
         );
-        self.order_file(file_bytes, first)
+        match self.order_file(file_bytes, first) {
+            Ordered::Pending(order) => (preparation.order, preparation.is_pending) = (order, true),
+            Ordered::Placed(size) => {
+                let (mut left, beyond) = (size.saturating_sub(start), beyond.into_iter());
+                preparation.fitting += fill(&mut left, &mut beyond.peekable());
+            }
+            Ordered::LeftToAppend => preparation.fitting += beyond.len(),
+        }
+        preparation
     }
 
     /// `needed_for` is the size of the frame that does not fit into the active segment.
-    fn order_file(&mut self, file_bytes: u64, needed_for: Option<u64>) -> Preparation {
+    fn order_file(&mut self, file_bytes: u64, needed_for: Option<u64>) -> Ordered {
         let generation = self.next_generation;
         let sizes = needed_for.map(|frame_bytes| self.usable_sizes(frame_bytes, file_bytes));
         let next = self.next_file.get_or_insert_with(|| {
@@ -187,29 +211,25 @@ impl Log {
                 state: Mutex::default(),
             })
         });
-        let must_wait = needed_for.is_some();
         if next.is_ordered.load(Ordering::Acquire) {
-            let order = None;
-            return Preparation { order, must_wait };
+            return Ordered::Pending(None);
         }
         let State { tried, placed, .. } = *lock(&next.state);
-        let is_settled = match (tried.filter(|(of, _)| *of == generation), sizes) {
-            (None, _) => false,
-            (Some((_, true)), Some(sizes)) => placed.is_some_and(|(_, size)| sizes.contains(&size)),
-            // Ahead of need, and after a failure, one attempt is enough.
-            (Some(_), _) => true,
-        };
-        if is_settled {
-            return Preparation::default();
+        match (tried.filter(|(of, _)| *of == generation), sizes, placed) {
+            (Some((_, true)), Some(sizes), Some((_, size))) if sizes.contains(&size) => {
+                return Ordered::Placed(size);
+            }
+            // After a failure, and ahead of need, one attempt is enough.
+            (Some((_, false)), ..) | (Some(_), None, _) => return Ordered::LeftToAppend,
+            _ => {}
         }
         next.is_ordered.store(true, Ordering::Release);
-        let order = Some(FileOrder {
+        Ordered::Pending(Some(FileOrder {
             directory: Arc::clone(&self.directory),
             next: Arc::clone(next),
             generation,
             file_bytes,
-        });
-        Preparation { order, must_wait }
+        }))
     }
 
     /// The size of the prepared file, if the segment `wanted` can use it for a first frame of
@@ -229,4 +249,14 @@ impl Log {
         let largest = self.spec.max_segment_bytes.next_multiple_of(BLOCK_BYTES);
         BLOCK_BYTES + frame_bytes..=largest.max(wanted_bytes)
     }
+}
+
+/// Takes the frames that fit into the bytes that are `left`, and counts them.
+fn fill(left: &mut u64, frames: &mut Peekable<impl Iterator<Item = u64>>) -> usize {
+    let mut count = 0;
+    while let Some(bytes) = frames.next_if(|bytes| bytes <= left) {
+        *left -= bytes;
+        count += 1;
+    }
+    count
 }

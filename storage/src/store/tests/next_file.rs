@@ -19,11 +19,12 @@ fn an_append_creates_no_file_after_its_order_has_run() {
     append(&store, &mut log, &[no_op(1, 1)]);
     // More than a first segment holds.
     let preparation = log.prepare_append([10_000; 3]);
-    assert!(preparation.must_wait);
+    assert_eq!((preparation.fitting, preparation.is_pending), (0, true));
     let again = log.prepare_append([10_000; 3]);
-    assert!(again.must_wait && again.order.is_none());
+    assert!(again.is_pending && again.order.is_none());
     preparation.order.unwrap().run();
-    assert!(!log.prepare_append([10_000; 3]).must_wait);
+    let ready = log.prepare_append([10_000; 9]);
+    assert_eq!((ready.fitting, ready.is_pending), (6, false));
     forbid_new_files(&fs);
     append_synced(&store, &mut log, &[2, 3, 4].map(|at| batch(at, 1, 10_000)));
     let recovered = open(&crash(&fs, CrashMode::PowerDropped));
@@ -38,7 +39,7 @@ fn a_nearly_full_segment_orders_the_next_and_goes_on() {
     append(&store, &mut log, &[batch(1, 1, 10_000)]);
     assert!(log.prepare_append([100]).order.is_none());
     let preparation = log.prepare_append([2_000]);
-    assert!(!preparation.must_wait);
+    assert_eq!(preparation.fitting, 1);
     append(&store, &mut log, &[batch(2, 1, 2_000)]);
     preparation.order.unwrap().run();
     forbid_new_files(&fs);
@@ -61,7 +62,7 @@ fn an_order_that_is_late_or_fails_leaves_the_file_to_the_append() {
     log.prepare_append([10_000]).order.unwrap().run();
     assert!(!store.space().refusing);
     let failed = log.prepare_append([10_000]);
-    assert!(!failed.must_wait && failed.order.is_none());
+    assert!(failed.fitting == 1 && failed.order.is_none());
     append_synced(&store, &mut log, &[batch(2, 1, 10_000)]);
     assert_eq!((entries(&log).len(), files_in(&fs, LOG)), (2, 2));
 }
@@ -128,7 +129,7 @@ fn a_file_that_is_too_small_is_ordered_again() {
     log.prepare_append([]).order.unwrap().run();
     // Larger than a segment may be.
     log.prepare_append([100_000]).order.unwrap().run();
-    assert!(!log.prepare_append([100_000]).must_wait);
+    assert_eq!(log.prepare_append([100_000]).fitting, 1);
     forbid_new_files(&fs);
     append_synced(&store, &mut log, &[batch(2, 1, 100_000)]);
 }
