@@ -97,6 +97,22 @@ def new(folder: Path, seconds: int) -> Figures:
     return tail("acknowledgement", load["latency_us"])
 
 
+def wide(folder: Path, seconds: int) -> Figures:
+    """1,000 records a second while a topic of 1,500 partitions is first written, and deleted."""
+    light = "produce --topic light --rate 1000 --warmup 0"
+    with cluster(folder) as broker, ThreadPoolExecutor() as beside:
+        broker.cli("topic create wide -p 1500")
+        writing = beside.submit(bench, broker, "produce --topic wide --rate 10000", seconds)
+        written = bench(broker, light, seconds)["latency_us"]
+        writing.result()
+        broker.cli("topic delete wide --yes")
+        # The files go after two checkpoints.
+        flood = beside.submit(bench, broker, f"produce {RECYCLING}", seconds)
+        deleted = bench(broker, light, seconds)["latency_us"]
+        flood.result()
+    return {**tail("while written", written), **tail("while deleted", deleted)}
+
+
 def fair(folder: Path, seconds: int) -> Figures:
     """1,000 records a second beside a producer with 32 MiB in flight."""
     with cluster(folder) as broker, ThreadPoolExecutor() as beside:
@@ -154,7 +170,7 @@ def java(folder: Path, seconds: int) -> Figures:
     return {**tail("Highwater", of_ours), **tail("Kafka", of_kafka)}
 
 
-CASES = {case.__name__: case for case in (steady, half, replicated, new, fair, cold, java)}
+CASES = {case.__name__: case for case in (steady, half, replicated, new, wide, fair, cold, java)}
 
 
 def stolen_seconds() -> float:
