@@ -24,7 +24,7 @@ use crate::report::{Bound, Parameters, Report};
 use crate::schedule::Schedule;
 use crate::tally::Tally;
 use crate::target::{self, Target};
-use crate::timeline::{self, SlowLogs, Spike};
+use crate::timeline::{SlowLogs, Spike, Timeline};
 use crate::timer::Timer;
 use crate::topic::{self, Topic};
 use crate::window::Window;
@@ -98,7 +98,7 @@ pub(crate) async fn run(
 ) -> Result<Answer, Error> {
     let end_to_end_title = format!("End to end at {} records/s", options.rate);
     let alone = measure_alone(options, target, topic).await?;
-    let (end_to_end, spikes, gap) = measure_end_to_end(options, target, topic).await?;
+    let (end_to_end, timeline) = measure_end_to_end(options, target, topic).await?;
     let mut text = format!(
         "{}\n{}\n{}\n{}",
         section("One record in flight, until it is acknowledged"),
@@ -106,13 +106,8 @@ pub(crate) async fn run(
         section(&end_to_end_title),
         end_to_end.text(),
     );
-    if let Some(spikes) = &spikes {
-        text += &format!(
-            "\n{}\n{}",
-            section("Slowest records"),
-            timeline::text(spikes)
-        );
-        text.extend(gap);
+    if let Some(timeline) = &timeline {
+        text += &format!("\n{}\n{}", section("Slowest records"), timeline.text());
     }
     let checked = alone.check().and_then(|()| end_to_end.check());
     let report = alone.with(WithEndToEnd {
@@ -122,7 +117,7 @@ pub(crate) async fn run(
             broker_cpu_seconds_per_gb: end_to_end.broker_cpu_seconds_per_gb,
             errors: end_to_end.errors,
             unsent: end_to_end.unsent,
-            spikes,
+            spikes: timeline.map(|timeline| timeline.spikes),
         },
         parameters: Parameters::new("latency", topic, options),
     });
@@ -214,7 +209,7 @@ async fn measure_end_to_end(
     options: &Options,
     target: &Target,
     topic: &Topic,
-) -> Result<(Report<()>, Option<Vec<Spike>>, Option<String>), Error> {
+) -> Result<(Report<()>, Option<Timeline>), Error> {
     let consumer = consumer(&target.client, topic).await?;
     let counter = Arc::new(Counter::default());
     let window = options.records.window();
@@ -244,12 +239,10 @@ async fn measure_end_to_end(
         (run.await, None)
     };
     let (tally, observed) = measured?;
-    let gap = slow_logs.as_ref().and_then(SlowLogs::gap);
-    let spikes = slow_logs.map(|logs| logs.explain(&tally.spikes, window.from));
+    let timeline = slow_logs.map(|logs| logs.explain(&tally.spikes, window.from));
     Ok((
         Report::new(window, tally, observed, None, Bound::None, ()),
-        spikes,
-        gap,
+        timeline,
     ))
 }
 

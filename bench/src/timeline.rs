@@ -98,14 +98,6 @@ impl SlowLogs {
         Ok((result, logs))
     }
 
-    /// A line on the operations that are missing, if there may be any.
-    pub(crate) fn gap(&self) -> Option<String> {
-        let failure = self.failure.as_ref()?;
-        Some(format!(
-            "operations may be missing, because a slow log was not read: {failure}\n"
-        ))
-    }
-
     async fn read_what_is_there(&mut self, admin: &Admin) {
         let failure = self.read(admin).await.err();
         self.failure = self.failure.take().or(failure);
@@ -143,7 +135,7 @@ impl SlowLogs {
     }
 
     /// The spikes of a run that was measured from `start` on, slowest first.
-    pub(crate) fn explain(&self, spikes: &Spikes, start: Instant) -> Vec<Spike> {
+    pub(crate) fn explain(self, spikes: &Spikes, start: Instant) -> Timeline {
         let explain = |spike: &Range<Instant>| {
             let shared = |operation: &Operation| overlap(&operation.took, spike);
             let during = (self.operations.iter()).filter(|operation| !shared(operation).is_empty());
@@ -169,7 +161,27 @@ impl SlowLogs {
         };
         let mut explained: Vec<_> = spikes.0.iter().map(explain).collect();
         explained.sort_by_key(|spike| Reverse(spike.latency_us));
-        explained
+        Timeline {
+            spikes: explained,
+            failure: self.failure,
+        }
+    }
+}
+
+/// The spikes of a run, with what the brokers did meanwhile.
+#[derive(Debug)]
+pub(crate) struct Timeline {
+    pub(crate) spikes: Vec<Spike>,
+    failure: Option<highwater_client::Error>,
+}
+
+impl Timeline {
+    /// The slowest spikes, for people.
+    pub(crate) fn text(&self) -> String {
+        let gap = self.failure.as_ref().map(|failure| {
+            format!("operations may be missing, because a slow log was not read: {failure}\n")
+        });
+        table(&self.spikes) + &gap.unwrap_or_default()
     }
 }
 
@@ -185,8 +197,7 @@ pub(crate) struct Spike {
     operations: Vec<Operation>,
 }
 
-/// The slowest spikes, for people.
-pub(crate) fn text(spikes: &[Spike]) -> String {
+fn table(spikes: &[Spike]) -> String {
     if spikes.is_empty() {
         return format!("no record took {} ms or longer\n", SPIKE.as_millis());
     }
@@ -283,11 +294,15 @@ mod tests {
                 spike.operations.len(),
             )
         };
-        let brief: Vec<_> = explained.iter().map(brief).collect();
+        let brief: Vec<_> = explained.spikes.iter().map(brief).collect();
         assert_eq!(
             brief,
             [(100_000, 30_000, 10_000, 3), (20_000, 20_000, 20_000, 0)]
         );
-        assert!(text(&explained).contains("broker 1: sync 130 ms (topics/1)"));
+        assert!(
+            explained
+                .text()
+                .contains("broker 1: sync 130 ms (topics/1)")
+        );
     }
 }

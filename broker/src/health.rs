@@ -261,8 +261,7 @@ impl Health {
         {
             let message = format!(
                 "the journal is full, and all writes have waited {} s for a checkpoint to make \
-                 room; they resume automatically. See `highwater cluster slowlog`, and check the \
-                 disk",
+                 room; they resume automatically. Check the disk, and what else uses it",
                 waited.as_secs()
             );
             found.push((None, finding(HealthState::Warning, "JOURNAL_FULL", message)));

@@ -70,6 +70,8 @@ causes! {
     Throttled = "throttled", Waiting;
     /// The broker that leads waits for a checkpoint to make room in its journal.
     JournalFull = "journal_full", Waiting;
+    /// A sync of the broker that leads does not end.
+    DiskStalled = "disk_stalled", Stuck;
     /// Fewer replicas are in sync than the topic requires.
     NotEnoughInSync = "not_enough_in_sync", Stuck;
     /// The disk of the broker that leads is full down to the reserve.

@@ -199,9 +199,15 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         );
         return Some(Verdict::new(Cause::DiskFloor, why));
     }
-    if let Some(finding) = facts.finding("JOURNAL_FULL") {
-        let why = format!("on broker {leader}, which leads it, {}", finding.text());
-        return Some(Verdict::new(Cause::JournalFull, why));
+    let waits = [
+        ("DISK_STALLED", Cause::DiskStalled),
+        ("JOURNAL_FULL", Cause::JournalFull),
+    ];
+    for (reason, cause) in waits {
+        if let Some(finding) = facts.finding(reason) {
+            let why = format!("on broker {leader}, which leads it, {}", finding.text());
+            return Some(Verdict::new(cause, why));
+        }
     }
     let needed = facts.min_in_sync;
     if !facts.in_sync.is_empty() && facts.in_sync.len() < needed {

@@ -179,6 +179,13 @@ fn replicas_that_are_there_elect_a_leader() {
     facts.replicas[1].health = ReplicaHealth::Starting;
     let words = ["until the replicas on broker 2 have started", since];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
+    facts.moving = Some(Moving {
+        to: vec![4, 5],
+        copied: None,
+        is_cancelled: false,
+    });
+    let words = ["its move may also need a majority of brokers 4, 5"];
+    assert_said(&of_topic(&facts), Cause::Electing, &words);
     // The listed leader denies that it leads.
     let mut facts = replicated();
     facts.replicas[0].health = ReplicaHealth::Votes;
@@ -264,6 +271,8 @@ fn a_leader_that_takes_no_records_says_why() {
     facts.leader_findings = vec![finding("JOURNAL_FULL", "the journal is full")];
     let words = ["on broker 1, which leads it, the journal is full"];
     assert_said(&of_topic(&facts), Cause::JournalFull, &words);
+    (facts.leader_findings).push(finding("DISK_STALLED", "a sync runs"));
+    assert_said(&of_topic(&facts), Cause::DiskStalled, &["a sync runs"]);
     let mut facts = replicated();
     facts.leader_findings = vec![finding("DIRECTORY_FAILED", "sync failed")];
     assert_said(

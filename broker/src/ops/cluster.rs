@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::limits::within;
 use super::metadata::{BrokerMetadata, ClusterMetadata, with_sources};
-use super::partition_findings;
+use super::{disk_stalled, partition_findings};
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::budget::Budget;
@@ -23,6 +23,8 @@ use crate::config::Config;
 use crate::controller::ClusterImage;
 use crate::health::{Health, HealthFinding, HealthState, finding};
 use crate::peer::{Missing, Peers};
+use crate::raft::Shards;
+use crate::replica::GroupMachine;
 
 /// Leader changes within this time after an update are sent together: after a start or a failure
 /// thousands of partitions hold elections at once, and each answer lists all of them.
@@ -38,6 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) health: Arc<Health>,
     pub(crate) partitions: Partitions,
     pub(crate) peers: Peers,
+    pub(crate) shards: Shards<GroupMachine>,
     pub(crate) reconciled: watch::Receiver<Arc<ClusterImage>>,
     pub(crate) watches: Arc<Semaphore>,
     pub(crate) stop: CancellationToken,
@@ -120,6 +123,8 @@ impl Cluster {
     pub(crate) fn describe(&self, caller: &Caller) -> Result<ClusterDescription, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let mut findings = self.health.findings();
+        let patience = Duration::from_millis(self.config.cluster.stall_timeout_ms.into());
+        findings.extend(disk_stalled(self.shards.sync_age(), patience));
         findings.extend(partition_findings(&self.partitions));
         if let Err(error) = caller.authorizer().check_rule_age() {
             findings.push(finding(HealthState::Critical, "RULES_OLD", error.message));

@@ -1,4 +1,6 @@
-//! Health findings about the partitions that this broker leads or hosts.
+//! Health findings about the partitions that this broker leads or hosts, and their shards.
+
+use std::time::Duration;
 
 use crate::cluster::{ELECTION_PATIENCE, Partitions, UnderReplicated};
 use crate::health::{HealthFinding, HealthState, finding};
@@ -13,6 +15,16 @@ pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> 
         compaction_stuck(partitions),
     ];
     findings.into_iter().flatten().collect()
+}
+
+/// The finding that the running sync of the journal has reached the age of `limit`, if it has.
+pub(crate) fn disk_stalled(sync_age: Option<Duration>, limit: Duration) -> Option<HealthFinding> {
+    let seconds = sync_age.filter(|age| *age >= limit)?.as_secs_f64();
+    let message = format!(
+        "a sync of the journal has been running for {seconds:.1} s, and every acknowledgement \
+         waits for it. Check the disk, and what else uses it"
+    );
+    Some(finding(HealthState::Critical, "DISK_STALLED", message))
 }
 
 /// The finding that groups have no coordinator, if it applies.
@@ -97,4 +109,19 @@ fn compaction_stuck(partitions: &Partitions) -> Option<HealthFinding> {
         status.dirty_bytes
     );
     Some(finding(HealthState::Warning, "COMPACTION_STUCK", message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sync_is_a_finding_from_the_limit_on() {
+        let after = |seconds: Option<u64>| {
+            let found = disk_stalled(seconds.map(Duration::from_secs), Duration::from_secs(5));
+            found.map(|finding| finding.message)
+        };
+        assert_eq!((after(None), after(Some(4))), (None, None));
+        assert!(after(Some(7)).unwrap().contains("running for 7.0 s"));
+    }
 }

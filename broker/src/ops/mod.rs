@@ -48,7 +48,7 @@ pub(crate) use crate::replica::PartitionName;
 pub(crate) use access_control::AccessControl;
 pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub(crate) use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
-pub(crate) use findings::partition_findings;
+pub(crate) use findings::{disk_stalled, partition_findings};
 pub(crate) use groups::{
     Asker, FetchedOffsets, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stability, Stage,
     TaskReport, client_host, is_about_regex,

@@ -97,6 +97,7 @@ impl Services<'_> {
             partitions: self.partitions.clone(),
             peers: self.node.peers.clone(),
             reconciled: self.node.reconciled.clone(),
+            shards: self.node.shards.clone(),
             watches: Arc::new(Semaphore::new(self.config.admin.max_watches)),
             stop: self.stop.clone(),
         }
