@@ -24,8 +24,10 @@ impl Checkpoint {
             fs.remove_file(&FILES.path(old))?;
         }
         directory.journal.release_below(older.file)?;
-        self.retire_segments(number)?;
-        self.remove_deleted(number)?;
+        // A trimmed segment that still waits may be in the directory of a deleted log.
+        if self.retire_segments(number)? {
+            self.remove_deleted(number)?;
+        }
         directory.files.collect()?;
         self.remove_snapshots()?;
         directory.restore_reserve();
@@ -38,7 +40,8 @@ impl Checkpoint {
     }
 
     /// Keeps pace with the writers: it retires more than they can fill between two checkpoints.
-    fn retire_segments(&self, number: u64) -> Result<()> {
+    /// False if some still wait.
+    fn retire_segments(&self, number: u64) -> Result<bool> {
         let directory = &self.directory;
         let is_gone = |(since, _): &mut (u64, _)| *since < number;
         let mut gone: Vec<_> = (directory.registry().retired.extract_if(.., is_gone)).collect();
@@ -47,8 +50,9 @@ impl Checkpoint {
             owed_bytes = owed_bytes.saturating_sub(sealed.segment.spec().file_bytes);
             directory.files.retire(sealed.segment)?;
         }
+        let is_done = gone.is_empty();
         directory.registry().retired.append(&mut gone);
-        Ok(())
+        Ok(is_done)
     }
 
     fn remove_deleted(&self, number: u64) -> Result<()> {

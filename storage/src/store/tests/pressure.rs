@@ -54,3 +54,31 @@ fn removing_deleted_logs_yields_to_the_next_checkpoint() {
     checkpoint(&store, &mut [&mut busy], 0);
     assert_eq!(left(), 0);
 }
+
+#[test]
+fn a_deleted_log_is_remembered_until_its_trimmed_segments_are_gone() {
+    let fs = SimFs::new(1);
+    let store = open(&fs).store;
+    let (mut busy, mut trimmed) = (create(&store, 99), create(&store, 1));
+    write_until(&store, &mut trimmed, || store.written_bytes() >= 4 << 20);
+    trimmed.set_log_start(Offset(trimmed.last_index().0 * 2));
+    checkpoint(&store, &mut [&mut busy, &mut trimmed], u64::MAX);
+    let mut turn = store.turn();
+    store.delete_log(&mut turn, trimmed);
+    store.submit(turn);
+
+    for _ in 0..3 {
+        let mut running = store.begin_checkpoint().unwrap();
+        running.sync_segments().unwrap();
+        let captured = busy.capture(AppliedState::default());
+        let due = store.written_bytes() + config().checkpoint_interval_bytes;
+        let fill_the_journal = || write_until(&store, &mut busy, || store.written_bytes() >= due);
+        running
+            .finish_and_tell(vec![captured], fill_the_journal)
+            .unwrap();
+    }
+    assert!(files_in(&fs, "topics/t/1") > 0, "removal has yielded");
+    let restarted = crash(&fs, CrashMode::Process);
+    assert_eq!(open(&restarted).unknown_directories, [""; 0]);
+    assert_eq!(files_in(&restarted, "topics/t/1"), 0);
+}
