@@ -225,7 +225,8 @@ impl Directory {
     ) -> fs::Result<ActiveSegment> {
         match self.files.create(log, directory, spec) {
             Err(error)
-                if error.shortage() == Some(Shortage::Handles) && self.files.close_clean() =>
+                if error.shortage() == Some(Shortage::Handles)
+                    && self.files.open_files().close_clean() =>
             {
                 self.files.create(log, directory, spec)
             }

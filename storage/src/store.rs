@@ -2,6 +2,7 @@
 
 mod metadata;
 
+use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -350,7 +351,7 @@ impl Store {
     /// that no checkpoint has synced stay open. Removes files that were created ahead and are
     /// unused as long. Blocks.
     pub fn close_unused_segments(&self) {
-        self.directory.files.close_unused();
+        self.directory.files.open_files().close_unused();
         self.directory.next_files.remove_unused(&*self.directory.fs);
     }
 
@@ -396,22 +397,31 @@ impl Store {
         Ok(self.directory.tend_space()?)
     }
 
-    /// Whether the directory works.
+    /// Whether the directory and its logs work. It looks at every log.
     pub fn health(&self) -> Health {
-        let registry = self.directory.registry();
-        let logs = registry.logs.iter();
-        let poisoned_logs =
-            logs.filter_map(|(log, registered)| Some((*log, registered.shared.poison_reason()?)));
-        let logs = registry.logs.iter();
-        let damaged_logs = logs.filter_map(|(log, registered)| {
-            let met = registered.shared.damage_met()?;
-            Some((*log, Arc::clone(&met.reason)))
-        });
-        Health {
-            poisoned: self.directory.poison.reason(),
-            poisoned_logs: poisoned_logs.collect(),
-            damaged_logs: damaged_logs.collect(),
+        self.health_of(..)
+    }
+
+    /// The same for some logs only.
+    pub fn health_of(&self, logs: impl RangeBounds<LogId>) -> Health {
+        let mut health = Health {
+            poisoned: self.poisoned(),
+            ..Health::default()
+        };
+        for (log, registered) in self.directory.registry().logs.range(logs) {
+            if let Some(reason) = registered.shared.poison_reason() {
+                health.poisoned_logs.push((*log, reason));
+            }
+            if let Some(met) = registered.shared.damage_met() {
+                health.damaged_logs.push((*log, Arc::clone(&met.reason)));
+            }
         }
+        health
+    }
+
+    /// Why the directory takes no more writes, if it has failed.
+    pub fn poisoned(&self) -> Option<Arc<str>> {
+        self.directory.poison.reason()
     }
 
     /// Syncs everything, including cached frames, and records a clean shutdown. Call it after all
@@ -434,7 +444,7 @@ impl Store {
 
     /// Segment files that are open now, for tests and metrics.
     pub fn open_segments(&self) -> usize {
-        self.directory.files.open_count()
+        self.directory.files.open_files().count()
     }
 }
 

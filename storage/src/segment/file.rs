@@ -237,7 +237,7 @@ impl Segment {
 
     /// The file's handle.
     pub(super) fn open(self: &Arc<Self>) -> Result<Arc<Opened>> {
-        self.last_used.store(self.files.tick(), Ordering::Relaxed);
+        self.note_use();
         let opened = {
             let mut place = lock(&self.place);
             if let Some(opened) = &place.opened {
@@ -253,17 +253,17 @@ impl Segment {
             self.check_file(&*file, &place.path)?;
             Arc::clone(place.opened.insert(Arc::new(Opened::new(file))))
         };
-        self.files.note_opened(self);
+        self.files.open_files().add(self);
         Ok(opened)
     }
 
     /// Gives the handle of a file that was just created.
     pub(super) fn set_opened(self: &Arc<Self>, file: Arc<dyn File>) {
-        self.last_used.store(self.files.tick(), Ordering::Relaxed);
+        self.note_use();
         self.is_dirty.store(true, Ordering::Release);
         self.is_whole.store(true, Ordering::Release);
         lock(&self.place).opened = Some(Arc::new(Opened::new(file)));
-        self.files.note_opened(self);
+        self.files.open_files().add(self);
     }
 
     fn check_file(&self, file: &dyn File, path: &Path) -> Result<()> {
@@ -323,7 +323,7 @@ impl Segment {
         };
         let map = opened.map(|new| place.note_map(new))?;
         drop(place);
-        self.last_used.store(self.files.tick(), Ordering::Relaxed);
+        self.note_use();
         Ok(Some(Mapped { opened, map }))
     }
 
@@ -339,8 +339,14 @@ impl Segment {
         true
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        lock(&self.place).opened.is_some()
+    /// Does not wait for a thread that opens or moves the file.
+    pub(super) fn may_be_open(&self) -> bool {
+        try_lock(&self.place).is_none_or(|place| place.opened.is_some())
+    }
+
+    fn note_use(&self) {
+        let now = self.files.open_files().tick();
+        self.last_used.store(now, Ordering::Relaxed);
     }
 
     pub(super) fn last_used(&self) -> u64 {

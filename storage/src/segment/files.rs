@@ -1,4 +1,4 @@
-//! The segment files of a data directory: which are open, and which wait for another use.
+//! The segment files of a data directory: how they are created, and which wait for another use.
 //!
 //! Files of dropped segments move to the pool directory and are reused for new segments of the same
 //! size. Their blocks are allocated and written, so overwriting them changes no metadata. A file
@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
 use super::active::ActiveSegment;
 use super::error::Result;
 use super::file::Segment;
+use super::open_files::OpenFiles;
 use super::sealed::SealedSegment;
 use super::{Generation, SegmentEnd, SegmentSpec, header};
 use crate::LogId;
@@ -39,10 +39,7 @@ pub(crate) struct Limits {
 pub(crate) struct SegmentFiles {
     fs: Arc<dyn Fs>,
     limits: Limits,
-    ticks: AtomicU64,
-    /// When [`SegmentFiles::close_unused`] was last called.
-    unused_since: AtomicU64,
-    opened: Mutex<Vec<Weak<Segment>>>,
+    open: OpenFiles,
     pool: Mutex<Pool>,
 }
 
@@ -68,9 +65,7 @@ impl SegmentFiles {
         let files = Self {
             fs,
             limits,
-            ticks: AtomicU64::new(0),
-            unused_since: AtomicU64::new(0),
-            opened: Mutex::default(),
+            open: OpenFiles::new(limits.open_files),
             pool: Mutex::default(),
         };
         for entry in files.fs.list(Path::new(POOL_DIRECTORY))? {
@@ -295,61 +290,9 @@ impl SegmentFiles {
         lock(&self.pool).free_bytes
     }
 
-    /// How many files are open.
-    pub(crate) fn open_count(&self) -> usize {
-        self.open_segments().len()
-    }
-
-    /// Counts uses, to tell which file was not used for long.
-    pub(super) fn tick(&self) -> u64 {
-        self.ticks.fetch_add(1, Ordering::Relaxed)
-    }
-
-    /// Closes the files without unsynced bytes that were not used since the last call. Blocks.
-    pub(crate) fn close_unused(&self) {
-        let since = self.unused_since.swap(self.tick(), Ordering::Relaxed);
-        for segment in self.open_segments() {
-            if segment.last_used() <= since {
-                segment.close_if_clean();
-            }
-        }
-    }
-
-    /// Closes all files without unsynced bytes, so that others can be opened. False when there were
-    /// none.
-    pub(crate) fn close_clean(&self) -> bool {
-        let open = self.open_segments();
-        open.iter().filter(|one| one.close_if_clean()).count() > 0
-    }
-
-    /// Notes an open file, and closes others when too many are.
-    pub(super) fn note_opened(&self, segment: &Arc<Segment>) {
-        let mut opened = lock(&self.opened);
-        opened.push(Arc::downgrade(segment));
-        if opened.len() <= self.limits.open_files {
-            return;
-        }
-        drop(opened);
-        let mut open = self.open_segments();
-        open.sort_by_cached_key(|segment| segment.last_used());
-        // An eighth more than needed, so that the next opening does not have to look again.
-        let too_many =
-            (open.len() + self.limits.open_files / 8).saturating_sub(self.limits.open_files);
-        let closed = open
-            .iter()
-            .filter(|other| !Arc::ptr_eq(other, segment) && other.close_if_clean());
-        closed.take(too_many).for_each(drop);
-    }
-
-    /// The segments whose files are open. Forgets the others.
-    fn open_segments(&self) -> Vec<Arc<Segment>> {
-        let mut opened = lock(&self.opened);
-        let mut open: Vec<_> = opened.drain(..).filter_map(|one| one.upgrade()).collect();
-        open.sort_by_key(|segment| Arc::as_ptr(segment).addr());
-        open.dedup_by_key(|segment| Arc::as_ptr(segment).addr());
-        open.retain(|segment| segment.is_open());
-        opened.extend(open.iter().map(Arc::downgrade));
-        open
+    /// Those that are open.
+    pub(crate) fn open_files(&self) -> &OpenFiles {
+        &self.open
     }
 
     /// A file of the pool under its new name.

@@ -22,6 +22,7 @@ mod file;
 mod files;
 pub(crate) mod header;
 mod index;
+mod open_files;
 mod read;
 mod repair;
 mod sealed;

@@ -288,7 +288,7 @@ fn cached_reads_never_open_the_file() {
     let mut begun = Walk::new(segment, taken, Touch::Cached, 0, |at| at.next_index.0 <= 1);
     assert!(matches!(begun.step(), Ok(Step::Frame(..))));
     assert_eq!(are_cached(segment), [false; 2]);
-    assert!(!segment.is_open());
+    assert!(!segment.may_be_open());
 }
 
 #[test]
@@ -548,6 +548,29 @@ fn few_files_are_open_and_dirty_ones_stay_open() {
         );
     }
     assert!(fs.open_handles() <= 2 * LIMITS.open_files);
+}
+
+#[test]
+fn above_the_limit_not_every_opening_looks_for_files_to_close() {
+    let limits = Limits {
+        open_files: 16,
+        ..LIMITS
+    };
+    let files = SegmentFiles::open(Arc::new(SimFs::new(1)), limits).unwrap();
+    let create = |generation| {
+        let created = files.create(LOG, directory(), spec(generation, 1, 0, 65536));
+        created.unwrap()
+    };
+    let mut actives: Vec<_> = (1..=41).map(create).collect();
+    assert_eq!(files.open_files().count(), 41, "none is synced");
+    for active in &actives {
+        active.segment().sync().unwrap();
+    }
+    let counts = [42, 43, 44].map(|generation| {
+        actives.push(create(generation));
+        files.open_files().count()
+    });
+    assert_eq!(counts, [42, 43, 14]);
 }
 
 #[test]
