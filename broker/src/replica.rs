@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_proto::batch;
-use highwater_storage::{Offset, RaftIndex};
+use highwater_storage::{LazySnapshot, Offset, RaftIndex};
 use tokio::time::Instant;
 
 use crate::controller::{self, ControllerReplica};
@@ -222,6 +222,10 @@ impl Machine for GroupMachine {
 
     fn snapshot(&self) -> Bytes {
         each!(self, machine => machine.snapshot())
+    }
+
+    fn lazy_snapshot(&self) -> LazySnapshot {
+        each!(self, machine => machine.lazy_snapshot())
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {

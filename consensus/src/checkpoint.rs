@@ -6,7 +6,6 @@
 //! failed checkpoint is retried.
 
 use std::cell::Cell;
-use std::collections::HashSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -184,12 +183,12 @@ impl<M: Machine> Checkpointer<M> {
                 std::thread::sleep(PAUSE);
             }
         })?;
-        let logs: Arc<HashSet<LogId>> = Arc::new(checkpoint.changed().iter().copied().collect());
+        let logs: Arc<[LogId]> = checkpoint.changed().into();
         let answers = self.ports.iter().map(|port| {
             let (answer, captured) = oneshot::channel();
             let logs = Arc::clone(&logs);
             port.mailbox
-                .operate(ShardOperation::Capture { logs, answer })?;
+                .operate_anyway(ShardOperation::Capture { logs, answer })?;
             Ok(captured)
         });
         let answers: Vec<_> = answers.collect::<Result<_, Error>>()?;

@@ -1,5 +1,7 @@
 //! The limits of a Raft group and of a shard.
 
+use std::time::Duration;
+
 use super::Error;
 
 /// Exclusive upper bound of terms, which record batches store as an `i32` leader epoch.
@@ -64,6 +66,9 @@ pub struct Config {
     pub mailbox_operations: usize,
     /// Bytes that one sender may add to one journal sync while other senders are active.
     pub fair_share_bytes: usize,
+    /// How long a turn decides the commands of one group, or captures logs for a checkpoint. Turns
+    /// are deterministic with zero (one step each) and [`Duration::MAX`].
+    pub time_slice: Duration,
 }
 
 impl Default for Config {
@@ -94,6 +99,7 @@ impl Default for Config {
             mailbox_bytes: 128 << 20,
             mailbox_operations: 16 << 10,
             fair_share_bytes: 512 << 10,
+            time_slice: Duration::from_millis(1),
         }
     }
 }

@@ -23,6 +23,9 @@ const ALONE_AFTER: Duration = Duration::from_secs(2);
 const SUCCESSOR_ALONE_AFTER: Duration = Duration::from_millis(100);
 /// The longest round. Requests must reach their groups to be refused when the disk is stuck.
 const MAX_ROUND: Duration = Duration::from_millis(100);
+/// A smaller request counts as this large. Each costs the shard a write and a step of Raft, and a
+/// share would otherwise hold thousands.
+const LEAST_COST_BYTES: usize = 4 << 10;
 /// The least time between two entries in the slow log: each request of a fast sender waits.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -89,6 +92,12 @@ struct Sender<M: Machine> {
     spent_bytes: usize,
     /// With the time of their arrival.
     held: VecDeque<(Request<M>, Instant)>,
+}
+
+impl<M: Machine> Sender<M> {
+    fn spend(&mut self, request: &Request<M>) {
+        self.spent_bytes += request.bytes.max(LEAST_COST_BYTES);
+    }
 }
 
 impl<M: Machine> FairQueue<M> {
@@ -164,7 +173,7 @@ impl<M: Machine> FairQueue<M> {
             while sender.spent_bytes < share_bytes
                 && let Some((request, arrived)) = sender.held.pop_front()
             {
-                sender.spent_bytes += request.bytes;
+                sender.spend(&request);
                 oldest = oldest.min(arrived);
                 resumed.push(request);
             }
@@ -191,7 +200,7 @@ impl<M: Machine> FairQueue<M> {
             held: VecDeque::new(),
         });
         if sender.held.is_empty() && sender.spent_bytes < share_bytes {
-            sender.spent_bytes += request.bytes;
+            sender.spend(&request);
             return Some(request);
         }
         sender.held.push_back((request, now));
@@ -205,7 +214,8 @@ mod tests {
     use crate::testing::machine::{Add, Words};
     use crate::{Acks, GroupId, Reply};
 
-    /// A share holds two requests. The first letter of a request is its sender; `_` is none.
+    /// A share holds two small requests, or one that ends with `!`. The first letter of a request
+    /// is its sender; `_` is none.
     struct Turns {
         queue: FairQueue<Words>,
         submitted: u64,
@@ -216,7 +226,12 @@ mod tests {
         fn new() -> Self {
             let now = Instant::now();
             Self {
-                queue: FairQueue::new(20, Contention::default(), SlowLog::default(), now),
+                queue: FairQueue::new(
+                    2 * LEAST_COST_BYTES,
+                    Contention::default(),
+                    SlowLog::default(),
+                    now,
+                ),
                 submitted: 0,
                 now,
             }
@@ -226,7 +241,7 @@ mod tests {
             let request = |word: &str| Request {
                 group: GroupId(1),
                 command: Add(word.to_owned()),
-                bytes: 10,
+                bytes: if word.ends_with('!') { 1 << 20 } else { 10 },
                 sender: (word != "_").then(|| SenderId(word.as_bytes()[0].into())),
                 acks: Acks::default(),
                 reply: Reply::once().0,
@@ -268,6 +283,11 @@ mod tests {
         assert_eq!(turns.turn(1, "a7"), "a5 a6");
         assert_eq!(turns.turn(3, "a8"), "a7 a8");
         assert_eq!(turns.queue.due(Ticket(3), turns.now), None);
+    }
+
+    #[test]
+    fn a_large_request_takes_a_whole_share() {
+        assert_eq!(Turns::new().turn(0, "a1! a2 b1 b2 b3"), "a1! b1 b2");
     }
 
     #[test]

@@ -56,6 +56,7 @@ mod storage;
 #[cfg(test)]
 mod testing;
 mod thread;
+mod time_slice;
 mod waiters;
 mod wall_clock;
 mod workers;

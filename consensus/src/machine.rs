@@ -13,7 +13,7 @@
 use bytes::Bytes;
 use highwater_proto::Reason;
 use highwater_proto::batch::{BatchHeader, ProducerStamp, TimestampType};
-use highwater_storage::{Offset, RaftIndex, Term};
+use highwater_storage::{LazySnapshot, Offset, RaftIndex, Term};
 
 /// Milliseconds since the Unix epoch, as the shard's clock saw it when the turn began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -274,6 +274,12 @@ pub trait Machine: Send + 'static {
 
     /// The whole applied state; feeding it to the machine's constructor gives an equal machine.
     fn snapshot(&self) -> Bytes;
+
+    /// The same for a checkpoint. A machine that is much faster to copy than to encode leaves the
+    /// encoding to the checkpoint's thread.
+    fn lazy_snapshot(&self) -> LazySnapshot {
+        self.snapshot().into()
+    }
 
     /// Replaces the applied state with another replica's snapshot. No proposals are pending. Called
     /// only if [`Machine::snapshot_replaces_log`] is true. An error explains why the snapshot is

@@ -8,6 +8,9 @@ use super::message::PeerMessage;
 use super::request::{Request, ShardOperation};
 use super::{Config, Error};
 
+/// A new topic brings thousands of starts and elections, which must not hold up requests.
+const MAX_OPERATIONS_PER_TURN: usize = 256;
+
 /// What a shard takes in one turn. Reused from turn to turn, so that taking allocates nothing.
 pub struct Inbox<M: Machine> {
     /// Operations, carried out first.
@@ -192,8 +195,8 @@ impl<M: Machine> Mailbox<M> {
         }
     }
 
-    /// Moves the queued input into the empty `inbox`. Returns false if the mailbox is closed and
-    /// empty.
+    /// Moves the input of one turn into the empty `inbox`. Returns false if the mailbox is closed
+    /// and empty.
     pub(super) fn take(&self, inbox: &mut Inbox<M>, take: Take) -> bool {
         let mut state = self.state();
         loop {
@@ -222,7 +225,11 @@ impl<M: Machine> Mailbox<M> {
         }
         state.is_parked = false;
         state.is_woken = false;
-        std::mem::swap(&mut inbox.operations, &mut state.waiting.operations);
+        let count = match state.is_closed {
+            true => state.waiting.operations.len(),
+            false => state.waiting.operations.len().min(MAX_OPERATIONS_PER_TURN),
+        };
+        (inbox.operations).extend(state.waiting.operations.drain(..count));
         if !take.operations_only || state.is_closed {
             std::mem::swap(&mut inbox.messages, &mut state.waiting.messages);
             std::mem::swap(&mut inbox.requests, &mut state.waiting.requests);
@@ -346,6 +353,21 @@ mod tests {
         assert!(mailbox.take(&mut inbox, take));
         assert_eq!((inbox.operations.len(), inbox.requests.len()), (2, 0));
         assert!(!mailbox.is_empty());
+    }
+
+    #[test]
+    fn a_request_passes_a_backlog_of_operations() {
+        let mailbox = mailbox(10, 100);
+        for _ in 0..=MAX_OPERATIONS_PER_TURN {
+            let roll = ShardOperation::Roll { group: GroupId(1) };
+            mailbox.operate_anyway(roll).unwrap();
+        }
+        let _waits = send(&mailbox, 1);
+        for taken in [(MAX_OPERATIONS_PER_TURN, 1), (1, 0)] {
+            let mut inbox = Inbox::default();
+            assert!(mailbox.take(&mut inbox, NOW));
+            assert_eq!((inbox.operations.len(), inbox.requests.len()), taken);
+        }
     }
 
     #[test]

@@ -27,9 +27,11 @@ mod unclean_recovery;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
-use highwater_storage::{AppliedState, Log, Offset, RaftIndex, Term, Ticket, Turn};
+use highwater_storage::{Log, Offset, RaftIndex, Term, Ticket, Turn};
 
+use self::capture::Captured;
 use super::catch_up_scheduler::CatchUpScheduler;
 use super::counters::ShardCounters;
 use super::disk_read::DiskRead;
@@ -82,8 +84,7 @@ pub(super) struct GroupReplica<M: Machine> {
     unsynced: VecDeque<(Ticket, WriteNumber)>,
     /// The start offset last passed to the log.
     log_start: Offset,
-    /// The applied state as of the last checkpoint or compaction.
-    captured: AppliedState,
+    captured: Captured,
     /// Whether readers have not seen the newest applied state or role.
     is_unpublished: bool,
     /// The term and in-sync voters that were last announced.
@@ -125,6 +126,10 @@ pub(super) struct TurnContext<'a> {
     pub(super) new_files: Vec<NewFile>,
     /// Frames that have to come from another broker.
     pub(super) pulls: Vec<Pull>,
+    /// How long each group may decide commands.
+    pub(super) time_slice: Duration,
+    /// Groups that have used up their time, and have commands left.
+    pub(super) postponed: Vec<GroupId>,
     /// Commands and messages that were dealt with, and the bytes they held.
     pub(super) released: Released,
     pub(super) counters: &'a ShardCounters,
@@ -368,7 +373,7 @@ impl<M: Machine> GroupReplica<M> {
     }
 
     /// The applied state as of the last checkpoint or compaction.
-    pub(super) fn captured(&self) -> &AppliedState {
+    pub(super) fn captured(&self) -> &Captured {
         &self.captured
     }
 

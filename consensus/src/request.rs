@@ -278,7 +278,7 @@ pub enum ShardOperation<M: Machine> {
     /// Captures the listed logs that this shard owns, for a checkpoint.
     Capture {
         /// The logs that changed since the last checkpoint.
-        logs: Arc<HashSet<LogId>>,
+        logs: Arc<[LogId]>,
         /// Answered with what was captured.
         answer: Answer<Vec<CapturedLog>>,
     },

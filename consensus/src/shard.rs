@@ -2,10 +2,11 @@
 //!
 //! A turn is one iteration of the event loop. It takes the pending input (operations, messages,
 //! commands, finished syncs), drives every replica that has work, and submits their writes to the
-//! journal together. It never syncs, sleeps or reads a clock. The caller (a thread, a test, the
-//! simulator) supplies the time, sends the resulting messages, and runs [`Store::sync`] while
-//! [`TurnReport::needs_sync`].
+//! journal together. It never syncs or sleeps, and reads a clock only for [`Config::time_slice`].
+//! The caller (a thread, a test, the simulator) supplies the time, sends the resulting messages,
+//! and runs [`Store::sync`] while [`TurnReport::needs_sync`].
 
+mod capture;
 mod leaving;
 mod operate;
 mod stall;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use highwater_storage::{Store, Ticket};
 
+use self::capture::Capture;
 use self::leaving::Leaving;
 use self::stall::StallClock;
 use super::catch_up_scheduler::CatchUpScheduler;
@@ -40,6 +42,10 @@ pub struct Shard<M: Machine> {
     replicas: Registry<M>,
     /// Replicas with something to do in this turn, each once.
     active: Vec<Slot>,
+    /// Groups with commands for which the last turn had no time.
+    postponed: Vec<GroupId>,
+    /// What a checkpoint waits for.
+    capture: Option<Capture>,
     /// Replicas whose writes become durable with a ticket, in order of ticket.
     unsynced: VecDeque<(Ticket, Slot)>,
     /// Deletions that become durable with a ticket, in order of ticket.
@@ -91,6 +97,8 @@ pub struct TurnReport {
     pub awaits_sync: bool,
     /// Whether any group here needs ticks.
     pub wants_ticks: bool,
+    /// Whether work was left for the next turn, which must follow even without input.
+    pub has_more: bool,
 }
 
 impl<M: Machine> Shard<M> {
@@ -107,6 +115,8 @@ impl<M: Machine> Shard<M> {
             random,
             replicas: Registry::new(),
             active: Vec::new(),
+            postponed: Vec::new(),
+            capture: None,
             unsynced: VecDeque::new(),
             deleted: VecDeque::new(),
             deleting: Vec::new(),
@@ -130,23 +140,62 @@ impl<M: Machine> Shard<M> {
     pub fn turn(&mut self, inbox: &mut Inbox<M>, now: Timestamp) -> TurnReport {
         self.counters.turned();
         let counters = Arc::clone(&self.counters);
+        // Commands that waited for their file go on after an operation.
+        let may_decide = !(inbox.requests.is_empty()
+            && inbox.operations.is_empty()
+            && self.postponed.is_empty());
         let mut context = TurnContext {
             turn: self.store.turn(),
             now,
-            is_disk_full: !inbox.requests.is_empty() && self.store.space().refusing,
+            is_disk_full: may_decide && self.store.space().refusing,
             outbox: Vec::new(),
             leaderships: Vec::new(),
             catch_up_scheduler: std::mem::take(&mut self.catch_up_scheduler),
             disk_reads: Vec::new(),
             new_files: Vec::new(),
             pulls: Vec::new(),
+            time_slice: self.config.time_slice,
+            postponed: Vec::new(),
             released: Released::default(),
             counters: &counters,
         };
         self.synced();
-        for operation in inbox.operations.drain(..) {
-            self.operate(operation, &mut context);
+        for group in std::mem::take(&mut self.postponed) {
+            self.with_group(group, |_| Ok(()));
         }
+        self.take_input(inbox, &mut context);
+        self.go_on_leaving();
+        self.drive(&mut context);
+        self.go_on_catching_up(&mut context);
+        self.answer_leaving();
+        context.outbox.append(&mut self.step_down_notices);
+        self.catch_up_scheduler = context.catch_up_scheduler;
+        self.postponed = context.postponed;
+        let mut released = std::mem::take(&mut self.released);
+        released.merge(context.released);
+        let wants_ticks = !(self.ticking.is_empty() && self.leaving.is_empty()) || self.is_stalled;
+        self.counters.set_ticking(wants_ticks);
+        TurnReport {
+            messages: context.outbox,
+            leaderships: context.leaderships,
+            disk_reads: context.disk_reads,
+            new_files: context.new_files,
+            pulls: context.pulls,
+            released_messages: released.messages,
+            released_bytes: released.bytes,
+            needs_sync: self.failure.is_none() && self.store.has_unsynced(),
+            awaits_sync: !self.unsynced.is_empty() || !self.deleted.is_empty(),
+            wants_ticks,
+            has_more: !self.postponed.is_empty() || self.capture.is_some(),
+        }
+    }
+
+    /// Carries out the operations, and passes everything else to its replica.
+    fn take_input(&mut self, inbox: &mut Inbox<M>, context: &mut TurnContext<'_>) {
+        for operation in inbox.operations.drain(..) {
+            self.operate(operation, context);
+        }
+        self.go_on_capturing(context);
         for _ in 0..std::mem::take(&mut inbox.ticks) {
             self.tick();
             context.catch_up_scheduler.tick();
@@ -169,28 +218,6 @@ impl<M: Machine> Shard<M> {
                     request.reply.refuse(Refusal::UnknownGroup);
                 }
             }
-        }
-        self.go_on_leaving();
-        self.drive(&mut context);
-        self.go_on_catching_up(&mut context);
-        self.answer_leaving();
-        context.outbox.append(&mut self.step_down_notices);
-        self.catch_up_scheduler = context.catch_up_scheduler;
-        let mut released = std::mem::take(&mut self.released);
-        released.merge(context.released);
-        let wants_ticks = !(self.ticking.is_empty() && self.leaving.is_empty()) || self.is_stalled;
-        self.counters.set_ticking(wants_ticks);
-        TurnReport {
-            messages: context.outbox,
-            leaderships: context.leaderships,
-            disk_reads: context.disk_reads,
-            new_files: context.new_files,
-            pulls: context.pulls,
-            released_messages: released.messages,
-            released_bytes: released.bytes,
-            needs_sync: self.failure.is_none() && self.store.has_unsynced(),
-            awaits_sync: !self.unsynced.is_empty() || !self.deleted.is_empty(),
-            wants_ticks,
         }
     }
 

@@ -92,7 +92,7 @@ impl<M: Machine> ShardThread<M> {
         let mut inbox = Inbox::default();
         let mut ticks = Ticks::new(self.tick_interval);
         let mut wait = Wait::ForEver;
-        let mut was_waiting = false;
+        let (mut was_waiting, mut has_more) = (false, false);
         loop {
             let operations_only = self.must_wait();
             if std::mem::replace(&mut was_waiting, operations_only) && !operations_only {
@@ -105,7 +105,7 @@ impl<M: Machine> ShardThread<M> {
             };
             if !self.port.mailbox.take(&mut inbox, take) {
                 inbox.requests = self.fair_queue.drain();
-                if inbox.requests.is_empty() {
+                if inbox.requests.is_empty() && !has_more {
                     return;
                 }
             } else if !operations_only || !inbox.requests.is_empty() {
@@ -138,6 +138,7 @@ impl<M: Machine> ShardThread<M> {
             let held_until = self.fair_queue.due(self.store.synced(), began);
             // The checkpoint that makes room wakes the shard.
             let held_until = held_until.filter(|_| !operations_only);
+            has_more = report.has_more;
             wait = self.after_turn(report, &mut ticks, held_until);
         }
     }
@@ -176,7 +177,7 @@ impl<M: Machine> ShardThread<M> {
         }
         let mailbox = &self.port.mailbox;
         mailbox.release(report.released_messages, report.released_bytes);
-        if report.needs_sync && (held_until.is_some() || !mailbox.is_empty()) {
+        if report.needs_sync && (held_until.is_some() || report.has_more || !mailbox.is_empty()) {
             self.journal.request();
         } else if report.needs_sync {
             if self.journal.sync_here() {
@@ -187,7 +188,10 @@ impl<M: Machine> ShardThread<M> {
         }
         ticks.run(report.wants_ticks);
         let next = ticks.next.into_iter().chain(held_until).min();
-        next.map_or(Wait::ForEver, Wait::Until)
+        match report.has_more {
+            true => Wait::No,
+            false => next.map_or(Wait::ForEver, Wait::Until),
+        }
     }
 
     fn read_aside(&self, read: DiskRead) {

@@ -64,10 +64,15 @@ impl GroupUpdate {
     /// Resolves all subscriptions again if `catalog` is newer than the group's version. Returns
     /// whether any member's topics, or any partition count, changed.
     pub(super) fn resolve_subscriptions(&mut self, catalog: &Catalog) -> bool {
+        self.resolve_with(&mut Resolver::new(catalog))
+    }
+
+    /// The same with a resolver that other groups share.
+    pub(super) fn resolve_with(&mut self, resolver: &mut Resolver<'_>) -> bool {
+        let catalog = resolver.catalog;
         if catalog.version() <= self.group.catalog_version {
             return false;
         }
-        let mut resolver = Resolver::new(catalog);
         let mut has_changed = false;
         let group = Arc::clone(&self.group);
         for record in group.records.values() {

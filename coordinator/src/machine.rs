@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{Decision, EntryKind, NewEntry, Timestamp};
-use highwater_storage::RaftIndex;
+use highwater_storage::{LazySnapshot, RaftIndex};
 
 use super::catalog::Catalog;
 use super::classic::rebalance::Rebalance;
@@ -409,12 +409,13 @@ impl CoordinatorMachine {
     fn refresh(&self, catalog: &Catalog) -> Decision<Response> {
         let mut events = Vec::new();
         let mut changed = 0;
+        let mut resolver = subscription::Resolver::new(catalog);
         for (id, group) in self.groups() {
             if group.records.is_empty() || group.catalog_version >= catalog.version() {
                 continue;
             }
             let mut update = GroupUpdate::new(id, Some(group));
-            if !update.resolve_subscriptions(catalog) {
+            if !update.resolve_with(&mut resolver) {
                 continue;
             }
             update.retarget(Some(catalog));
@@ -459,18 +460,28 @@ impl CoordinatorMachine {
 
     /// See [`Machine::snapshot`](highwater_consensus::machine::Machine::snapshot).
     pub fn snapshot(&self) -> Bytes {
-        let bytes = snapshot::encode(&self.applied);
-        debug_assert_eq!(
-            snapshot::decode(&bytes).as_ref(),
-            Ok(&self.applied),
-            "the state that a snapshot gives is the live one"
-        );
-        debug_assert!(
-            bytes.len() <= self.applied.bytes + self.applied.transactions.bytes + VERSION_BYTES,
-            "a snapshot is not larger than was counted"
-        );
-        bytes
+        encode(&self.applied)
     }
+
+    /// Copies the state, which shares its groups and offsets until they change.
+    pub(super) fn lazy_snapshot(&self) -> LazySnapshot {
+        let state = self.applied.clone();
+        LazySnapshot::new(move || encode(&state))
+    }
+}
+
+fn encode(state: &State) -> Bytes {
+    let bytes = snapshot::encode(state);
+    debug_assert_eq!(
+        snapshot::decode(&bytes).as_ref(),
+        Ok(state),
+        "the state that a snapshot gives is the live one"
+    );
+    debug_assert!(
+        bytes.len() <= state.bytes + state.transactions.bytes + VERSION_BYTES,
+        "a snapshot is not larger than was counted"
+    );
+    bytes
 }
 
 /// Upper bound on the bytes that an entry adds to a snapshot: a member's target is stored twice, as

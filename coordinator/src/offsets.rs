@@ -1,6 +1,7 @@
 //! The committed offsets of a group.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_proto::TopicIdPartition;
 
@@ -25,7 +26,8 @@ pub struct CommittedOffset {
 /// Invariant: `bytes` is an upper bound on their size in a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
-    by_partition: BTreeMap<TopicIdPartition, CommittedOffset>,
+    /// Shared with a checkpoint until that has encoded them.
+    by_partition: Arc<BTreeMap<TopicIdPartition, CommittedOffset>>,
     bytes: usize,
 }
 
@@ -35,7 +37,7 @@ impl FromIterator<(TopicIdPartition, CommittedOffset)> for Offsets {
         let sizes = by_partition.values().map(CommittedOffset::size);
         Self {
             bytes: sizes.sum(),
-            by_partition,
+            by_partition: Arc::new(by_partition),
         }
     }
 }
@@ -79,21 +81,21 @@ impl Offsets {
         for offset in offsets {
             let committed = offset.committed(at_ms);
             self.bytes += committed.size();
-            let before = self.by_partition.insert(offset.partition, committed);
+            let before = Arc::make_mut(&mut self.by_partition).insert(offset.partition, committed);
             self.bytes -= before.map_or(0, |before| before.size());
         }
     }
 
     pub(super) fn remove(&mut self, partitions: &[TopicIdPartition]) {
         for partition in partitions {
-            let before = self.by_partition.remove(partition);
+            let before = Arc::make_mut(&mut self.by_partition).remove(partition);
             self.bytes -= before.map_or(0, |before| before.size());
         }
     }
 
     /// Deletes the offsets committed at or before this time.
     pub(super) fn expire(&mut self, committed_until_ms: i64) {
-        self.by_partition.retain(|_, offset| {
+        Arc::make_mut(&mut self.by_partition).retain(|_, offset| {
             let stays = offset.committed_at_ms > committed_until_ms;
             if !stays {
                 self.bytes -= offset.size();

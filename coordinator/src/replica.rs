@@ -11,7 +11,7 @@ use bytes::Bytes;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
-use highwater_storage::RaftIndex;
+use highwater_storage::{LazySnapshot, RaftIndex};
 
 use self::description::removed_classic;
 use super::classic::deadlines::Deadlines;
@@ -384,6 +384,10 @@ impl Machine for CoordinatorReplica {
 
     fn snapshot(&self) -> Bytes {
         self.machine.snapshot()
+    }
+
+    fn lazy_snapshot(&self) -> LazySnapshot {
+        self.machine.lazy_snapshot()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {

@@ -76,7 +76,7 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
 
 /// Resolves subscriptions to topic ids in one catalog. It caches the matches of each expression.
 pub(super) struct Resolver<'a> {
-    catalog: &'a Catalog,
+    pub(super) catalog: &'a Catalog,
     matches: BTreeMap<String, BTreeSet<TopicId>>,
 }
 

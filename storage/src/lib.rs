@@ -33,7 +33,7 @@ mod space;
 mod starts;
 mod store;
 
-pub use checkpoint::{CapturedLog, Checkpoint};
+pub use checkpoint::{CapturedLog, Checkpoint, LazySnapshot};
 pub use config::Config;
 pub use error::{Error, Result, Scope};
 pub use frame::{Frame, FrameKind, NewFrame};

@@ -69,8 +69,8 @@ settings! {
         /// memory.
         pub mailbox_bytes: usize = 128 << 20, in 1 << 20..=1 << 40;
         /// Bytes of one produce stream or Kafka connection in one sync and thread, while others
-        /// write too. Less keeps the others' latency lower; more gives a fast producer more of a
-        /// disk whose syncs are slow.
+        /// write too; a batch counts as 4 KiB at least. Less keeps the others' latency lower; more
+        /// gives a fast producer more of a disk whose syncs are slow.
         pub fair_share_bytes: usize = raft::Config::default().fair_share_bytes, in 4096..=1 << 40;
         /// Bytes that one partition may have proposed and not committed; further batches are
         /// refused until the disk (or a majority) follows.

@@ -1,11 +1,48 @@
 //! What a checkpoint has to say of a replica.
 
 use bytes::Bytes;
-use highwater_storage::{AppliedState, CapturedLog, Turn};
+use highwater_storage::{AppliedState, CapturedLog, LazySnapshot, Log, RaftIndex, Turn};
 
 use super::{Consensus, GroupReplica};
-use crate::Error;
 use crate::machine::Machine;
+use crate::{Error, Members};
+
+/// The applied state as of the last checkpoint or compaction.
+pub(crate) struct Captured {
+    /// Without its snapshot.
+    applied: AppliedState,
+    snapshot: LazySnapshot,
+}
+
+impl From<AppliedState> for Captured {
+    fn from(mut applied: AppliedState) -> Self {
+        let snapshot = std::mem::take(&mut applied.snapshot).into();
+        Self { applied, snapshot }
+    }
+}
+
+impl Captured {
+    pub(super) fn index(&self) -> RaftIndex {
+        self.applied.index
+    }
+
+    pub(super) fn members(&self) -> Members {
+        Members::as_of(&self.applied)
+    }
+
+    /// Encodes the snapshot, unless a checkpoint has done so.
+    pub(crate) fn encoded(&self) -> AppliedState {
+        AppliedState {
+            snapshot: self.snapshot.bytes(),
+            ..self.applied.clone()
+        }
+    }
+
+    fn with(&self, log: &mut Log) -> CapturedLog {
+        let captured = log.capture(self.applied.clone());
+        captured.with_snapshot(self.snapshot.clone())
+    }
+}
 
 impl<M: Machine> GroupReplica<M> {
     /// Captures applied state, members and hard state at one index. A failed replica returns its
@@ -18,14 +55,13 @@ impl<M: Machine> GroupReplica<M> {
         let group = match &mut self.consensus {
             Consensus::Running(group) => group,
             Consensus::Quarantined { log, .. } => {
-                let captured = log.as_mut().map(|log| log.capture(self.captured.clone()));
-                return Ok(captured);
+                return Ok(log.as_mut().map(|log| self.captured.with(log)));
             }
         };
         if self.blocked.is_some() {
-            return Ok(Some(group.log_mut().capture(self.captured.clone())));
+            return Ok(Some(self.captured.with(group.log_mut())));
         }
-        let index = self.captured.index;
+        let index = self.captured.index();
         let is_alone = group.members().is_alone(self.id);
         let catchup_bytes = group.catchup_bytes();
         let log = group.log_mut();
@@ -41,8 +77,7 @@ impl<M: Machine> GroupReplica<M> {
         } else {
             group.set_copy_below();
         }
-        let log = group.log_mut();
-        Ok(Some(log.capture(self.captured.clone())))
+        Ok(Some(self.captured.with(group.log_mut())))
     }
 
     /// The machine's snapshot, unless the replica has failed.
@@ -62,12 +97,14 @@ impl<M: Machine> GroupReplica<M> {
             return Ok(());
         }
         let (index, term) = group.applied();
-        self.captured = AppliedState {
+        let applied = AppliedState {
             index,
             term,
             conf_state: group.conf_state()?,
-            snapshot: self.machine.snapshot(),
+            snapshot: Bytes::new(),
         };
+        let snapshot = self.machine.lazy_snapshot();
+        self.captured = Captured { applied, snapshot };
         let log = group.log_mut();
         let mut hard_state = log.hard_state();
         if hard_state.commit < index {

@@ -10,6 +10,7 @@ use crate::event::{Event, Ignored};
 use crate::machine::{Decision, EntryKind, Machine, NewEntry, Refusal, Role};
 use crate::reply::Reply;
 use crate::request::{Acks, Request};
+use crate::time_slice::TimeSlice;
 use crate::waiters::Until;
 
 /// What a leader holds at most.
@@ -27,8 +28,9 @@ struct Gathered {
 }
 
 impl<M: Machine> GroupReplica<M> {
-    /// Decides the queued commands, or refuses them, or lets them wait for a segment file or the
-    /// election of an unstarted group. True when Raft has something to do, or more can be decided.
+    /// Decides the queued commands, or refuses them, or lets them wait for a segment file, the
+    /// election of an unstarted group, or the next turn. True when Raft has something to do, or
+    /// more can be decided.
     pub(super) fn decide(&mut self, context: &mut TurnContext<'_>) -> Result<bool, Error> {
         if self.queue.is_empty() {
             return Ok(false);
@@ -46,7 +48,7 @@ impl<M: Machine> GroupReplica<M> {
             return Ok(false);
         };
         // Commands wait until a leadership transfer ends.
-        if !group.takes_proposals() {
+        if !group.takes_proposals() || context.postponed.contains(&self.group_id) {
             return Ok(false);
         }
         let batches = (self.queue.iter()).map(|request| M::batch_bytes(&request.command));
@@ -62,11 +64,16 @@ impl<M: Machine> GroupReplica<M> {
             bytes: 0,
         };
         let waiting = self.queue.len() - count;
+        let slice = TimeSlice::of(context.time_slice);
         while self.queue.len() > waiting
             && let Some(request) = self.queue.pop_front()
         {
             context.released.add(request.bytes);
             self.decide_one(request, &mut gathered, context);
+            if self.queue.len() > waiting && slice.is_over() {
+                context.postponed.push(self.group_id);
+                break;
+            }
         }
         Ok(self.propose(gathered, context)? || (count > 0 && waiting > 0))
     }
@@ -277,7 +284,7 @@ impl<M: Machine> GroupReplica<M> {
     pub(super) fn applied_index(&self) -> RaftIndex {
         match &self.consensus {
             Consensus::Running(group) => group.applied().0,
-            Consensus::Quarantined { .. } => self.captured.index,
+            Consensus::Quarantined { .. } => self.captured.index(),
         }
     }
 }

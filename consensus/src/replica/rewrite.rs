@@ -42,8 +42,8 @@ impl<M: Machine> GroupReplica<M> {
             RewriteStep::Prepare(answer) => {
                 self.capture_state(turn)?;
                 drop(answer.send(Rewritable {
-                    as_of: self.captured.index,
-                    snapshot: self.captured.snapshot.clone(),
+                    as_of: self.captured.index(),
+                    snapshot: self.captured.encoded().snapshot,
                     below: self.rewritable_below(),
                 }));
             }
@@ -62,7 +62,7 @@ impl<M: Machine> GroupReplica<M> {
     fn rewritable_below(&self) -> RaftIndex {
         match &self.consensus {
             Consensus::Running(group) if self.log_copy_progress().is_none() => {
-                let captured = self.captured.index.next();
+                let captured = self.captured.index().next();
                 group
                     .needed_by_followers()
                     .map_or(captured, |needed| needed.min(captured))

@@ -53,7 +53,7 @@ impl<M: Machine> GroupReplica<M> {
         tracing::info!(group, %index, "began anew after a snapshot");
         self.log_start = self.log_start.max(log_start);
         self.machine.log_opened(log_start);
-        self.captured = installable.applied;
+        self.captured = installable.applied.into();
         self.is_unpublished = true;
         Ok(())
     }

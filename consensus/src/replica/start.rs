@@ -164,7 +164,7 @@ impl<M: Machine> GroupReplica<M> {
             change: None,
             unsubmitted: None,
             unsynced: VecDeque::new(),
-            captured,
+            captured: captured.into(),
             disk_reads: DiskReads::default(),
             log_copy: None,
             written_ahead: None,
@@ -184,7 +184,7 @@ impl<M: Machine> GroupReplica<M> {
         let Consensus::Quarantined { log: Some(log), .. } = &self.consensus else {
             return;
         };
-        let mut next = self.captured.index.next();
+        let mut next = self.captured.index().next();
         let mut end = log.hard_state().commit.min(log.last_index()).next();
         for hole in damage.iter().flat_map(|damage| &damage.missing) {
             if hole.to > next {

@@ -1,7 +1,6 @@
 //! How a replica stands, for who asks.
 
 use super::{Consensus, GroupReplica};
-use crate::Members;
 use crate::machine::Machine;
 use crate::request::{Failure, ReplicaStatus};
 
@@ -28,8 +27,8 @@ impl<M: Machine> GroupReplica<M> {
                     log,
                     hard_state.term,
                     hard_state.commit,
-                    self.captured.index,
-                    Members::as_of(&self.captured),
+                    self.captured.index(),
+                    self.captured.members(),
                     Some(Failure {
                         failure_kind: *failure_kind,
                         reason: reason.clone(),
@@ -64,7 +63,7 @@ impl<M: Machine> GroupReplica<M> {
             log_copy: self.log_copy_progress(),
             members_since: match &self.consensus {
                 Consensus::Running(group) => group.members_since(),
-                Consensus::Quarantined { .. } => self.captured.index,
+                Consensus::Quarantined { .. } => self.captured.index(),
             },
             is_changing: match &self.consensus {
                 Consensus::Running(group) => group.is_changing(),

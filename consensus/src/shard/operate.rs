@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use highwater_storage::{CapturedLog, Log, LogId, RecoveredLog};
+use highwater_storage::{Log, RecoveredLog};
 
 use super::{Shard, message_of};
 use crate::log_copy::SourceRefusal;
@@ -137,9 +137,7 @@ impl<M: Machine> Shard<M> {
             ShardOperation::MembersBack { replicas } => {
                 self.with_members(&replicas, |replica| replica.members_back(&replicas));
             }
-            ShardOperation::Capture { logs, answer } => {
-                drop(answer.send(self.capture(&logs, context)));
-            }
+            ShardOperation::Capture { logs, answer } => self.begin_capture(&logs, answer),
             ShardOperation::Fail { replica, reason } => {
                 if let Some(slot) = self.replicas.slot_of_replica(replica) {
                     self.quarantine(slot, &Error::LogFailed { replica, reason });
@@ -268,42 +266,13 @@ impl<M: Machine> Shard<M> {
 
     fn release(&mut self, replica: ReplicaId) -> Option<FoundLog> {
         let slot = self.replicas.slot_of_replica(replica)?;
-        let applied = self.replicas.get(slot)?.captured().clone();
+        let applied = self.replicas.get(slot)?.captured().encoded();
         let log = self.remove(replica)?;
         Some(FoundLog::new(RecoveredLog {
             log,
             applied,
             damage: None,
         }))
-    }
-
-    fn capture(
-        &mut self,
-        logs: &HashSet<LogId>,
-        context: &mut TurnContext<'_>,
-    ) -> Vec<CapturedLog> {
-        let mut captured = Vec::new();
-        for slot in self.replicas.slots() {
-            let Some(replica) = self.replicas.get_mut(slot) else {
-                continue;
-            };
-            if !logs.contains(&LogId(replica.id().0)) {
-                continue;
-            }
-            match super::contained(replica, |replica| replica.capture(&mut context.turn)) {
-                Ok(log) => captured.extend(log),
-                Err(error) => {
-                    self.quarantine(slot, &error);
-                    // The log continues with the previously captured state.
-                    let replica = self.replicas.get_mut(slot);
-                    let retried = replica.map(|replica| replica.capture(&mut context.turn));
-                    if let Some(Ok(Some(log))) = retried {
-                        captured.push(log);
-                    }
-                }
-            }
-        }
-        captured
     }
 
     fn slot(&self, group: GroupId) -> Result<Slot, Error> {

@@ -9,6 +9,7 @@ mod node;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 use highwater_storage::{LogSpec, Offset};
@@ -38,6 +39,8 @@ pub(super) struct Cluster {
     compacts: bool,
     /// Ticks of idleness before groups sleep, on nodes that are made from now on; 0: they never do.
     quiesce_ticks: u32,
+    /// For nodes that are made from now on; `None`: turns take as long as they need.
+    time_slice: Option<Duration>,
 }
 
 /// Tells the news of a node how a word was answered.
@@ -66,6 +69,7 @@ impl Stage for Cluster {
                 self.quiesce_ticks = u32::try_from(command.number(0)?).unwrap_or(u32::MAX);
                 Ok(vec![])
             }
+            "hurried" => self.hurry(),
             "asleep" => self.asleep(command),
             "ticking" => self.ticking(command),
             "start" => self.start_one(command),
@@ -146,6 +150,12 @@ impl Cluster {
         Ok(said)
     }
 
+    /// `hurried`: on nodes that are made from now on, each piece of work has one step in a turn.
+    fn hurry(&mut self) -> Result<Vec<String>, String> {
+        self.time_slice = Some(Duration::ZERO);
+        Ok(vec![])
+    }
+
     /// `start 4 voters=1,2,3 learners=4`: starts one replica.
     fn start_one(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
         let voters = listed(command, "voters")?;
@@ -167,11 +177,12 @@ impl Cluster {
         learners: &[u64],
         write_caching: bool,
     ) -> Result<Vec<String>, String> {
-        let (compacts, quiesce_ticks) = (self.compacts, self.quiesce_ticks);
+        let config = node::config(self.quiesce_ticks, self.time_slice);
+        let compacts = self.compacts;
         let node = self
             .nodes
             .entry(number)
-            .or_insert_with(|| Node::new(number, compacts, quiesce_ticks));
+            .or_insert_with(|| Node::new(number, compacts, config));
         if node.running.is_none() {
             node.open(number)?;
         }
@@ -240,6 +251,7 @@ impl Cluster {
         });
         let mut said = self.news(number)?;
         said.extend(answers);
+        said.extend(report.has_more.then(|| format!("{number}: has more to do")));
         said.extend(self.note_pulls(number, report.pulls)?);
         let finished = report.disk_reads.into_iter().map(DiskRead::run);
         let finished: Vec<_> = finished.collect();
@@ -568,14 +580,17 @@ impl Cluster {
         let failed = |error: highwater_storage::Error| error.to_string();
         let mut checkpoint = store.begin_checkpoint().map_err(failed)?;
         checkpoint.sync_segments().map_err(failed)?;
-        let logs = Arc::new(checkpoint.changed().iter().copied().collect());
-        let (answer, captured) = oneshot::channel();
+        let logs = checkpoint.changed().into();
+        let (answer, mut captured) = oneshot::channel();
         running
             .inbox
             .operations
             .push(ShardOperation::Capture { logs, answer });
         let mut said = self.turn(number)?;
-        let captured = captured.blocking_recv().map_err(|_| "no capture")?;
+        while captured.is_empty() {
+            said.extend(self.turn(number)?);
+        }
+        let captured = captured.try_recv().map_err(|_| "no capture")?;
         said.push(format!("{number}: captures {}", captured.len()));
         checkpoint.finish(captured).map_err(failed)?;
         Ok(said)

@@ -19,6 +19,7 @@ mod carry;
 mod clean_up;
 mod entry;
 mod file;
+mod lazy_snapshot;
 mod progress;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ pub(crate) use entry::{Applied, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snap
 pub(crate) use file::{
     Contents, DIRECTORY, FILES, read, read_whole, snapshot_path, write, write_whole,
 };
+pub use lazy_snapshot::LazySnapshot;
 pub(crate) use progress::Progress;
 
 use crate::directory::{Directory, Registry};
@@ -72,8 +74,16 @@ pub(crate) struct Begun {
 #[derive(Debug)]
 pub struct CapturedLog {
     pub(crate) entry: LogEntry,
-    pub(crate) snapshot: Bytes,
+    pub(crate) snapshot: LazySnapshot,
     pub(crate) retired: Vec<Sealed>,
+}
+
+impl CapturedLog {
+    /// Replaces the snapshot with one of the same index that [`Checkpoint::finish`] may encode.
+    #[must_use]
+    pub fn with_snapshot(self, snapshot: LazySnapshot) -> Self {
+        Self { snapshot, ..self }
+    }
 }
 
 impl Checkpoint {
@@ -171,11 +181,13 @@ impl Checkpoint {
         };
         let (journal, covered_bytes) = (begun.journal, begun.covered_bytes);
         let number = self.progress.newest() + 1;
-        let captured: Result<Vec<_>> = captured.into_iter().map(|log| self.place(log)).collect();
+        // Shards wait for the registry, so entries are encoded outside its lock.
+        let encode = |log| self.place(log).map(|log| (log.entry.encode().into(), log));
+        let captured: Result<Vec<_>> = captured.into_iter().map(encode).collect();
         let contents = {
             let mut registry = self.directory.registry();
-            for log in captured? {
-                self.take(&mut registry, log, number);
+            for (entry, log) in captured? {
+                self.take(&mut registry, log, entry, number);
             }
             self.check_complete(&registry)?;
             self.contents(&mut registry, number, journal)
@@ -201,7 +213,7 @@ impl Checkpoint {
 
     /// Stores a log's snapshot inline or in a separate file.
     fn place(&self, mut captured: CapturedLog) -> Result<CapturedLog> {
-        let snapshot = std::mem::take(&mut captured.snapshot);
+        let snapshot = captured.snapshot.bytes();
         let entry = &mut captured.entry;
         if snapshot.len() as u64 <= self.directory.config.inline_snapshot_bytes {
             entry.applied.snapshot = Snapshot::Inline(snapshot);
@@ -222,7 +234,7 @@ impl Checkpoint {
     }
 
     /// Puts one captured log into the registry.
-    fn take(&self, registry: &mut Registry, captured: CapturedLog, number: u64) {
+    fn take(&self, registry: &mut Registry, captured: CapturedLog, entry: Bytes, number: u64) {
         for sealed in captured.retired {
             sealed.frontier.retire();
             registry.retired.push((number, sealed));
@@ -230,7 +242,7 @@ impl Checkpoint {
         let log = captured.entry.log;
         // One that is missing was deleted meanwhile.
         if let Some(registered) = registry.logs.get_mut(&log) {
-            registered.entry = Some(captured.entry.encode().into());
+            registered.entry = Some(entry);
             registered.snapshot_file = captured.entry.snapshot_file();
             registered.clean_offset = captured.entry.cleaned.clean_offset;
             registered.checkpointed_changes = self.changes.get(&log).copied().unwrap_or(0);

@@ -45,7 +45,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     };
     CapturedLog {
         entry,
-        snapshot: applied.snapshot,
+        snapshot: applied.snapshot.into(),
         retired: std::mem::take(&mut log.retired),
     }
 }

@@ -1,11 +1,10 @@
 //! How a simulated broker makes checkpoints: the steps of the product's checkpoint thread, each at
 //! its own virtual time.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_broker::raft::{ReplicaId, ShardOperation};
-use highwater_storage::{CapturedLog, Checkpoint, Error, LogId, Pressure};
+use highwater_storage::{CapturedLog, Checkpoint, Error, Pressure};
 use tokio::sync::oneshot;
 
 use super::process::Process;
@@ -89,7 +88,7 @@ impl Process {
 
     fn sync_segments(&mut self, mut checkpoint: Checkpoint) -> Result<Stepped, Error> {
         checkpoint.sync_segments()?;
-        let logs: Arc<HashSet<LogId>> = Arc::new(checkpoint.changed().iter().copied().collect());
+        let logs = checkpoint.changed().into();
         let (answer, captured) = oneshot::channel();
         self.operate(ShardOperation::Capture { logs, answer });
         self.checkpoint = Checkpointing::Capturing {

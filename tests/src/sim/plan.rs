@@ -1,6 +1,7 @@
 //! What a seed makes of the cluster: its shape, its limits, and what may befall it.
 
 use std::fmt;
+use std::time::Duration;
 
 use highwater_broker::raft::{self, GroupId, ReplicaId};
 use highwater_storage as storage;
@@ -185,6 +186,9 @@ impl Plan {
             self.transactional = TRANSACTIONAL_GROUPS.map(draw).into();
         }
         self.compacts = chance.split().place(5) == 2;
+        if chance.split().percent(25) {
+            self.raft.time_slice = Duration::ZERO;
+        }
     }
 
     /// Every group: the partitions, and the coordinator where there is one.
@@ -234,6 +238,7 @@ impl Plan {
             quiesce_ticks: 0,
             log_copy_ticks: 20,
             log_copy_bytes: *chance.pick(&[16 << 10, 256 << 20]),
+            time_slice: Duration::MAX,
             ..raft::Config::default()
         }
     }

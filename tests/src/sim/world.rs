@@ -428,6 +428,9 @@ impl World {
         if report.needs_sync && !is_syncing {
             self.begin_sync(id)?;
         }
+        if report.has_more {
+            self.plan_turn(id);
+        }
         if wants_checkpoint {
             self.plan_checkpoint(id);
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_storage::fs::SimFs;
 use highwater_storage::{RaftIndex, Store};
@@ -20,8 +21,7 @@ pub(super) struct Node {
     pub(super) fs: SimFs,
     /// `None` after a crash.
     pub(super) running: Option<Running>,
-    /// Ticks of idleness before groups sleep.
-    pub(super) quiesce_ticks: u32,
+    config: Arc<Config>,
     /// Whether no sync ends.
     pub(super) is_stuck: bool,
     /// By group.
@@ -49,9 +49,9 @@ pub(super) struct Running {
 pub(super) type Answered<T> = oneshot::Receiver<Result<T, Error>>;
 
 impl Node {
-    pub(super) fn new(number: u64, compacts: bool, quiesce_ticks: u32) -> Self {
+    pub(super) fn new(number: u64, compacts: bool, config: Config) -> Self {
         Self {
-            quiesce_ticks,
+            config: Arc::new(config),
             compacts,
             fs: SimFs::new(number),
             running: None,
@@ -69,11 +69,7 @@ impl Node {
         });
         let opened = Store::open(Arc::new(self.fs.clone()), random.clone(), storage_config())
             .map_err(|error| error.to_string())?;
-        let shard = Shard::new(
-            Arc::clone(&opened.store),
-            Arc::new(config(self.quiesce_ticks)),
-            random,
-        );
+        let shard = Shard::new(Arc::clone(&opened.store), Arc::clone(&self.config), random);
         self.running = Some(Running {
             store: opened.store,
             shard,
@@ -122,9 +118,10 @@ impl Node {
 }
 
 /// Small limits, so that scripts reach them.
-fn config(quiesce_ticks: u32) -> Config {
+pub(super) fn config(quiesce_ticks: u32, time_slice: Option<Duration>) -> Config {
     Config {
         quiesce_ticks,
+        time_slice: time_slice.unwrap_or(Duration::MAX),
         election_ticks: 5,
         heartbeat_ticks: 1,
         election_jitter_ticks: 3,
