@@ -20,7 +20,8 @@ pub struct OfflinePartition {
     pub partition: u32,
     /// Brokers that should hold its replicas, the preferred leader first.
     pub replicas: Vec<u32>,
-    /// Those of them that are lost, or whose replica is unusable.
+    /// Those of them that are lost, or whose replica is unusable; also those that a reassignment
+    /// adds, if no leader can be elected without them.
     pub lost: Vec<u32>,
     /// Those of them that do not answer but may come back. The partition cannot be recovered until
     /// each has been silent for long enough.
@@ -90,6 +91,9 @@ pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
             .filter(|(_, at)| at.epoch == newest)
             .collect();
         let placed = &known.first()?.1.replica_broker_ids;
+        let states = known.iter().filter_map(|(_, at)| at.replica.as_ref());
+        let voters = states.flat_map(|state| &state.voter_broker_ids);
+        let placed: BTreeSet<_> = placed.iter().chain(voters).collect();
         let mut holders = answers.iter().filter(|(broker, _)| placed.contains(broker));
         let says_so = |(broker, _): &Answer| known.iter().any(|(by, _)| by == broker);
         if !holders.all(says_so) {
@@ -116,7 +120,8 @@ fn of_partition(
         .filter(|(broker, _)| replicas.contains(broker))
         .filter_map(|(broker, at)| Some((*broker, at.replica.as_ref().filter(is_well)?)))
         .collect();
-    if well.len() * 2 > replicas.len() {
+    let blocking = blocking_voters(&well, known);
+    if well.len() * 2 > replicas.len() && blocking.is_empty() {
         return None;
     }
     // Among equal replicas, the preferred broker wins.
@@ -128,6 +133,7 @@ fn of_partition(
     let well: BTreeSet<u32> = well.iter().map(|(broker, _)| *broker).collect();
     let mut lost: Vec<u32> = replicas.clone();
     lost.retain(|broker| !well.contains(broker));
+    lost.extend(blocking.iter().filter(|broker| !replicas.contains(broker)));
     let request = v1::RecoverPartitionRequest {
         partition: placed.partition.clone(),
         epoch: placed.epoch,
@@ -153,6 +159,32 @@ fn of_partition(
         }),
         request,
     })
+}
+
+/// The missing voters of those replicas in `well` that lack a majority of their voters. A
+/// reassignment may have promoted them. Empty if a replica that it adds is ahead of all in `well`:
+/// a recovery would abandon that one's records.
+fn blocking_voters(
+    well: &[(u32, &v1::ReplicaState)],
+    known: &[(u32, &v1::LeaderlessPartition)],
+) -> BTreeSet<u32> {
+    let end = |state: &v1::ReplicaState| Some((state.last_term, state.last_index));
+    let newest = well.iter().filter_map(|(_, state)| end(state)).max();
+    let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
+    if answering.any(|state| state.failure.is_empty() && end(state) > newest) {
+        return BTreeSet::new();
+    }
+    let can_vote = |voter: &u32| {
+        let said = known.iter().find(|(broker, _)| broker == voter);
+        let replica = said.and_then(|(_, at)| at.replica.as_ref());
+        replica.is_some_and(|replica| replica.failure.is_empty())
+    };
+    let missing = well.iter().filter_map(|(_, state)| {
+        let voters = state.voter_broker_ids.iter().copied();
+        let (up, missing): (Vec<_>, Vec<_>) = voters.partition(can_vote);
+        (up.len() <= missing.len()).then_some(missing)
+    });
+    missing.flatten().collect()
 }
 
 /// The lost brokers that another broker reports as silent. The most recent contact counts.
@@ -237,6 +269,27 @@ mod tests {
     fn a_majority_that_is_left_gives_up_nothing() {
         let states = [(1, holds(3, 9)), (2, holds(3, 8))];
         assert_eq!(survivor(&answers(&[1, 2, 3], &states)), None);
+    }
+
+    #[test]
+    fn a_move_needs_a_majority_of_the_new_voters_too() {
+        let promoted = holds(3, 9).map(|state| v1::ReplicaState {
+            voter_broker_ids: vec![1, 2],
+            ..state
+        });
+        let states = [(1, promoted), (2, holds(3, 8))];
+        assert_eq!(survivor(&answers(&[1], &states)), None);
+        assert_eq!(survivor(&answers(&[1], &states[..1])), Some((1, vec![2])));
+    }
+
+    #[test]
+    fn an_old_replica_does_not_replace_a_new_one_that_is_ahead() {
+        let stale = holds(3, 9).map(|state| v1::ReplicaState {
+            voter_broker_ids: vec![2, 3, 4],
+            ..state
+        });
+        let states = [(1, stale), (2, holds(4, 20))];
+        assert_eq!(survivor(&answers(&[1], &states)), None);
     }
 
     #[test]

@@ -158,6 +158,18 @@ impl Partition {
         self.replicas.iter().chain(self.adding())
     }
 
+    /// Its replicas and those that a reassignment adds on other brokers.
+    pub fn one_per_broker(&self) -> impl Iterator<Item = &ReplicaAssignment> {
+        let is_taken = |broker| self.replicas.iter().any(|old| old.broker == broker);
+        let elsewhere = self.adding().filter(move |new| !is_taken(new.broker));
+        self.replicas.iter().chain(elsewhere)
+    }
+
+    /// Whether `replica` remains when those on the `lost` brokers are given up.
+    pub fn keeps(&self, replica: &ReplicaAssignment, lost: &BTreeSet<BrokerId>) -> bool {
+        !self.lost.contains(&replica.id) && !lost.contains(&replica.broker)
+    }
+
     /// The replicas that it has or will have.
     pub fn coming(&self) -> &[ReplicaAssignment] {
         match &self.reassignment {

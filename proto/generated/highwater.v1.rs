@@ -8591,6 +8591,10 @@ pub struct ReplicaState {
     /// Why it is unusable; empty if it is healthy.
     #[prost(string, tag = "8")]
     pub failure: ::prost::alloc::string::String,
+    /// Brokers of the voters, according to its own state. They are the new ones from the moment in
+    /// which a reassignment promotes them, and an election then needs a majority of them too.
+    #[prost(uint32, repeated, tag = "9")]
+    pub voter_broker_ids: ::prost::alloc::vec::Vec<u32>,
 }
 /// Recovers a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

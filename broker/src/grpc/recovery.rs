@@ -83,6 +83,7 @@ impl From<RemainingReplica> for v1::ReplicaState {
             log_start_offset: replica.log_start.0,
             log_end_offset: replica.log_end.0,
             high_watermark: replica.high_watermark.0,
+            voter_broker_ids: broker_ids(&replica.voters),
             failure: replica.failure.unwrap_or_default(),
         }
     }

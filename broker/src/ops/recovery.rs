@@ -57,6 +57,8 @@ pub(crate) struct LeaderlessPartition {
 pub(crate) struct RemainingReplica {
     pub(crate) id: u64,
     pub(crate) is_voter: bool,
+    /// The brokers of the voters, according to its own state.
+    pub(crate) voters: Vec<BrokerId>,
     pub(crate) last_term: u64,
     pub(crate) last_index: u64,
     pub(crate) log_start: Offset,
@@ -116,6 +118,7 @@ impl Recovery {
     ) -> Result<(), ApiError> {
         caller.may(Permission::Alter, Resource::Cluster)?;
         self.check(&recover)?;
+        self.check_voters(&recover).await?;
         self.check_lost(&recover).await?;
         let told = recover.clone();
         self.controller
@@ -169,7 +172,7 @@ impl Recovery {
         let hosted = self.partitions.hosted.load();
         let here = hosted.replica(topic.id, index).cloned();
         let replica = match here {
-            Some(here) => remaining(&here).await,
+            Some(here) => remaining(&here, partition).await,
             None => self.beginner(topic, partition),
         };
         let coordinator = topic.is_internal().then(|| hosted.coordinator(index));
@@ -207,8 +210,7 @@ impl Recovery {
         let image = self.partitions.cluster.image();
         let me = self.partitions.me();
         let others = partition
-            .replicas
-            .iter()
+            .one_per_broker()
             .filter(|at| at.broker != me && !partition.lost.contains(&at.id));
         let silent = others.filter_map(|ReplicaAssignment { broker, .. }| {
             let silent_for = self.peers.silence(*broker);
@@ -259,6 +261,41 @@ impl Recovery {
         Ok(())
     }
 
+    /// Checks that a reassigned partition lacks a majority of the voters that it has now: its new
+    /// replicas count only once they are promoted.
+    async fn check_voters(&self, recover: &RecoverPartition) -> Result<(), ApiError> {
+        let (image, index) = (self.partitions.cluster.image(), recover.partition);
+        let moving = image.any_topic_named(&recover.topic).and_then(|topic| {
+            let partition = topic
+                .partition(index)
+                .filter(|at| at.reassignment.is_some())?;
+            let here = Arc::clone(self.partitions.hosted.load().replica(topic.id, index)?);
+            Some((partition, here))
+        });
+        let Some((partition, here)) = moving else {
+            return Ok(());
+        };
+        let kept = partition
+            .everybody()
+            .filter(|at| partition.keeps(at, &recover.lost));
+        let kept: Vec<_> = kept.map(|at| at.id).collect();
+        let old = &partition.replicas;
+        if old.iter().filter(|at| kept.contains(&at.id)).count() * 2 <= old.len() {
+            return Ok(());
+        }
+        match here.shards.status(here.group).await {
+            Ok(Some(status)) if !status.members.have_majority(|id| kept.contains(id)) => Ok(()),
+            _ => Err(ApiError::new(
+                Reason::PolicyViolation,
+                format!(
+                    "partition {index} of topic {} is not known to lack a majority of its voters, \
+                     so it needs no recovery: inspect it again",
+                    recover.topic
+                ),
+            )),
+        }
+    }
+
     /// Checks the replicas that would be abandoned. The active controller does so too, unless it
     /// runs an older version.
     async fn check_lost(&self, command: &RecoverPartition) -> Result<(), ApiError> {
@@ -282,10 +319,13 @@ impl Recovery {
 }
 
 /// What the replica here holds.
-async fn remaining(here: &HostedPartition) -> Option<RemainingReplica> {
+async fn remaining(here: &HostedPartition, partition: &Partition) -> Option<RemainingReplica> {
     let status: ReplicaStatus = here.shards.status(here.group).await.ok()??;
+    let votes = |at: &&ReplicaAssignment| status.members.voters.contains(&at.id);
+    let voters = partition.everybody().filter(votes).map(|at| at.broker);
     Some(RemainingReplica {
         id: status.replica.0,
+        voters: voters.collect(),
         is_voter: status.members.votes(status.replica),
         last_term: status.last_term.0,
         last_index: status.last.0,

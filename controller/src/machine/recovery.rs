@@ -44,7 +44,7 @@ impl ClusterImage {
         partition: &Partition,
         command: &RecoverPartition,
     ) -> Result<(), String> {
-        let given_up = partition.replicas.iter();
+        let given_up = partition.one_per_broker();
         let given_up = given_up.filter(|at| command.lost.contains(&at.broker));
         for ReplicaAssignment { broker, .. } in
             given_up.filter(|at| !partition.lost.contains(&at.id))
@@ -108,15 +108,18 @@ impl ControllerMachine {
         if is_lost || command.lost.contains(&survivor.broker) {
             return cannot(format!("replica {} is lost", survivor.id.0));
         }
-        let held_by: BTreeSet<_> = partition.replicas.iter().map(|at| at.broker).collect();
+        let held_by: BTreeSet<_> = partition.everybody().map(|at| at.broker).collect();
         if let Some(stranger) = command.lost.difference(&held_by).next() {
             return cannot(format!("broker {stranger} holds no replica of it"));
         }
-        let is_left = |at: &&ReplicaAssignment| {
-            !partition.lost.contains(&at.id) && !command.lost.contains(&at.broker)
-        };
+        let is_left = |at: &&ReplicaAssignment| partition.keeps(at, &command.lost);
         let left = partition.replicas.iter().filter(is_left).count();
-        if left * 2 > partition.replicas.len() {
+        // While its voters change, it needs a majority of the new ones too. Only the survivor knows
+        // whether they vote yet, and its broker has checked that.
+        let lacks_target = partition.reassignment.as_ref().is_some_and(|moving| {
+            moving.target.iter().filter(is_left).count() * 2 <= moving.target.len()
+        });
+        if left * 2 > partition.replicas.len() && !lacks_target {
             return cannot(format!(
                 "{left} of {} replicas remain. That is a majority, so no recovery is needed",
                 partition.replicas.len()

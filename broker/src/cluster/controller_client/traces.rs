@@ -29,7 +29,9 @@ impl ControllerClient {
             return command;
         };
         let index = command.partition;
-        let replicas = topic.partition(index).map(|partition| &partition.replicas);
+        let replicas = topic
+            .partition(index)
+            .map(controller::Partition::one_per_broker);
         let given_up = replicas.into_iter().flatten();
         let given_up = given_up.filter(|at| command.lost.contains(&at.broker));
         let tracing = given_up.map(|at| async {

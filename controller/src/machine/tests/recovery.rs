@@ -121,6 +121,23 @@ fn nothing_is_given_up_where_a_majority_is_left_or_something_changed() {
 }
 
 #[test]
+fn the_lost_target_of_a_move_can_be_given_up() {
+    let mut controller = with_topic(1);
+    controller.done(Command::RegisterBroker(broker(2)));
+    controller.done(move_to("a", 0, &[2]));
+    let mut command = recover(&controller, &[2]);
+    let traces = std::mem::replace(&mut command.traces, traces(&[2], &Trace::Held));
+    let refused = controller.handle(Command::RecoverPartition(command.clone()));
+    assert!(refused.unwrap_err().to_string().contains("broker 2 is up"));
+    controller.done(Command::RecoverPartition(RecoverPartition {
+        traces,
+        ..command
+    }));
+    let after = only(&controller);
+    assert_eq!((after.replicas[0].broker.0, after.reassignment), (1, None));
+}
+
+#[test]
 fn nobody_is_given_up_who_was_silent_for_a_moment_or_holds_what_is_well() {
     let mut controller = with_topic(3);
     let with = |controller: &Controller, third: Option<Trace>| {
