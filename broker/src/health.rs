@@ -6,6 +6,7 @@ mod log_finding;
 mod repair;
 
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -175,9 +176,19 @@ impl Health {
 
     /// Logs that are here and damaged, and how.
     pub(crate) fn damaged_logs(&self) -> Vec<(LogId, String)> {
-        let found = lock(&self.found_damaged).clone();
-        let met = self.store.health().damaged_logs.into_iter();
-        let met = met.map(|(log, reason)| (log, reason.to_string()));
+        self.damaged_among(.., self.store.health().damaged_logs)
+    }
+
+    /// The damage that recovery found in `logs`, and that which readers have `met`.
+    fn damaged_among(
+        &self,
+        logs: impl RangeBounds<LogId>,
+        met: Vec<(LogId, Arc<str>)>,
+    ) -> Vec<(LogId, String)> {
+        let found: Vec<_> = among(&self.found_damaged, logs);
+        let met = met
+            .into_iter()
+            .map(|(log, reason)| (log, reason.to_string()));
         found.into_iter().chain(met).collect()
     }
 
@@ -191,9 +202,13 @@ impl Health {
         *lock(&self.failed_starts) = replicas;
     }
 
-    /// One finding per affected log.
-    fn findings_by_log(&self) -> BTreeMap<LogId, HealthFinding> {
-        let mut told = lock(&self.failed_replicas).clone();
+    /// One finding for each of `logs` that is affected.
+    fn findings_by_log(
+        &self,
+        logs: impl RangeBounds<LogId> + Clone,
+    ) -> BTreeMap<LogId, HealthFinding> {
+        let mut told: BTreeMap<_, _> = among(&self.failed_replicas, logs.clone());
+        let stored = self.store.health_of(logs.clone());
         let mut tell = |log: LogId, trouble: Trouble<'_>, help: Help<'_>| {
             told.entry(log).or_insert_with(|| {
                 let partition = None;
@@ -206,12 +221,12 @@ impl Health {
                 .into()
             });
         };
-        for (log, reason) in self.store.health().poisoned_logs {
+        for (log, reason) in stored.poisoned_logs {
             tell(log, Trouble::Failed(&reason), Help::CheckDisk);
         }
         // Damage in orphaned logs does not matter.
         let unknown = lock(&self.unknown_replicas);
-        let damaged = self.damaged_logs().into_iter();
+        let damaged = self.damaged_among(logs, stored.damaged_logs).into_iter();
         for (log, reason) in damaged.filter(|(log, _)| !unknown.contains_key(log)) {
             tell(log, Trouble::Damaged(&reason), Help::FindOut);
         }
@@ -220,7 +235,7 @@ impl Health {
 
     /// What is wrong with a log that failed or is damaged.
     pub(crate) fn finding_of(&self, log: LogId) -> Option<HealthFinding> {
-        let mut finding = self.findings_by_log().remove(&log)?;
+        let mut finding = self.findings_by_log(log..=log).remove(&log)?;
         lock(&self.first_found).date(Some(log), &mut finding, now_ms());
         Some(finding)
     }
@@ -235,9 +250,9 @@ impl Health {
     pub(crate) fn look_at_store(&self) -> Vec<HealthFinding> {
         // Lock first, so that concurrent checks are recorded in order.
         let mut first_found = lock(&self.first_found);
-        let of_logs = self.findings_by_log().into_iter();
+        let of_logs = self.findings_by_log(..).into_iter();
         let mut found: Vec<_> = of_logs.map(|(log, finding)| (Some(log), finding)).collect();
-        if let Some(reason) = self.store.health().poisoned {
+        if let Some(reason) = self.store.poisoned() {
             let message = format!(
                 "the data directory failed: {reason}. The broker acknowledges nothing any more; \
                  reads continue. Check the disk, then restart the broker"
@@ -307,6 +322,15 @@ impl Health {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.state));
         findings
     }
+}
+
+/// Copies what `map` has for `logs`.
+fn among<T: Clone, C: FromIterator<(LogId, T)>>(
+    map: &Mutex<BTreeMap<LogId, T>>,
+    logs: impl RangeBounds<LogId>,
+) -> C {
+    let copy = |(log, value): (&LogId, &T)| (*log, value.clone());
+    lock(map).range(logs).map(copy).collect()
 }
 
 /// The severity of a finding.

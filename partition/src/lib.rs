@@ -29,6 +29,7 @@ mod state;
 #[cfg(test)]
 mod testing;
 mod transactions;
+mod watchers;
 
 pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
@@ -37,6 +38,7 @@ pub use machine::{Command, FirstSequence, Limits, PartitionMachine, Response, Tr
 pub use marks::TimeMarks;
 pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;
-pub use shared::{PartitionRole, PartitionShared, Watch};
+pub use shared::{PartitionRole, PartitionShared};
 pub use state::{BadSnapshot, State};
 pub use transactions::{OpenTransaction, TransactionTable, TransactionView};
+pub use watchers::{Watch, Watcher};

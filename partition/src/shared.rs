@@ -1,6 +1,6 @@
 //! What readers see of a partition without asking its shard.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use super::marks::TimeMarks;
 use super::readable_end::Searches;
 use super::state::State;
 use super::transactions::TransactionView;
+use super::watchers::{Watch, Watcher, Watchers};
 
 /// The replica's role, as readers see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,7 +205,12 @@ impl PartitionShared {
     /// dropped. One `notify` may watch many partitions. Check the partition *after* registering:
     /// earlier changes do not wake it.
     pub fn watch(&self, notify: Arc<Notify>) -> Watch {
-        self.watchers.add(notify)
+        self.watch_as(notify, 0)
+    }
+
+    /// The same for a watcher that tells its partitions apart by their tags.
+    pub fn watch_as(&self, watcher: Arc<dyn Watcher>, tag: usize) -> Watch {
+        self.watchers.add(watcher, tag)
     }
 
     /// Waits for a matching role and returns it; `None` at the deadline.
@@ -292,66 +298,6 @@ impl PartitionShared {
         if before != high_watermark.0 || stable_before != stable.0 || start_before != log_start.0 {
             self.watchers.wake();
         }
-    }
-}
-
-/// Tasks waiting for a change. With none, waking costs one atomic load.
-#[derive(Debug, Default)]
-struct Watchers {
-    /// Length of `list`. A watcher counts itself before it looks at the partition, and the shard
-    /// looks here after it published, both sequentially consistent: one of them sees the other.
-    count: AtomicUsize,
-    list: Mutex<WatchList>,
-}
-
-#[derive(Debug, Default)]
-struct WatchList {
-    next_id: u64,
-    watchers: Vec<(u64, Arc<Notify>)>,
-}
-
-impl Watchers {
-    fn add(self: &Arc<Self>, notify: Arc<Notify>) -> Watch {
-        let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = list.next_id;
-        list.next_id += 1;
-        list.watchers.push((id, notify));
-        self.count.store(list.watchers.len(), Ordering::SeqCst);
-        drop(list);
-        Watch {
-            id,
-            watchers: Arc::clone(self),
-        }
-    }
-
-    fn wake(&self) {
-        if self.count.load(Ordering::SeqCst) == 0 {
-            return;
-        }
-        let list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        for (_, notify) in &list.watchers {
-            notify.notify_one();
-        }
-    }
-
-    fn remove(&self, id: u64) {
-        let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        list.watchers.retain(|(other, _)| *other != id);
-        self.count.store(list.watchers.len(), Ordering::SeqCst);
-    }
-}
-
-/// A registration with [`PartitionShared::watch`]; ends when dropped.
-#[derive(Debug)]
-#[must_use = "the watch ends when it is dropped"]
-pub struct Watch {
-    id: u64,
-    watchers: Arc<Watchers>,
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.watchers.remove(self.id);
     }
 }
 

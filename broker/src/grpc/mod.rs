@@ -10,6 +10,7 @@ mod clock;
 mod cluster;
 mod connections;
 mod decode;
+mod due_partitions;
 mod encode;
 mod fetch;
 mod groups;

@@ -15,6 +15,7 @@ use tonic::{Status, Streaming};
 use v1::subscribe_request::Request as Asked;
 
 use super::decode::{invalid, isolation};
+use super::due_partitions::DuePartitions;
 use super::fetch::{count_errors, data, form, name, open, with_marks};
 use crate::access::{Caller, QuotaKind};
 use crate::api_error;
@@ -27,13 +28,17 @@ pub(super) type SubscriptionStream = BoxStream<'static, Result<v1::SubscribeResp
 /// The partitions being read.
 struct Assignment {
     id: u64,
-    /// In polling order. Partitions that failed are removed.
-    reads: Vec<Reading>,
+    /// In polling order; `None` for partitions that failed.
+    reads: Vec<Option<Reading>>,
+    /// Those that changed, or were not read to their end.
+    due: Arc<DuePartitions>,
+    /// The earliest time since which a partition waits for a leader or a commit.
+    waits_since: Option<Instant>,
     /// Partitions that could not be opened, until their errors are sent.
     refused: Vec<v1::FetchedPartition>,
     /// Where the next round starts, so that partitions are served fairly.
     next: usize,
-    /// These watches notify the subscription's `changed`.
+    /// These watches mark `due`.
     _watches: Vec<Watch>,
 }
 
@@ -46,6 +51,8 @@ struct Reading {
     reports_end: bool,
     /// Whether the last item showed records that an open transaction holds back.
     was_held_back: Option<bool>,
+    /// Whether the last read reached the end, so that only a change can bring more.
+    is_at_end: bool,
 }
 
 /// One subscription.
@@ -134,18 +141,13 @@ impl Subscription {
 
     /// The deadline for a partition without a leader.
     fn gives_up_at(&self) -> Option<Instant> {
-        let reads = self
-            .assignment
-            .iter()
-            .flat_map(|assignment| &assignment.reads);
-        let first = reads.filter_map(|read| read.waits_since).min()?;
-        Some(first + self.reader.patience())
+        Some(self.assignment.as_ref()?.waits_since? + self.reader.patience())
     }
 
     fn is_idle(&self) -> bool {
         self.assignment
             .as_ref()
-            .is_none_or(|assignment| assignment.reads.is_empty())
+            .is_none_or(|assignment| assignment.reads.iter().all(Option::is_none))
     }
 
     /// Takes the requests that have arrived, so that pushing does not keep a new assignment
@@ -207,6 +209,7 @@ impl Subscription {
                     waits_since: None,
                     reports_end: assign.report_end,
                     was_held_back: None,
+                    is_at_end: false,
                 }),
                 Err(error) => refused.push(v1::FetchedPartition {
                     partition: wanted.partition,
@@ -216,11 +219,14 @@ impl Subscription {
                 }),
             }
         }
-        let watches = reads.iter().map(|read| read.reader.watch(&self.changed));
+        let due = Arc::new(DuePartitions::new(reads.len(), Arc::clone(&self.changed)));
+        let watch = |(at, read): (usize, &Reading)| read.reader.watch(due.clone(), at);
         self.assignment = Some(Assignment {
             id: assign.assignment_id,
-            _watches: watches.collect(),
-            reads,
+            _watches: reads.iter().enumerate().map(watch).collect(),
+            reads: reads.into_iter().map(Some).collect(),
+            due,
+            waits_since: None,
             refused,
             next: 0,
         });
@@ -253,12 +259,12 @@ impl Subscription {
             .min(self.caller.fetch_allowance().max(1))
             .min(u64::try_from(self.credit).unwrap_or(0));
         let mut partitions = std::mem::take(&mut assignment.refused);
-        let mut ended = Vec::new();
         let (mut used, mut offsets) = (0, 0);
-        let count = assignment.reads.len();
-        let first = assignment.next;
-        for at in (0..count).map(|step| (first + step) % count) {
-            let reading = &mut assignment.reads[at];
+        assignment.waits_since = None;
+        for at in assignment.due.take_from(assignment.next) {
+            let Some(reading) = &mut assignment.reads[at] else {
+                continue;
+            };
             let from = reading.reader.offset();
             let room = Room {
                 bytes: most.saturating_sub(used),
@@ -269,19 +275,23 @@ impl Subscription {
                 Ok(Some((fetched, bytes))) => {
                     used += bytes;
                     offsets += reading.reader.offset().0.saturating_sub(from.0);
-                    assignment.next = (at + 1) % count;
+                    assignment.next = at + 1;
                     partitions.push(fetched);
                 }
                 Err(error) => {
                     partitions.push(failed(&reading.reader, error));
-                    ended.push(at);
+                    assignment.reads[at] = None;
+                    continue;
                 }
             }
-        }
-        ended.sort_unstable();
-        for at in ended.into_iter().rev() {
-            assignment.reads.remove(at);
-            assignment.next = 0;
+            if !reading.is_at_end {
+                assignment.due.mark(at);
+            }
+            let waits = assignment
+                .waits_since
+                .into_iter()
+                .chain(reading.waits_since);
+            assignment.waits_since = waits.min();
         }
         if partitions.is_empty() {
             return Ok(Step::Wait);
@@ -322,6 +332,7 @@ async fn push(
 ) -> Result<Option<(v1::FetchedPartition, u64)>, ApiError> {
     let read = reader.read(&reading.reader, room, form).await?;
     if let Found::Awaits(awaited) = read.found {
+        reading.is_at_end = false;
         let since = *reading.waits_since.get_or_insert_with(Instant::now);
         return match since.elapsed() >= reader.patience() {
             true => Err(reading.reader.give_up(awaited)),
@@ -331,8 +342,8 @@ async fn push(
     reading.waits_since = None;
     let end = reading.reader.end(read.marks);
     let is_held_back = Some(end < read.marks.high_watermark);
-    let reports =
-        reading.reports_end && read.next_offset >= end && is_held_back != reading.was_held_back;
+    reading.is_at_end = read.next_offset >= end;
+    let reports = reading.reports_end && reading.is_at_end && is_held_back != reading.was_held_back;
     if read.next_offset == reading.reader.offset() && !reports {
         return Ok(None);
     }

@@ -107,7 +107,7 @@ async fn answer(
         "/metrics" => Pages::metrics,
         "/metrics/topics" => Pages::topics,
         "/metrics/users" => Pages::users,
-        "/metrics/groups" => return pages.groups().await,
+        "/metrics/groups" => return render_aside(path, pages.groups().await).await,
         _ => {
             return page(
                 StatusCode::NOT_FOUND,
@@ -117,7 +117,15 @@ async fn answer(
         }
     };
     let pages = Arc::clone(pages);
-    let rendered = tokio::task::spawn_blocking(move || render(&pages)).await;
+    render_aside(path, move || render(&pages)).await
+}
+
+/// A large page would hold up the connections that share the thread.
+async fn render_aside(
+    path: &str,
+    render: impl FnOnce() -> Response<Full<Bytes>> + Send + 'static,
+) -> Response<Full<Bytes>> {
+    let rendered = tokio::task::spawn_blocking(render).await;
     rendered.unwrap_or_else(|error| {
         warn!(%error, path, "an HTTP page could not be made");
         let text = "the page could not be made; the log of the broker says why\n".to_owned();

@@ -89,7 +89,7 @@ impl Pages {
             // Writing to a string does not fail.
             let _written = writeln!(text, "{state} {}: {}", finding.reason, finding.message);
         }
-        if sources.health.store().health().poisoned.is_some() {
+        if sources.health.store().poisoned().is_some() {
             return page(
                 StatusCode::SERVICE_UNAVAILABLE,
                 TEXT,
@@ -121,13 +121,13 @@ impl Pages {
         page(StatusCode::OK, PROMETHEUS, text.unwrap_or_default())
     }
 
-    /// The page with the lag of consumer groups.
-    pub(super) async fn groups(&self) -> Response<Full<Bytes>> {
+    /// Measures the lag of consumer groups, and returns what renders their page.
+    pub(super) async fn groups(&self) -> impl FnOnce() -> Response<Full<Bytes>> + use<> {
         let measured = match self.lags.get() {
             Some(lags) => lags.measure().await,
             None => MeasuredGroups::default(),
         };
-        page(StatusCode::OK, PROMETHEUS, groups::render(&measured))
+        move || page(StatusCode::OK, PROMETHEUS, groups::render(&measured))
     }
 }
 

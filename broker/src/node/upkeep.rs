@@ -127,6 +127,8 @@ async fn retain_by_size(
 
 /// Without a trusted clock, only retention by size applies.
 async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Option<Timestamp>) {
+    // Most partitions need no answer, and thousands in a row would hold up the thread.
+    tokio::task::coop::consume_budget().await;
     let shared = &partition.shared;
     let config = shared.config();
     let segments = partition.reader.segments();

@@ -111,7 +111,6 @@ impl Cluster {
             caller,
             names,
             sent: None,
-            sent_at: Instant::now(),
             _place: place,
         })
     }
@@ -202,7 +201,6 @@ pub(crate) struct MetadataWatch {
     caller: Caller,
     names: Vec<String>,
     sent: Option<ClusterMetadata>,
-    sent_at: Instant,
     _place: OwnedSemaphorePermit,
 }
 
@@ -227,13 +225,12 @@ impl MetadataWatch {
             });
             if self.sent.as_ref().is_none_or(|sent| concerns(sent, &now)) {
                 self.sent = Some(now.clone());
-                self.sent_at = Instant::now();
                 return Ok(now);
             }
             let stop = self.stop.clone();
-            // Changes by operators are sent at once, and so is the first leader change. Further
-            // leader changes are batched.
-            let gathered_at = self.sent_at + GATHER;
+            // Changes by operators are looked at at once, and so is the first leader change.
+            // Further leader changes are batched, also those of topics that are not watched.
+            let gathered_at = Instant::now() + GATHER;
             let changed = async {
                 tokio::select! {
                     changed = reconciled.changed() => changed.is_ok(),

@@ -71,7 +71,9 @@ impl Reader {
     ) -> Result<Answer, ApiError> {
         let changed = Arc::new(Notify::new());
         let opened = || readers.iter().filter_map(|reader| reader.as_ref().ok());
-        let _watches: Vec<_> = opened().map(|reader| reader.watch(&changed)).collect();
+        let _watches: Vec<_> = opened()
+            .map(|reader| reader.watch(changed.clone(), 0))
+            .collect();
         self.await_elections(readers, limits.leaderless).await;
         let caller = opened().next().map(|reader| &reader.caller);
         let max_bytes = caller
@@ -109,6 +111,7 @@ impl Reader {
         let elections = readers
             .iter()
             .flatten()
+            .filter(|reader| reader.is_opening())
             .map(|reader| reader.await_leader(by));
         let held_records = async {
             loop {
@@ -142,6 +145,8 @@ impl Reader {
             is_urgent: false,
         };
         for reader in readers {
+            // Cached reads never wait, and thousands in a row would hold up the thread.
+            tokio::task::coop::consume_budget().await;
             let reader = match reader {
                 Ok(reader) => reader,
                 Err(error) => {

@@ -43,7 +43,7 @@ pub(crate) use crate::coordinator::{
     MemberClock, MemberState, MemberView, Omitted, PausedPartition, RemovedMember, Subscription,
     classic, transaction,
 };
-pub(crate) use crate::partition::{FirstSequence, Watch};
+pub(crate) use crate::partition::{FirstSequence, Watch, Watcher};
 pub(crate) use crate::replica::PartitionName;
 pub(crate) use access_control::AccessControl;
 pub(crate) use cluster::{Cluster, ClusterDescription, MetadataWatch};

@@ -9,7 +9,6 @@ use highwater_proto::{
     ApiError, BrokerId, PartitionIndex, Reason, TopicId, TopicIdPartition, batch,
 };
 use highwater_storage::{Batches, FrameKind, Offset};
-use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::isolation::{FilteredBy, Isolation};
@@ -23,7 +22,7 @@ use crate::budget::Budget;
 use crate::cluster::Partitions;
 use crate::config::Config;
 use crate::metrics::Metrics;
-use crate::partition::{AbortedTransaction, PartitionRole, Watch};
+use crate::partition::{AbortedTransaction, PartitionRole, Watch, Watcher};
 use crate::replica::{HostedPartition, PartitionName};
 
 /// Reads the partitions that are here.
@@ -400,10 +399,10 @@ impl PartitionReader {
         Marks::of(&View::of(&self.partition.shared))
     }
 
-    /// Notifies `changed` when there may be more to read. Triggers an election if the partition has
-    /// not needed a leader since startup.
-    pub(crate) fn watch(&self, changed: &Arc<Notify>) -> Watch {
-        let watch = self.partition.shared.watch(Arc::clone(changed));
+    /// Tells `watcher` of `tag` when there may be more to read. Triggers an election if the
+    /// partition has not needed a leader since startup.
+    pub(crate) fn watch(&self, watcher: Arc<dyn Watcher>, tag: usize) -> Watch {
+        let watch = self.partition.shared.watch_as(watcher, tag);
         self.partition.elect_if_needed();
         watch
     }
@@ -412,6 +411,11 @@ impl PartitionReader {
     pub(super) fn has_records(&self) -> bool {
         let view = View::of(&self.partition.shared);
         !view.role.is_opening() && self.offset() < self.end(Marks::of(&view))
+    }
+
+    /// Whether the partition has no leader, and may get one.
+    pub(super) fn is_opening(&self) -> bool {
+        self.partition.shared.role().is_opening()
     }
 
     /// Waits until the partition has a leader, at most until `by`.
