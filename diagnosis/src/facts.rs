@@ -88,6 +88,8 @@ pub(crate) struct PartitionFacts {
     pub(crate) newest_ms: Option<i64>,
     /// What is wrong with the broker that leads it.
     pub(crate) leader_findings: Vec<Finding>,
+    /// The same for the brokers of its other replicas.
+    pub(crate) follower_findings: Vec<(u32, Finding)>,
     pub(crate) leader_memory: RequestMemory,
     pub(crate) moving: Option<Moving>,
     /// The oldest transaction that holds back its readers.

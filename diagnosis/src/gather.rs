@@ -181,12 +181,17 @@ impl Brokers {
             Some(Leaderless { broker, for_ms })
         });
         let leading = leader.and_then(|leader| self.described(leader));
+        let followers = replicas.iter().filter(|one| Some(one.broker) != leader);
+        let of_followers = followers.flat_map(|ReplicaFacts { broker, .. }| {
+            self.findings(*broker).map(|finding| (*broker, finding))
+        });
         PartitionFacts {
             topic: topic.to_owned(),
             partition: newest.partition,
             leader,
             epoch: newest.leader_epoch,
             leaderless: leaderless.max_by_key(|one| one.for_ms),
+            follower_findings: of_followers.collect(),
             replicas,
             in_sync: newest.in_sync_broker_ids.clone(),
             min_in_sync: 1,
@@ -201,9 +206,7 @@ impl Brokers {
                 .max()
                 .unwrap_or(0),
             newest_ms: newest_ms.filter_map(|one| one.newest_timestamp_ms).max(),
-            leader_findings: leading.map_or_else(Vec::new, |described| {
-                described.findings.iter().map(Finding::from).collect()
-            }),
+            leader_findings: leader.iter().flat_map(|id| self.findings(*id)).collect(),
             leader_memory: leading.map_or_else(RequestMemory::default, |described| RequestMemory {
                 held: described.request_memory_bytes,
                 limit: described.request_memory_limit_bytes,
@@ -222,6 +225,11 @@ impl Brokers {
         let mut brokers = self.brokers.iter();
         let (_, said) = brokers.find(|(one, _)| one.broker_id == broker)?;
         said.as_ref().ok()
+    }
+
+    fn findings(&self, broker: u32) -> impl Iterator<Item = Finding> {
+        let described = self.described(broker).into_iter();
+        described.flat_map(|described| described.findings.iter().map(Finding::from))
     }
 
     fn standing(

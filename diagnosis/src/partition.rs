@@ -96,8 +96,8 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let count = facts.replicas.len();
     match facts.leading().map(|leader| &leader.health) {
         Some(ReplicaHealth::Leads | ReplicaHealth::Failed(_)) => return None,
-        // A sole replica elects itself when it is first needed.
-        Some(ReplicaHealth::Votes) if count == 1 => return None,
+        // A sole replica elects itself when it is first needed, unless a move has added voters.
+        Some(ReplicaHealth::Votes) if count == 1 && facts.moving.is_none() => return None,
         Some(ReplicaHealth::Silent(problem)) => {
             let leader = facts.leader.unwrap_or_default();
             return Some(Verdict::new(
@@ -199,15 +199,8 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         );
         return Some(Verdict::new(Cause::DiskFloor, why));
     }
-    let waits = [
-        ("DISK_STALLED", Cause::DiskStalled),
-        ("JOURNAL_FULL", Cause::JournalFull),
-    ];
-    for (reason, cause) in waits {
-        if let Some(finding) = facts.finding(reason) {
-            let why = format!("on broker {leader}, which leads it, {}", finding.text());
-            return Some(Verdict::new(cause, why));
-        }
+    if let Some(verdict) = waiting_for_disks(facts, leader) {
+        return Some(verdict);
     }
     let needed = facts.min_in_sync;
     if !facts.in_sync.is_empty() && facts.in_sync.len() < needed {
@@ -237,6 +230,40 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         ));
     }
     None
+}
+
+/// Writes wait for the leader's disk, or for those of so many followers that no majority is left.
+fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
+    let waits = [
+        ("DISK_STALLED", Cause::DiskStalled),
+        ("JOURNAL_FULL", Cause::JournalFull),
+    ];
+    let of_leader = waits.iter().find_map(|(reason, cause)| {
+        let finding = facts.finding(reason)?;
+        let why = format!("on broker {leader}, which leads it, {}", finding.text());
+        Some(Verdict::new(*cause, why))
+    });
+    let wait_on = |follower: u32| {
+        waits.iter().find_map(|(reason, cause)| {
+            let mut findings = facts.follower_findings.iter();
+            let (_, finding) =
+                findings.find(|(of, one)| *of == follower && one.reason == *reason)?;
+            Some((follower, *cause, finding))
+        })
+    };
+    let missing = facts.missing();
+    let present = facts.replicas.iter().filter(|one| !missing.contains(one));
+    let waiting: Vec<_> = present.filter_map(|one| wait_on(one.broker)).collect();
+    let writing = facts.replicas.len() - missing.len() - waiting.len();
+    let needed = facts.majority().max(facts.min_in_sync);
+    of_leader.or_else(|| {
+        let (follower, cause, finding) = waiting.first().filter(|_| writing < needed)?;
+        let why = format!(
+            "it needs broker {follower} to store records, and there {}",
+            finding.text()
+        );
+        Some(Verdict::new(*cause, why))
+    })
 }
 
 fn moving(facts: &PartitionFacts) -> Option<Verdict> {

@@ -186,6 +186,9 @@ fn replicas_that_are_there_elect_a_leader() {
     });
     let words = ["its move may also need a majority of brokers 4, 5"];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
+    let mut alone = sole(ReplicaHealth::Votes);
+    alone.moving = facts.moving;
+    assert_said(&of_topic(&alone), Cause::Electing, &words);
     // The listed leader denies that it leads.
     let mut facts = replicated();
     facts.replicas[0].health = ReplicaHealth::Votes;
@@ -254,6 +257,20 @@ fn the_only_replica_that_failed_says_how() {
         Cause::DirectoryFailed,
         &["the disk is gone"],
     );
+}
+
+#[test]
+fn a_follower_with_a_full_journal_is_named_when_writes_need_it() {
+    let full = |broker| (broker, finding("JOURNAL_FULL", "the journal is full"));
+    let mut facts = replicated();
+    facts.follower_findings = vec![full(3)];
+    assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
+    let words = ["it needs broker 3 to store records, and there the journal is full"];
+    facts.replicas[1].health = ReplicaHealth::Down;
+    assert_said(&of_topic(&facts), Cause::JournalFull, &words);
+    facts.replicas[1].health = ReplicaHealth::Votes;
+    facts.follower_findings.push(full(2));
+    assert_said(&of_topic(&facts), Cause::JournalFull, &["needs broker 2"]);
 }
 
 #[test]
