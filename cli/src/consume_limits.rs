@@ -120,7 +120,8 @@ impl ConsumeLimits {
     /// last offsets need not hold one.
     pub(crate) fn reach_all(&mut self, position: impl Fn(u32) -> Option<u64>) {
         for partition in (0..).take(self.partitions.len()) {
-            if self.reads(partition)
+            let awaits_end = |range: &Range| range.is_open && range.end.is_some();
+            if self.range(partition).is_some_and(awaits_end)
                 && let Some(position) = position(partition)
             {
                 self.reach(partition, position);

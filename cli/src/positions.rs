@@ -1,6 +1,6 @@
 //! Where reading or trimming begins in each partition of a topic.
 
-use futures::future::try_join_all;
+use futures::{StreamExt as _, TryStreamExt as _};
 use highwater_client::protocol::ClusterMetadata;
 use highwater_client::{Admin, Error, Offset, StartOffset};
 use tokio::time::timeout;
@@ -9,6 +9,9 @@ use crate::context::{PATIENCE, explain_topic, no_such_topic};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::offset_spec::{HeldOffsets, OffsetSpec};
+
+/// Thousands at once would flood the brokers, above all when each retries during a failover.
+const LOOKUPS_AT_ONCE: usize = 128;
 
 /// A place in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +44,8 @@ pub(crate) async fn find(
         .await?
         .into_iter()
         .map(|partition| find_one(admin, topic, partition, spec));
-    match try_join_all(positions).await {
+    let found = futures::stream::iter(positions).buffered(LOOKUPS_AT_ONCE);
+    match found.try_collect().await {
         Ok(positions) => Ok(positions),
         Err(error) => Err(explain_topic(admin, what, topic, &error).await),
     }

@@ -10,7 +10,7 @@ use highwater_client::{Admin, ApiError, Error, Reason};
 use highwater_diagnosis::question;
 use tokio::sync::OnceCell;
 
-use crate::context::CommandContext;
+use crate::context::{CommandContext, known_topics};
 
 /// A view of the cluster that also works without a controller, and then warns the user once.
 pub(crate) struct View<'a> {
@@ -41,10 +41,17 @@ impl<'a> View<'a> {
         }
         let answers =
             self.ask_all(async |broker| admin.raw().describe_topic_on(broker, name).await);
-        combined(answers.await?).ok_or_else(|| {
-            let why = "no reachable broker knows such a topic";
-            ApiError::new(Reason::UnknownTopicOrPartition, why).into()
-        })
+        if let Some(topic) = combined(answers.await?) {
+            return Ok(topic);
+        }
+        let (reason, why) = match known_topics(admin).await.iter().any(|known| known == name) {
+            true => (Reason::RequestTimedOut, "no broker described it in time"),
+            false => (
+                Reason::UnknownTopicOrPartition,
+                "no reachable broker knows such a topic",
+            ),
+        };
+        Err(ApiError::new(reason, why).into())
     }
 
     /// The changes of replicas that are under way, of one topic or all.

@@ -1,6 +1,7 @@
 //! The client's metadata cache: topics, partitions, leaders and broker addresses.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId, v1};
@@ -51,7 +52,7 @@ pub(crate) struct Metadata {
     addresses: HashMap<BrokerId, String>,
     /// Racks of the brokers that are up and have one.
     racks: HashMap<BrokerId, String>,
-    topics: HashMap<String, Topic>,
+    topics: HashMap<String, Arc<Topic>>,
     /// The names in the last answers that this client may not describe.
     unauthorized: HashSet<String>,
     /// Topics that this client deleted recently. Metadata that still lists one is stale.
@@ -75,7 +76,12 @@ impl Metadata {
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
-        self.topics.get(name)
+        self.topics.get(name).map(Arc::as_ref)
+    }
+
+    /// The same to keep. A copy would allocate for each partition.
+    pub(crate) fn shared_topic(&self, name: &str) -> Option<Arc<Topic>> {
+        self.topics.get(name).cloned()
     }
 
     /// Fails if the broker has said that this client may not describe the topic.
@@ -114,7 +120,7 @@ impl Metadata {
     /// leader if it is new.
     pub(crate) fn hint(&mut self, topic: &str, partition: u32, error: &ApiError) -> Option<Leader> {
         let hinted = Leader::hinted(error)?;
-        let leaders = &mut self.topics.get_mut(topic)?.leaders;
+        let leaders = &mut Arc::make_mut(self.topics.get_mut(topic)?).leaders;
         let known = leaders.get_mut(partition as usize)?;
         let is_news = known.is_none_or(|known| hinted.epoch > known.epoch);
         if !is_news || !self.addresses.contains_key(&hinted.broker) {
@@ -225,7 +231,7 @@ impl Metadata {
             if self.deleted.contains(&id) {
                 continue;
             }
-            let before = self.topics.get(&topic.name);
+            let before = self.topic(&topic.name);
             if before.is_some_and(|before| before.id != id && before.version > version) {
                 continue;
             }
@@ -236,7 +242,7 @@ impl Metadata {
                 replicas: replicas(&topic.partitions),
                 version: before.map_or(version, |before| before.version.max(version)),
             };
-            self.topics.insert(topic.name, learnt);
+            self.topics.insert(topic.name, Arc::new(learnt));
         }
     }
 }

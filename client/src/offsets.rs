@@ -134,6 +134,7 @@ where
             Err(error) => error,
         };
         failures += 1;
+        let failed_at = Instant::now();
         cluster.hint(topic, partition, &error);
         let backoff = cluster.settings.backoff;
         let wait = backoff.wait_after(&error, failures, crate::random::number());
@@ -147,7 +148,9 @@ where
         }
         tokio::time::sleep(wait).await;
         if wants_metadata(&error)
-            && let Err(error) = cluster.refresh(&[topic.to_owned()]).await
+            && let Err(error) = cluster
+                .refresh_unless_since(&[topic.to_owned()], failed_at)
+                .await
         {
             tracing::debug!(%error, "cannot refresh metadata");
         }

@@ -47,15 +47,15 @@ impl Cluster {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` when no broker knows it after a second; see
     /// [`Cluster::refresh`] for others.
-    pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Error> {
-        if let Some(topic) = self.metadata().topic(name) {
-            return Ok(topic.clone());
+    pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
+        if let Some(topic) = self.metadata().shared_topic(name) {
+            return Ok(topic);
         }
         let give_up_at = Instant::now() + UNKNOWN_TOPIC_PATIENCE;
         for failures in 1.. {
             let metadata = self.refresh(&[name.to_owned()]).await?;
-            if let Some(topic) = metadata.topic(name) {
-                return Ok(topic.clone());
+            if let Some(topic) = metadata.shared_topic(name) {
+                return Ok(topic);
             }
             metadata.check_authorized(name)?;
             let wait = self

@@ -343,8 +343,12 @@ impl Consumer {
     }
 
     fn place(&self, topic: &str, partition: u32) -> Option<usize> {
-        self.assigned
-            .iter()
-            .position(|a| !a.is_released && *a.topic == *topic && a.partition == partition)
+        let is_it = |a: &Assigned| !a.is_released && *a.topic == *topic && a.partition == partition;
+        // Where it is if one whole topic is read. Callers may ask for each of thousands in turn.
+        let likely = partition as usize;
+        match self.assigned.get(likely).is_some_and(is_it) {
+            true => Some(likely),
+            false => self.assigned.iter().position(is_it),
+        }
     }
 }
