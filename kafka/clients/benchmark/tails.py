@@ -56,9 +56,12 @@ def stalls(spikes: list[Any]) -> Figures:
     }
 
 
-def end_to_end(folder: Path, brokers: Highwater, options: str, seconds: int) -> Figures:
+def probe_disk(folder: Path, seconds: int) -> Any:
     probe = f"--probe-time 200ms --probe-size 4MiB --probe-tail-time {min(seconds // 2, 20)}"
-    disk = highwater(f"bench disk --data-dir {folder} {probe}")
+    return highwater(f"bench disk --data-dir {folder} {probe}")
+
+
+def end_to_end(disk: Any, brokers: Highwater, options: str, seconds: int) -> Figures:
     load = f"latency {options} --timeline --alone-duration 1 --warmup 1"
     measured = bench(brokers, load, seconds)
     limits, steady = disk["limits"], measured["end_to_end"]
@@ -75,19 +78,21 @@ def end_to_end(folder: Path, brokers: Highwater, options: str, seconds: int) -> 
 
 def steady(folder: Path, seconds: int) -> Figures:
     with cluster(folder) as broker:
-        return end_to_end(folder, broker, "", seconds)
+        return end_to_end(probe_disk(folder, seconds), broker, "", seconds)
 
 
 def half(folder: Path, seconds: int) -> Figures:
     """At half of the most that the broker takes."""
     with cluster(folder) as broker:
+        # First, because a machine may take the recycled files' page cache from an idle broker.
+        disk = probe_disk(folder, seconds)
         most = bench(broker, f"produce --topic t {RECYCLING}", 2)["records_per_second"]
-        return end_to_end(folder, broker, f"--topic t --rate {int(most / 2)}", seconds)
+        return end_to_end(disk, broker, f"--topic t --rate {int(most / 2)}", seconds)
 
 
 def replicated(folder: Path, seconds: int) -> Figures:
     with cluster(folder, 3) as brokers:
-        return end_to_end(folder, brokers, "--replicas 3", seconds)
+        return end_to_end(probe_disk(folder, seconds), brokers, "--replicas 3", seconds)
 
 
 def new(folder: Path, seconds: int) -> Figures:
@@ -98,29 +103,49 @@ def new(folder: Path, seconds: int) -> Figures:
 
 
 def wide(folder: Path, seconds: int) -> Figures:
-    """1,000 records a second while a topic of 1,500 partitions is first written, and deleted."""
-    light = "produce --topic light --rate 1000 --warmup 0"
+    """1,000 records a second while a topic of 10,000 partitions is made, used and deleted."""
+    steps = {
+        "created": "topic create wide -p 10000",
+        "first written": f"bench produce --topic wide --rate 10000 --duration {seconds}",
+        "described": "topic describe wide",
+        "deleted": "topic delete wide --yes",
+    }
+    figures: Figures = {}
     with cluster(folder) as broker, ThreadPoolExecutor() as beside:
-        broker.cli("topic create wide -p 1500")
-        writing = beside.submit(bench, broker, "produce --topic wide --rate 10000", seconds)
-        written = bench(broker, light, seconds)["latency_us"]
-        writing.result()
-        broker.cli("topic delete wide --yes")
-        # The files go after two checkpoints.
-        flood = beside.submit(bench, broker, f"produce {RECYCLING}", seconds)
-        deleted = bench(broker, light, seconds)["latency_us"]
-        flood.result()
-    return {**tail("while written", written), **tail("while deleted", deleted)}
+        for name, command in steps.items():
+            load = "produce --topic light --rate 1000 --warmup 0"
+            light = beside.submit(bench, broker, load, seconds + 2)
+            time.sleep(0.5)
+            broker.cli(command)
+            if name == "deleted":
+                # The files go after two checkpoints.
+                bench(broker, f"produce {RECYCLING}", seconds)
+            figures |= tail(f"while {name}", light.result()["latency_us"])
+    return figures
+
+
+def subscribed(folder: Path, seconds: int) -> Figures:
+    """1,000 records a second to a consumer of 5,000 partitions."""
+    with cluster(folder) as broker:
+        bench(broker, "produce --topic wide -p 5000 --rate 10000", 1)
+        load = bench(broker, "latency --topic wide --rate 1000 --alone-duration 100ms", seconds)
+    return tail("end to end", load["end_to_end"]["latency_us"])
 
 
 def fair(folder: Path, seconds: int) -> Figures:
-    """1,000 records a second beside a producer with 32 MiB in flight."""
+    """1,000 records a second beside a producer with 32 MiB, or 16,000 tiny batches, in flight."""
+    floods = {
+        "large": "-p 32 --in-flight 512",
+        "tiny": "-p 1500 --record-size 10 --batch-size 100 --in-flight 16000",
+    }
     with cluster(folder) as broker, ThreadPoolExecutor() as beside:
-        alone = bench(broker, "produce --rate 1000", seconds)["latency_us"]
-        flood = beside.submit(bench, broker, "produce -p 32 --in-flight 512", seconds)
-        light = bench(broker, "produce --rate 1000", seconds)["latency_us"]
-        flooded = flood.result()["megabytes_per_second"]
-    return {**tail("alone", alone), **tail("beside", light), "flood, MB/s": flooded}
+        figures = tail("alone", bench(broker, "produce --rate 1000", seconds)["latency_us"])
+        for name, options in floods.items():
+            flood = beside.submit(bench, broker, f"produce {options}", seconds)
+            light = bench(broker, "produce --rate 1000", seconds)["latency_us"]
+            figures |= tail(f"beside {name}", light)
+            figures[f"{name} flood, records/s"] = flood.result()["records_per_second"]
+    return figures
 
 
 def read_slowly(broker: Highwater, topic: str, seconds: int) -> None:
@@ -170,7 +195,10 @@ def java(folder: Path, seconds: int) -> Figures:
     return {**tail("Highwater", of_ours), **tail("Kafka", of_kafka)}
 
 
-CASES = {case.__name__: case for case in (steady, half, replicated, new, wide, fair, cold, java)}
+CASES = {
+    case.__name__: case
+    for case in (steady, half, replicated, new, wide, subscribed, fair, cold, java)
+}
 
 
 def stolen_seconds() -> float:
