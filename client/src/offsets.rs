@@ -119,8 +119,7 @@ pub(crate) async fn at_leader<T, F>(
 where
     F: Future<Output = Result<T, ApiError>>,
 {
-    let known = cluster.topic(topic).await?;
-    if partition >= known.partitions() {
+    if partition >= cluster.topic(topic).await?.partitions() {
         cluster.refresh(&[topic.to_owned()]).await?;
     }
     let give_up_at = Instant::now() + cluster.settings.request_timeout;

@@ -168,10 +168,10 @@ fn blocking_voters(
     well: &[(u32, &v1::ReplicaState)],
     known: &[(u32, &v1::LeaderlessPartition)],
 ) -> BTreeSet<u32> {
-    let end = |state: &v1::ReplicaState| Some((state.last_term, state.last_index));
-    let newest = well.iter().filter_map(|(_, state)| end(state)).max();
+    let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
+    let newest = well.iter().map(|(_, state)| end(state)).max();
     let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
-    if answering.any(|state| state.failure.is_empty() && end(state) > newest) {
+    if answering.any(|state| state.failure.is_empty() && Some(end(state)) > newest) {
         return BTreeSet::new();
     }
     let can_vote = |voter: &u32| {
