@@ -189,6 +189,10 @@ impl Machine for GroupMachine {
         }
     }
 
+    fn refuses_after(&self) -> Option<RaftIndex> {
+        each!(self, machine => machine.refuses_after())
+    }
+
     fn heard(&mut self, heard: coordinator::Heard) {
         if let Self::Coordinator { replica, .. } = self {
             replica.heard(heard);

@@ -181,13 +181,7 @@ impl Admin {
                     Ok(false)
                 }
             }
-            Err(error) if error.reason() == Reason::TopicAlreadyExists => {
-                // The controller says so even while another client's creation is not committed.
-                if let Err(error) = self.cluster.topic(&name).await {
-                    tracing::debug!(%error, "a topic that exists is not in the metadata yet");
-                }
-                Ok(false)
-            }
+            Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
             Err(error) => Err(error),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use highwater_storage::RaftIndex;
 
 use super::machine::{Machine, Refusal};
-use super::reply::Reply;
+use super::reply::{Outcome, Reply};
 
 /// The callers of one leadership of one group, by the index they wait for.
 ///
@@ -38,7 +38,7 @@ struct Waiter<M: Machine> {
     /// How many voters must have it on disk.
     holders: usize,
     reply: Reply<M>,
-    response: M::Response,
+    outcome: Outcome<M>,
 }
 
 impl<M: Machine> Waiters<M> {
@@ -50,13 +50,13 @@ impl<M: Machine> Waiters<M> {
         }
     }
 
-    /// Answers `reply` with `response` once `index` reaches the state `until`.
+    /// Answers `reply` with `outcome` once `index` reaches the state `until`.
     pub(super) fn add(
         &mut self,
         index: RaftIndex,
         until: Until,
         reply: Reply<M>,
-        response: M::Response,
+        outcome: Outcome<M>,
     ) {
         let (queue, holders) = match until {
             Until::Applied => (&mut self.applied, 0),
@@ -67,7 +67,7 @@ impl<M: Machine> Waiters<M> {
             index,
             holders,
             reply,
-            response,
+            outcome,
         });
     }
 
@@ -97,7 +97,7 @@ impl<M: Machine> Waiters<M> {
         let mut still = VecDeque::new();
         for waiter in self.held.0.drain(..end) {
             if holders(waiter.index) >= waiter.holders {
-                waiter.reply.answer(Ok(waiter.response));
+                waiter.reply.answer(waiter.outcome);
             } else {
                 still.push_back(waiter);
             }
@@ -162,7 +162,7 @@ impl<M: Machine> Queue<M> {
     fn answer(&mut self, reached: RaftIndex) {
         while self.0.front().is_some_and(|waiter| waiter.index <= reached) {
             if let Some(waiter) = self.0.pop_front() {
-                waiter.reply.answer(Ok(waiter.response));
+                waiter.reply.answer(waiter.outcome);
             }
         }
     }
@@ -173,12 +173,16 @@ mod tests {
     use tokio::sync::oneshot::Receiver;
 
     use super::*;
-    use crate::reply::Outcome;
     use crate::testing::machine::{WordError, Words};
 
     fn wait(waiters: &mut Waiters<Words>, index: u64) -> Receiver<Outcome<Words>> {
         let (reply, answered) = Reply::once();
-        waiters.add(RaftIndex(index), Until::Applied, reply, RaftIndex(index));
+        waiters.add(
+            RaftIndex(index),
+            Until::Applied,
+            reply,
+            Ok(RaftIndex(index)),
+        );
         answered
     }
 
@@ -229,7 +233,7 @@ mod tests {
         let mut waiters = Waiters::new();
         let mut wait = |index, until| {
             let (reply, answered) = Reply::<Words>::once();
-            waiters.add(RaftIndex(index), until, reply, RaftIndex(index));
+            waiters.add(RaftIndex(index), until, reply, Ok(RaftIndex(index)));
             answered
         };
         let mut two = wait(2, Until::Held(2));
@@ -255,7 +259,7 @@ mod tests {
     fn the_leaders_own_disk_is_enough_for_some() {
         let mut waiters = Waiters::new();
         let (reply, mut answered) = Reply::<Words>::once();
-        waiters.add(RaftIndex(2), Until::Synced, reply, RaftIndex(2));
+        waiters.add(RaftIndex(2), Until::Synced, reply, Ok(RaftIndex(2)));
         waiters.applied(RaftIndex(2));
         waiters.synced(RaftIndex(1));
         assert!(answered.try_recv().is_err() && waiters.await_sync());

@@ -150,8 +150,13 @@ impl ControllerMachine {
 
     /// A response without a change. It waits until the proposals that it depends on are applied.
     pub(super) fn unchanged(&self, response: Response) -> Decision<Response> {
-        let after = self.proposals.back().map(|(index, _)| *index);
+        let after = self.last_proposed();
         Decision::Answer { response, after }
+    }
+
+    /// The last entry that decisions take into account although it is not applied.
+    pub(crate) fn last_proposed(&self) -> Option<RaftIndex> {
+        self.proposals.back().map(|(index, _)| *index)
     }
 
     fn found(&self, cluster_id: Uuid, feature_level: u32, founder: Registration) -> Decided {

@@ -127,6 +127,10 @@ impl Machine for ControllerReplica {
         self.machine.decide(command)
     }
 
+    fn refuses_after(&self) -> Option<RaftIndex> {
+        self.machine.last_proposed()
+    }
+
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         self.machine.proposed(index, entry);
     }

@@ -104,7 +104,14 @@ impl ControllerClient {
     /// `REQUEST_TIMED_OUT` and others that are not definite when the outcome is not known.
     pub(crate) async fn ask(&self, command: Command) -> Result<Response, ApiError> {
         let deadline = Instant::now() + self.timeout;
-        let answered = self.put(&Question::Execute(command), deadline).await?;
+        let answered = match self.put(&Question::Execute(command), deadline).await {
+            // The caller goes on to use the topic, which this broker may not know yet.
+            Err(exists) if exists.reason == Reason::TopicAlreadyExists => {
+                let _exists_either_way = self.read_barrier().await;
+                return Err(exists);
+            }
+            answered => answered?,
+        };
         self.await_image(answered.metadata_version, deadline)
             .await
             .ok_or_else(not_seen_yet)?;

@@ -96,7 +96,10 @@ impl<M: Machine> GroupReplica<M> {
             .decide(command, gathered.next, context.now, &mut heard);
         self.machine.heard(heard);
         match decided {
-            Err(error) => reply.answer(Err(error)),
+            Err(error) => match self.machine.refuses_after() {
+                Some(index) => self.waiters.add(index, Until::Applied, reply, Err(error)),
+                None => reply.answer(Err(error)),
+            },
             Ok(Decision::Answer {
                 response,
                 after: Some(index),
@@ -126,7 +129,7 @@ impl<M: Machine> GroupReplica<M> {
                 _ => Until::Applied,
             },
         };
-        self.waiters.add(index, until, reply, response);
+        self.waiters.add(index, until, reply, Ok(response));
     }
 
     /// Whether there is room for `entries` in Raft's memory and on the disk, and whether the

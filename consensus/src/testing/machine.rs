@@ -48,7 +48,8 @@ pub(crate) struct Words {
 
 /// Adds a word; one that begins with `#` as a record in a batch. `trim5` says that records below
 /// offset 5 may go, too. `bad` is refused, `unlawful` cannot be applied, `bug` panics when applied,
-/// `+word` is answered when the pending `word` is applied, and adds nothing.
+/// `+word` is answered when the pending `word` is applied, and adds nothing. Refusals wait for a
+/// pending `rule`.
 #[derive(Debug)]
 pub(crate) struct Add(pub(crate) String);
 
@@ -119,6 +120,11 @@ impl Machine for Words {
             entries: vec![entry_of(word)],
             response: next_index,
         })
+    }
+
+    fn refuses_after(&self) -> Option<RaftIndex> {
+        let mut pending = self.pending.iter();
+        pending.find_map(|(index, word)| (word == "rule").then_some(*index))
     }
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
