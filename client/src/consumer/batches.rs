@@ -77,7 +77,7 @@ impl BatchConsumer {
     /// Whether a partition is subscribed to at a broker that has answered since the last failure.
     #[must_use]
     pub fn is_connected(&self, topic: &str, partition: u32) -> bool {
-        let place = self.0.place(topic, partition);
+        let place = self.0.assigned.place(topic, partition);
         place.is_some_and(|place| self.0.shared.core().is_connected(place))
     }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use futures::task::AtomicWaker;
 use tokio::sync::Notify;
 
+use super::assigned::AssignedPartitions;
 use super::batches::BatchConsumer;
 use super::core::{Core, OffsetReset, Rules};
 use super::task::Task;
@@ -223,7 +224,7 @@ impl ConsumerBuilder {
         let mut consumer = Consumer {
             shared,
             cluster: self.cluster,
-            assigned: Vec::new(),
+            assigned: AssignedPartitions::default(),
             begun: Vec::new(),
             max_decompressed_bytes: self.max_decompressed_bytes,
             skipped: self.skipped,

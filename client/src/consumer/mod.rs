@@ -1,5 +1,6 @@
 //! Reading records.
 
+mod assigned;
 mod batches;
 mod broker_subscription;
 mod builder;
@@ -24,6 +25,7 @@ use highwater_proto::{Offset, TopicId};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::assigned::AssignedPartitions;
 pub use self::batches::{BatchConsumer, BatchEvent};
 pub use self::builder::ConsumerBuilder;
 pub(crate) use self::by_key::RunningHandlers;
@@ -95,16 +97,6 @@ impl Shared {
     }
 }
 
-struct Assigned {
-    topic: Arc<str>,
-    partition: u32,
-    /// Next offset to receive; `None` until something was received, or offsets without records were
-    /// passed.
-    position: Option<Offset>,
-    /// No longer read. The entry stays because the core identifies partitions by index.
-    is_released: bool,
-}
-
 /// A batch whose records are being received.
 struct Begun {
     cursor: Cursor,
@@ -146,7 +138,7 @@ struct Begun {
 pub struct Consumer {
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
-    assigned: Vec<Assigned>,
+    assigned: AssignedPartitions,
     /// At most one open batch per partition. Several are open if the caller skips some partitions.
     begun: Vec<Begun>,
     max_decompressed_bytes: usize,
@@ -179,29 +171,20 @@ impl Consumer {
     /// then keeps its partitions.
     pub async fn assign(&mut self, assignments: Vec<Assignment>) -> Result<(), Error> {
         let mut resolved: Vec<(Arc<str>, TopicId, u32, StartOffset)> = Vec::new();
+        let mut assigned = AssignedPartitions::default();
         for assignment in assignments {
             let id = self.find(&assignment).await?;
             let topic: Arc<str> = assignment.topic.into();
-            let twice = |(t, _, p, _): &(Arc<str>, TopicId, u32, StartOffset)| {
-                *t == topic && *p == assignment.partition
-            };
-            if resolved.iter().any(twice) {
+            if assigned.place(&topic, assignment.partition).is_some() {
                 let problem = format!("{topic} {} is listed twice", assignment.partition);
                 return Err(Error::config("assignments", problem));
             }
+            assigned.push(Arc::clone(&topic), assignment.partition);
             resolved.push((topic, id, assignment.partition, assignment.start));
         }
         self.begun.clear();
         self.ends = None;
-        self.assigned = resolved
-            .iter()
-            .map(|(topic, _, partition, _)| Assigned {
-                topic: Arc::clone(topic),
-                partition: *partition,
-                position: None,
-                is_released: false,
-            })
-            .collect();
+        self.assigned = assigned;
         self.shared.core().assign(resolved);
         self.shared.wake.notify_one();
         Ok(())
@@ -253,23 +236,13 @@ impl Consumer {
             .core()
             .add(Arc::clone(topic), id, partition, start);
         self.drop_begun_of(place);
-        let assigned = Assigned {
-            topic: Arc::clone(topic),
-            partition,
-            position: None,
-            is_released: false,
-        };
-        if place == self.assigned.len() {
-            self.assigned.push(assigned);
-        } else {
-            self.assigned[place] = assigned;
-        }
+        self.assigned.set(place, Arc::clone(topic), partition);
         self.shared.wake.notify_one();
     }
 
     /// Stops reading a partition. Other partitions are unaffected.
     pub(crate) fn release(&mut self, topic: &str, partition: u32) {
-        let Some(place) = self.place(topic, partition) else {
+        let Some(place) = self.assigned.place(topic, partition) else {
             return;
         };
         self.drop_begun_of(place);
@@ -281,14 +254,14 @@ impl Consumer {
 
     /// Pauses a partition, if it is read at all.
     pub(crate) fn stop(&mut self, topic: &str, partition: u32) {
-        if let Some(place) = self.place(topic, partition) {
+        if let Some(place) = self.assigned.place(topic, partition) {
             self.stop_place(place);
         }
     }
 
     /// Whether the partition's position has advanced since its start, past a record or a gap.
     pub(crate) fn has_received(&self, topic: &str, partition: u32) -> bool {
-        let place = self.place(topic, partition);
+        let place = self.assigned.place(topic, partition);
         place.is_some_and(|place| self.assigned[place].position.is_some())
     }
 
@@ -325,13 +298,13 @@ impl Consumer {
     /// no record. `None` if the partition is not assigned, or its start is still being looked up.
     #[must_use]
     pub fn position(&self, topic: &str, partition: u32) -> Option<Offset> {
-        let place = self.place(topic, partition)?;
+        let place = self.assigned.place(topic, partition)?;
         let received = self.assigned[place].position;
         received.or_else(|| self.shared.core().started_at(place))
     }
 
     fn assigned_place(&self, topic: &str, partition: u32) -> Result<usize, Error> {
-        let place = self.place(topic, partition);
+        let place = self.assigned.place(topic, partition);
         place.ok_or_else(|| Error::NotAssigned {
             topic: topic.into(),
             partition,
@@ -340,15 +313,5 @@ impl Consumer {
 
     fn drop_begun_of(&mut self, place: usize) {
         self.begun.retain(|batch| batch.cursor.place != place);
-    }
-
-    fn place(&self, topic: &str, partition: u32) -> Option<usize> {
-        let is_it = |a: &Assigned| !a.is_released && *a.topic == *topic && a.partition == partition;
-        // Where it is if one whole topic is read. Callers may ask for each of thousands in turn.
-        let likely = partition as usize;
-        match self.assigned.get(likely).is_some_and(is_it) {
-            true => Some(likely),
-            false => self.assigned.iter().position(is_it),
-        }
     }
 }

@@ -9,9 +9,10 @@ use futures::Stream;
 use highwater_proto::Offset;
 use highwater_proto::batch::{self, BatchHeader, Records};
 
+use super::assigned::Assigned;
 use super::plan::Cursor;
 use super::prefetched::{Content, Item};
-use super::{Assigned, Begun, ConsumedRecord, Consumer, Received};
+use super::{Begun, ConsumedRecord, Consumer, Received};
 use crate::{Error, Problem, ProblemKind, Reason, StartOffset};
 
 impl Consumer {
@@ -99,13 +100,9 @@ impl Consumer {
     /// Takes the next buffered item of a wanted partition, and wakes the task if that freed space.
     pub(super) fn take(&mut self, wants: impl Fn(&Arc<str>, u32) -> bool) -> Option<Item> {
         let mut core = self.shared.core();
-        let new = core.partitions_from(self.assigned.len());
-        self.assigned.extend(new.map(|(topic, partition)| Assigned {
-            topic,
-            partition,
-            position: None,
-            is_released: false,
-        }));
+        for (topic, partition) in core.partitions_from(self.assigned.len()) {
+            self.assigned.push(topic, partition);
+        }
         let is_wanted = |assigned: &Assigned| wants(&assigned.topic, assigned.partition);
         let item = core.take(|place| is_wanted(&self.assigned[place]));
         if item.is_none() && self.assigned.iter().any(is_wanted) {
