@@ -1,12 +1,11 @@
 //! Runs one produce stream and reports its responses to the core.
 
 use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Instant;
 
-use futures::StreamExt;
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use v1::produce_service_client::ProduceServiceClient;
 
 use crate::Error;
@@ -46,7 +45,7 @@ impl Conversation {
 
     async fn converse(
         &mut self,
-        queue: mpsc::Receiver<v1::ProduceStreamRequest>,
+        mut queue: mpsc::Receiver<v1::ProduceStreamRequest>,
     ) -> Result<(), ApiError> {
         let channel = match self.cluster.connect(&self.address).await {
             Ok(channel) => channel,
@@ -54,7 +53,15 @@ impl Conversation {
         };
         self.carried = true;
         let shared = Arc::clone(&self.shared);
-        let requests = ReceiverStream::new(queue).inspect(move |_| shared.wake.notify_one());
+        let requests = futures::stream::poll_fn(move |context| {
+            let request = ready!(queue.poll_recv(context));
+            // A needless wake-up would wake another thread too, ahead of this request.
+            let was_full = queue.capacity() <= 1;
+            if was_full {
+                shared.wake.notify_one();
+            }
+            Poll::Ready(request)
+        });
         let mut client =
             ProduceServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let mut responses = client.produce_stream(requests).await?.into_inner();
@@ -66,6 +73,7 @@ impl Conversation {
 
     fn apply(&self, response: v1::ProduceStreamResponse) {
         let now = Instant::now();
+        let mut has_more = false;
         self.shared.settle(|core| {
             let mut resolutions = Resolutions::default();
             for outcome in response.outcomes {
@@ -85,9 +93,12 @@ impl Conversation {
                     }
                 });
             }
+            has_more = core.buffered_bytes() > 0;
             resolutions
         });
-        self.shared.wake.notify_one();
+        if has_more {
+            self.shared.wake.notify_one();
+        }
     }
 
     /// If the refusal names the new leader, the batch is sent there without backoff.
