@@ -17,6 +17,7 @@ use crate::answer::Answer;
 use crate::error::Error;
 use crate::observer::{Counter, observe};
 use crate::payload::Payload;
+use crate::produce::BatchShape;
 use crate::records;
 use crate::report::{Bound, Parameters, Report};
 use crate::tally::Tally;
@@ -93,10 +94,14 @@ fn title(options: &Options, topic: &Topic) -> String {
 async fn fill(options: &Options, client: &Client, topic: &Topic) -> Result<(), Error> {
     let failure = |error| Error::broker(format!("cannot fill topic \"{}\"", topic.name), error);
     let records = &options.records;
+    let batch = BatchShape::new(
+        records.record_size.as_usize(),
+        records.batch_size.as_usize(),
+    );
     let producer = client
         .producer()
-        .batch_bytes(records.batch_size.as_usize())
-        .max_batch_bytes(records.batch_size.as_usize().max(8 << 20))
+        .batch_bytes(batch.bytes)
+        .max_batch_bytes(batch.bytes)
         .compression(records.compression)
         .build()
         .map_err(failure)?;

@@ -218,9 +218,10 @@ fn producer(options: &Options, client: &Client, number: u32) -> Result<(Producer
             )
         }
     };
-    let linger = match options.rate {
-        None => Duration::from_millis(5),
-        Some(_) => options.linger.0,
+    // A closed loop counts batches, so they must not grow.
+    let (linger, max_batch_bytes) = match options.rate {
+        None => (Duration::from_millis(5), batch_bytes),
+        Some(_) => (options.linger.0, batch_bytes.max(8 << 20)),
     };
     let most_in_flight = match options.no_idempotence {
         true => MAX_IN_FLIGHT,
@@ -230,7 +231,7 @@ fn producer(options: &Options, client: &Client, number: u32) -> Result<(Producer
         .producer()
         .enable_idempotence(!options.no_idempotence)
         .batch_bytes(batch_bytes)
-        .max_batch_bytes(batch_bytes.max(8 << 20))
+        .max_batch_bytes(max_batch_bytes)
         .buffer_bytes((2 * in_flight * batch_bytes).max(MIN_BUFFER_BYTES))
         .max_in_flight(in_flight.min(most_in_flight))
         .compression(options.records.compression)

@@ -18,7 +18,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BYTES", default_value = "1024")]
     pub(crate) record_size: Size,
 
-    /// Maximum size of a batch
+    /// Size of a batch; at a fixed rate, those that have to wait grow up to fourfold
     #[arg(long, value_name = "BYTES", default_value = "64KiB")]
     pub(crate) batch_size: Size,
 

@@ -33,6 +33,8 @@ pub(crate) struct Topic {
     pub(crate) leaders: Vec<Option<Leader>>,
     /// By partition, the brokers that hold a replica.
     replicas: Vec<Vec<BrokerId>>,
+    /// The largest batch that it takes, if the broker says so.
+    pub(crate) max_message_bytes: Option<u64>,
     /// Version of the cluster's image that last named it.
     version: u64,
 }
@@ -236,11 +238,13 @@ impl Metadata {
                 continue;
             }
             let before = before.filter(|before| before.id == id);
+            let newer = before.filter(|before| before.version > version);
             let learnt = Topic {
                 id,
                 leaders: leaders(&topic.partitions, before),
                 replicas: replicas(&topic.partitions),
-                version: before.map_or(version, |before| before.version.max(version)),
+                max_message_bytes: newer.map_or(topic.max_message_bytes, |n| n.max_message_bytes),
+                version: newer.map_or(version, |newer| newer.version),
             };
             self.topics.insert(topic.name, Arc::new(learnt));
         }
@@ -316,6 +320,7 @@ mod tests {
                     replica_broker_ids: vec![1],
                 })
                 .collect(),
+            max_message_bytes: None,
         }
     }
 

@@ -1370,6 +1370,9 @@ pub struct TopicMetadata {
     /// Partitions, by number.
     #[prost(message, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionMetadata>,
+    /// The topic's max.message.bytes: the largest batch that it takes. Older brokers leave it out.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_message_bytes: ::core::option::Option<u64>,
 }
 /// The cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

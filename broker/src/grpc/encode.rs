@@ -103,6 +103,7 @@ impl From<TopicMetadata> for v1::TopicMetadata {
             topic_id: topic_id(topic.id),
             partitions: (0..).zip(topic.partitions).map(partition).collect(),
             name: topic.name,
+            max_message_bytes: Some(topic.max_message_bytes),
         }
     }
 }

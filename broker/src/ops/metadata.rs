@@ -46,6 +46,7 @@ pub(crate) struct TopicMetadata {
     pub(crate) id: TopicId,
     /// By number.
     pub(crate) partitions: Vec<PartitionMetadata>,
+    pub(crate) max_message_bytes: u64,
 }
 
 /// Where a partition is.
@@ -184,6 +185,7 @@ impl Sources<'_> {
             name: topic.name.clone(),
             id: topic.id,
             partitions: partitions.collect(),
+            max_message_bytes: topic.config.max_message_bytes,
         }
     }
 }

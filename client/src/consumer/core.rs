@@ -490,6 +490,7 @@ mod tests {
                             replica_broker_ids: vec![1],
                         })
                         .collect(),
+                    max_message_bytes: None,
                 }],
                 ..v1::ClusterMetadata::default()
             },

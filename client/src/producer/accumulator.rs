@@ -1,9 +1,9 @@
 //! Accumulates records into batches.
 //!
 //! Each partition gathers records in one open batch. A batch is complete when the next record would
-//! make it larger than `batch_bytes`, and due when it has been open for `linger`, or when the
-//! producer flushes. All that is buffered, gathered or sent and not yet acknowledged, counts
-//! against `buffer_bytes`: a record that does not fit is refused, and the caller waits.
+//! make it larger than its [`BatchSizes`] allow. It is due when it has been open for `linger`, or
+//! when the producer flushes. All that is buffered, gathered or sent and not yet acknowledged,
+//! counts against `buffer_bytes`: a record that does not fit is refused, and the caller waits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) struct Lane {
 /// Size and time limits for batching.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Gathering {
-    /// Bytes at which a batch is complete. A single larger record makes a batch of its own.
+    /// Bytes at which a batch is sent. A single larger record makes a batch of its own.
     pub(crate) batch_bytes: usize,
     /// The largest batch, and so the largest record.
     pub(crate) max_batch_bytes: usize,
@@ -31,6 +31,37 @@ pub(crate) struct Gathering {
     pub(crate) linger: Duration,
     /// Bytes of all batches that are not acknowledged.
     pub(crate) buffer_bytes: usize,
+}
+
+/// How many times its usual size a batch may reach while it cannot be sent.
+const GROWTH: usize = 4;
+/// Larger batches are no faster.
+const MAX_GROWN_BYTES: usize = 512 << 10;
+
+/// The sizes at which a topic's batches are complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BatchSizes {
+    pub(crate) usual: usize,
+    /// While the partition has all its batches in flight. Their number is fixed, so only larger
+    /// ones keep up the rate when acknowledgements are slow.
+    pub(crate) grown: usize,
+}
+
+impl Gathering {
+    /// For a topic with this `max.message.bytes`. Batches do not grow if it is unknown.
+    pub(crate) fn sizes(&self, max_message_bytes: Option<u64>) -> BatchSizes {
+        let (usual, grown) = (self.batch_bytes, self.batch_bytes * GROWTH);
+        let Some(limit) = max_message_bytes.and_then(|bytes| usize::try_from(bytes).ok()) else {
+            let grown = usual;
+            return BatchSizes { usual, grown };
+        };
+        // Compression makes random bytes a little larger.
+        let most = (limit - limit / 16).min(self.max_batch_bytes);
+        BatchSizes {
+            usual: usual.min(most),
+            grown: grown.min(MAX_GROWN_BYTES).max(usual).min(most),
+        }
+    }
 }
 
 /// A batch that is gathered and not yet sent.
@@ -121,12 +152,13 @@ impl Accumulator {
             .saturating_sub(self.buffered_bytes)
     }
 
-    /// Appends a record. `clock` and `outcome` supply the time and result slot of a new batch; most
-    /// records need neither.
+    /// Appends a record to a batch that is complete at `full_bytes`. `clock` and `outcome` supply
+    /// the time and result slot of a new batch; most records need neither.
     pub(crate) fn append(
         &mut self,
         clock: impl FnOnce() -> Instant,
         lane: Lane,
+        full_bytes: usize,
         record: &NewRecord<'_>,
         outcome: impl FnOnce() -> Arc<Outcome>,
     ) -> Result<Appended, Refused> {
@@ -135,7 +167,7 @@ impl Accumulator {
         let queue = &mut self.lanes[lane.topic][lane.partition as usize];
         let mut completed = false;
         if let Some(open) = &mut queue.open {
-            let most = gathering.batch_bytes.min(open.buffered_bytes + room);
+            let most = full_bytes.min(open.buffered_bytes + room);
             if let Some(place) = append_to(open, record, most)? {
                 let appended = Appended {
                     outcome: Arc::clone(&open.outcome),
@@ -143,9 +175,9 @@ impl Accumulator {
                     opened: false,
                     completed: false,
                 };
-                return Ok(self.note(lane, appended));
+                return Ok(self.note(lane, full_bytes, appended));
             }
-            if open.builder.batch_bytes_with(record) <= gathering.batch_bytes {
+            if open.builder.batch_bytes_with(record) <= full_bytes {
                 return Err(Refused::Full { completed });
             }
             queue.complete.extend(queue.open.take());
@@ -175,7 +207,7 @@ impl Accumulator {
             completed,
         };
         match append_to(open, record, bytes) {
-            Ok(_) => Ok(self.note(lane, appended)),
+            Ok(_) => Ok(self.note(lane, full_bytes, appended)),
             Err(refused) => {
                 queue.open = None;
                 Err(refused)
@@ -217,7 +249,7 @@ impl Accumulator {
     }
 
     /// Accounts for the growth of the lane's open batch, and completes the batch if it is full.
-    fn note(&mut self, lane: Lane, appended: Appended) -> Appended {
+    fn note(&mut self, lane: Lane, full_bytes: usize, appended: Appended) -> Appended {
         let queue = &mut self.lanes[lane.topic][lane.partition as usize];
         let Some(open) = &mut queue.open else {
             return appended;
@@ -225,7 +257,7 @@ impl Accumulator {
         let bytes = open.builder.batch_bytes();
         self.buffered_bytes += bytes - open.buffered_bytes;
         open.buffered_bytes = bytes;
-        let is_full = bytes >= self.gathering.batch_bytes;
+        let is_full = bytes >= full_bytes;
         if is_full {
             queue.complete.extend(queue.open.take());
         }
@@ -237,12 +269,10 @@ impl Accumulator {
 
     /// Takes the oldest batch of the lane that is complete or due.
     pub(crate) fn take(&mut self, now: Instant, lane: Lane) -> Option<Gathered> {
-        let linger = self.gathering.linger;
+        let is_due = self.due_at(lane).is_some_and(|at| now >= at);
         let queue = self.queue(lane);
-        queue
-            .complete
-            .pop_front()
-            .or_else(|| queue.open.take_if(|open| now >= open.opened_at + linger))
+        let complete = queue.complete.pop_front();
+        complete.or_else(|| queue.open.take_if(|_| is_due))
     }
 
     /// When the lane's next batch is due. `None` when it holds nothing.
@@ -250,6 +280,9 @@ impl Accumulator {
         let queue = &self.lanes[lane.topic][lane.partition as usize];
         match (queue.complete.front(), &queue.open) {
             (Some(complete), _) => Some(complete.opened_at),
+            (None, Some(grown)) if grown.buffered_bytes >= self.gathering.batch_bytes => {
+                Some(grown.opened_at)
+            }
             (None, Some(open)) => Some(open.opened_at + self.gathering.linger),
             (None, None) => None,
         }
@@ -365,7 +398,7 @@ mod tests {
             value: Some(&value),
             ..NewRecord::default()
         };
-        accumulator.append(|| now, LANE, &record, || Outcome::new("t".into(), 1))
+        accumulator.append(|| now, LANE, 200, &record, || Outcome::new("t".into(), 1))
     }
 
     #[test]
@@ -395,6 +428,27 @@ mod tests {
         let batch = accumulator.take(now, LANE).unwrap();
         assert_eq!(batch.builder.record_count(), 1);
         assert!(accumulator.take(now, LANE).is_none());
+    }
+
+    #[test]
+    fn batches_stay_within_the_limits_of_topic_and_producer() {
+        for (batch_kib, max_batch_kib, topic_kib, expected_kib) in [
+            (64, 8192, Some(1024), (64, 256)),
+            (256, 8192, Some(1024), (256, 512)),
+            (2048, 8192, Some(16_384), (2048, 2048)),
+            (64, 100, Some(1024), (64, 100)),
+            (64, 8192, Some(160), (64, 150)),
+            (128, 8192, Some(16), (15, 15)),
+            (64, 8192, None, (64, 64)),
+        ] {
+            let gathering = Gathering {
+                batch_bytes: batch_kib << 10,
+                max_batch_bytes: max_batch_kib << 10,
+                ..accumulator().gathering
+            };
+            let BatchSizes { usual, grown } = gathering.sizes(topic_kib.map(|kib: u64| kib << 10));
+            assert_eq!((usual >> 10, grown >> 10), expected_kib);
+        }
     }
 
     #[test]

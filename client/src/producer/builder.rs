@@ -101,7 +101,11 @@ impl ProducerBuilder {
         self
     }
 
-    /// Bytes at which a batch is sent without lingering; 128 KiB unless set.
+    /// Bytes at which a batch is sent without lingering; 128 KiB unless set, and less for a topic
+    /// whose `max.message.bytes` requires it.
+    ///
+    /// While a partition has all its batches in flight, further ones grow to four times this size,
+    /// but not beyond 512 KiB or [`max_batch_bytes`](Self::max_batch_bytes).
     pub fn batch_bytes(mut self, bytes: usize) -> Self {
         self.rules.gathering.batch_bytes = bytes;
         self

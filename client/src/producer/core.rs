@@ -18,7 +18,7 @@ use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, NewRecord};
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
-use super::accumulator::{Accumulator, Appended, Gathered, Gathering, Lane, Refused};
+use super::accumulator::{Accumulator, Appended, BatchSizes, Gathered, Gathering, Lane, Refused};
 use super::failures::{Failures, Report};
 use super::outcome::{Outcome, Stored};
 use super::partitioner::{Sticky, partition_of_key};
@@ -61,6 +61,7 @@ struct Topic {
     /// 0 once it was deleted.
     partitions: u32,
     sticky: Sticky,
+    sizes: BatchSizes,
     /// By partition. A recreated topic may have fewer partitions than there are pipelines.
     pipelines: Vec<Pipeline>,
 }
@@ -139,6 +140,8 @@ impl Core {
         let place = self.place(topic).ok_or(NotAppended::UnknownTopic)?;
         let entry = &mut self.topics[place];
         let partitions = entry.partitions;
+        // A record that may go anywhere should rather leave a slow partition.
+        let is_bound = partition.is_some() || record.key.is_some() || partitions == 1;
         let partition = match (partition, record.key) {
             _ if partitions == 0 => return Err(NotAppended::UnknownTopic),
             (Some(partition), _) if partition >= partitions => {
@@ -153,9 +156,16 @@ impl Core {
             topic: place,
             partition,
         };
+        let is_held_up = entry.pipelines[partition as usize].len() >= self.rules.max_in_flight;
+        let full_bytes = match is_held_up && is_bound {
+            true => entry.sizes.grown,
+            false => entry.sizes.usual,
+        };
         let name = &entry.name;
         let outcome = || Outcome::new(Arc::clone(name), partition);
-        let appended = self.accumulator.append(clock, lane, record, outcome);
+        let appended = self
+            .accumulator
+            .append(clock, lane, full_bytes, record, outcome);
         let completed = match &appended {
             Ok(appended) => appended.completed,
             Err(Refused::Full { completed }) => *completed,
@@ -438,6 +448,7 @@ mod tests {
                             replica_broker_ids: vec![1],
                         })
                         .collect(),
+                    max_message_bytes: None,
                 }],
                 ..v1::ClusterMetadata::default()
             },
@@ -460,7 +471,7 @@ mod tests {
             backoff: Backoff::default(),
         };
         let mut core = Core::new(rules, Box::new(|| 0));
-        core.learn("t", topic_id(1), partitions).resolve();
+        core.learn("t", topic_id(1), partitions, None).resolve();
         core
     }
 
@@ -503,6 +514,42 @@ mod tests {
             base_offset: Some(base_offset),
             log_append_time_ms: None,
         }
+    }
+
+    /// The records in each batch that follows an acknowledgement, when three records of half a
+    /// batch each had to wait for it.
+    fn sent_after_waiting(partitions: u32, partition: Option<u32>) -> Vec<u32> {
+        let (mut core, now) = (core(partitions), Instant::now());
+        core.learn("t", topic_id(1), partitions, Some(10_000))
+            .resolve();
+        core.identify(IDENTITY);
+        core.rules.max_in_flight = 1;
+        let record = NewRecord {
+            value: Some(&[0; 60]),
+            ..NewRecord::default()
+        };
+        core.append(|| now, "t", Some(0), &record).unwrap();
+        let now = now + LINGER;
+        let plan = poll(&mut core, now);
+        let (first, _) = encode(&mut core, plan)[0];
+        for _ in 0..3 {
+            core.append(|| now, "t", partition, &record).unwrap();
+        }
+        core.acknowledged(first, stored(0)).resolve();
+        let plan = poll(&mut core, now);
+        let sent = encode(&mut core, plan).into_iter();
+        sent.map(|(_, header)| header.record_count).collect()
+    }
+
+    #[test]
+    fn a_batch_grows_while_it_cannot_be_sent_and_then_does_not_linger() {
+        assert_eq!(sent_after_waiting(1, None), [3]);
+        assert_eq!(sent_after_waiting(2, Some(0)), [3]);
+    }
+
+    #[test]
+    fn records_that_may_go_elsewhere_do_not_pile_up_at_a_slow_partition() {
+        assert_eq!(sent_after_waiting(2, None), [2]);
     }
 
     #[tokio::test]
@@ -730,7 +777,7 @@ mod tests {
         let mut core = core(1);
         let now = Instant::now();
         core.identify(IDENTITY);
-        core.learn("new", topic_id(9), 1).resolve();
+        core.learn("new", topic_id(9), 1, None).resolve();
         let asked = core.question();
         assert_eq!(asked, ["t", "new"]);
         let record = NewRecord::default();
@@ -740,7 +787,7 @@ mod tests {
         core.learn_all(&metadata(1, 1)).resolve();
         assert!(poll(&mut core, now).wants_metadata);
         assert!(core.question().contains(&"new".to_owned()));
-        core.learn("new", topic_id(9), 1).resolve();
+        core.learn("new", topic_id(9), 1, None).resolve();
         core.answered(&metadata(1, 1)).resolve();
         assert!(core.topics().contains(&"new".to_owned()));
         // Asked for twice, and not there.

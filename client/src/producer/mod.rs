@@ -426,7 +426,7 @@ impl Producer {
             let metadata = self.cluster.metadata();
             let topic = metadata.topic(name);
             topic.map_or_else(Resolutions::default, |topic| {
-                core.learn(name, topic.id, topic.partitions())
+                core.learn(name, topic.id, topic.partitions(), topic.max_message_bytes)
             })
         });
         Ok(())

@@ -178,6 +178,11 @@ impl Pipeline {
         self.batches.is_empty()
     }
 
+    /// How many batches are sent and not acknowledged.
+    pub(crate) fn len(&self) -> usize {
+        self.batches.len()
+    }
+
     /// Forgets the previous transaction.
     pub(crate) fn reset(&mut self) {
         *self = Self {

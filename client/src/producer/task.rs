@@ -521,6 +521,7 @@ mod tests {
                 leader_broker_id: Some(1),
                 ..v1::PartitionMetadata::default()
             }],
+            max_message_bytes: None,
         };
         let broker = v1::Broker {
             broker_id: 1,
@@ -548,7 +549,7 @@ mod tests {
             backoff: Backoff::default(),
         };
         let mut core = Core::new(rules, Box::new(|| 0));
-        core.learn("t", TopicId::from_slice(&[1; 16]).unwrap(), 1)
+        core.learn("t", TopicId::from_slice(&[1; 16]).unwrap(), 1, None)
             .resolve();
         core.append(Instant::now, "t", None, &NewRecord::default())
             .unwrap();

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use highwater_client::{Consumer, Error, Header, NewTopic, Offset, Record, StartOffset};
+use highwater_client::{
+    Compression, Consumer, Error, Header, NewTopic, Offset, Record, StartOffset,
+};
 
 use crate::stage::{Stage, TOPIC, in_time, places, receive, until};
 
@@ -152,6 +154,39 @@ async fn a_topic_is_ensured_twice() {
         .ensure_topic(NewTopic::new("no name"))
         .await
         .unwrap_err();
+}
+
+#[tokio::test]
+async fn a_topic_is_there_for_each_of_those_who_ensure_it_at_once() {
+    let stage = Stage::new(1).await;
+    let admin = stage.client.admin();
+    for name in (0..20).map(|number| format!("flights-{number}")) {
+        let ensure = async |_| {
+            let is_new = admin.ensure_topic(NewTopic::new(&name)).await.unwrap();
+            let names = [name.clone()];
+            assert_eq!(admin.raw().metadata(&names).await.unwrap().topics.len(), 1);
+            usize::from(is_new)
+        };
+        let created = futures::future::join_all((0..4).map(ensure)).await;
+        assert_eq!(created.iter().sum::<usize>(), 1);
+    }
+}
+
+#[tokio::test]
+async fn small_records_fit_a_topic_that_takes_only_small_batches() {
+    let stage = Stage::new(1).await;
+    let topic = NewTopic::new("narrow").config("max.message.bytes", "1000");
+    stage.client.admin().create_topic(topic).await.unwrap();
+    for compression in [Compression::None, Compression::Snappy] {
+        let producer = stage.client.producer().compression(compression);
+        let producer = producer.build().unwrap();
+        for number in 0..2_000_u64 {
+            let noise = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes();
+            let record = Record::to("narrow").value(&noise);
+            drop(producer.send(record).await.unwrap());
+        }
+        producer.close().await.unwrap();
+    }
 }
 
 #[tokio::test]

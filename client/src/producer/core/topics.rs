@@ -16,7 +16,14 @@ impl Core {
     /// Applies a topic's metadata and watches the topic. New partitions become usable. If the topic
     /// was recreated, buffered batches go to the new one, and fail only if it lacks their
     /// partition.
-    pub(crate) fn learn(&mut self, name: &str, id: TopicId, partitions: u32) -> Resolutions {
+    pub(crate) fn learn(
+        &mut self,
+        name: &str,
+        id: TopicId,
+        partitions: u32,
+        max_message_bytes: Option<u64>,
+    ) -> Resolutions {
+        let sizes = self.rules.gathering.sizes(max_message_bytes);
         let mut resolutions = Resolutions::default();
         let place = match self.names.get(name) {
             Some(place) => *place,
@@ -30,6 +37,7 @@ impl Core {
                     presence: Presence::There,
                     partitions: 0,
                     sticky: Sticky::default(),
+                    sizes,
                     pipelines: Vec::new(),
                 });
                 place
@@ -40,6 +48,7 @@ impl Core {
             self.begin_anew(place, id, partitions, &mut resolutions);
         }
         let topic = &mut self.topics[place];
+        topic.sizes = sizes;
         self.topics_changed |= topic.partitions == 0;
         topic.partitions = topic.partitions.max(partitions);
         if topic.pipelines.len() < partitions as usize {
@@ -122,7 +131,8 @@ impl Core {
         for name in self.topics() {
             match metadata.topic(&name) {
                 Some(topic) => {
-                    let learnt = self.learn(&name, topic.id, topic.partitions());
+                    let learnt =
+                        self.learn(&name, topic.id, topic.partitions(), topic.max_message_bytes);
                     resolutions.extend(learnt);
                     let led = topic.leaders.iter().zip(0..);
                     for (leader, partition) in led.filter_map(|(l, p)| Some(((*l)?, p))) {

@@ -738,6 +738,7 @@ fn metadata(state: &State, wanted: &[String]) -> v1::ClusterMetadata {
                     replica_broker_ids: vec![log.leader],
                 })
                 .collect(),
+            max_message_bytes: None,
         })
         .collect();
     let brokers = state.brokers.iter().zip(1..);
