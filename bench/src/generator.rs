@@ -11,6 +11,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::observer::Counter;
 use crate::payload::Payload;
 use crate::schedule::Schedule;
+use crate::spikes::Sending;
 use crate::tally::Tally;
 use crate::timer::Timer;
 use crate::window::Window;
@@ -63,7 +64,11 @@ enum Begin {
     /// Since it was sent.
     Sent(Instant),
     /// Since each record was due, the first of which has this number.
-    Due { schedule: Schedule, first: u64 },
+    Due {
+        schedule: Schedule,
+        first: u64,
+        sending: Sending,
+    },
 }
 
 /// Why a generator stopped before its time.
@@ -148,8 +153,16 @@ impl Generator {
             }
             let records = due.min(MAX_GROUP_RECORDS.max(wanted));
             let delivery = self.send_records(first, records, None).await?;
+            let sending = Sending {
+                late: (start + schedule.due_at(first)).elapsed(),
+                backlog_bytes: self.producer.buffered_bytes(),
+            };
             let group = Group {
-                begin: Begin::Due { schedule, first },
+                begin: Begin::Due {
+                    schedule,
+                    first,
+                    sending,
+                },
                 records,
                 delivery,
             };
@@ -228,9 +241,15 @@ impl Generator {
         tally.done(now, records, bytes);
         match begin {
             Begin::Sent(at) => tally.took(at, now, records),
-            Begin::Due { schedule, first } => (first..first + records).for_each(|record| {
-                tally.took(self.window.start + schedule.due_at(record), now, 1);
-            }),
+            Begin::Due {
+                schedule,
+                first,
+                sending,
+            } => {
+                let due = |record| self.window.start + schedule.due_at(record);
+                (first..first + records).for_each(|record| tally.took(due(record), now, 1));
+                tally.slow_sends.record(due(first)..now, sending);
+            }
         }
     }
 }

@@ -57,7 +57,7 @@ pub struct Options {
     )]
     alone_duration: Option<Time>,
 
-    /// List the slowest records of the end-to-end part, with what the brokers did meanwhile
+    /// List the slowest records of the end-to-end part, with what held them up
     #[arg(long, help_heading = "Load")]
     timeline: bool,
 
@@ -239,7 +239,8 @@ async fn measure_end_to_end(
         (run.await, None)
     };
     let (tally, observed) = measured?;
-    let timeline = slow_logs.map(|logs| logs.explain(&tally.spikes, window.from));
+    let timeline =
+        slow_logs.map(|logs| logs.explain(&tally.spikes, &tally.slow_sends, window.from));
     Ok((
         Report::new(window, tally, observed, None, Bound::None, ()),
         timeline,
@@ -292,8 +293,9 @@ async fn receive(
     };
     match sent {
         Ok(sent) => {
-            // The producer's latencies are those of acknowledgements: only its failures are copied.
+            // The producer's latencies are those of acknowledgements: they are not copied.
             tally.add_failures(&sent);
+            tally.slow_sends = sent.slow_sends;
             let end = schedule.due_by(window.to - window.start);
             for number in end - sent.unsent..end {
                 tally.unsent(window.start + schedule.due_at(number));

@@ -25,6 +25,7 @@ mod raw;
 mod records;
 mod report;
 mod schedule;
+mod spikes;
 mod tally;
 mod target;
 mod timeline;

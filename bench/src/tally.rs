@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::latencies::Latencies;
-use crate::timeline::Spikes;
+use crate::spikes::{Sending, Spikes};
 use crate::window::Window;
 
 /// Counts of a run.
@@ -17,7 +17,9 @@ pub(crate) struct Tally {
     /// Latencies of records that were due, or sent, within the window.
     pub(crate) latencies: Latencies,
     /// The slowest of them.
-    pub(crate) spikes: Spikes,
+    pub(crate) spikes: Spikes<()>,
+    /// The slowest acknowledgements of records that were sent by the clock.
+    pub(crate) slow_sends: Spikes<Sending>,
     /// Records that failed, at any time, or operations if there is no record to name.
     pub(crate) errors: u64,
     /// The message of the first error.
@@ -35,6 +37,7 @@ impl Tally {
             bytes: 0,
             latencies: Latencies::new(),
             spikes: Spikes::default(),
+            slow_sends: Spikes::default(),
             errors: 0,
             first_error: None,
             unsent: 0,
@@ -54,7 +57,7 @@ impl Tally {
         if self.window.contains(from) {
             let latency = to.saturating_duration_since(from);
             self.latencies.record(latency, records);
-            self.spikes.record(from..to);
+            self.spikes.record(from..to, ());
         }
     }
 
@@ -78,9 +81,10 @@ impl Tally {
         self.records += other.records;
         self.bytes += other.bytes;
         self.latencies.add(&other.latencies);
-        self.spikes.add(&other.spikes);
         self.unsent += other.unsent;
         self.add_failures(&other);
+        self.spikes.add(other.spikes);
+        self.slow_sends.add(other.slow_sends);
     }
 
     /// Adds only the failures of another tally.

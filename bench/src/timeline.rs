@@ -1,4 +1,4 @@
-//! `highwater bench latency --timeline`: the slowest records, and what the brokers did meanwhile.
+//! `highwater bench latency --timeline`: the slowest records, and what held them up.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,39 +10,12 @@ use highwater_terminal::Table;
 use serde::Serialize;
 
 use crate::error::Error;
+use crate::spikes::{ClientDelays, SPIKE, Sending, Spikes, length, overlap};
 
-/// Records that take less are no spike. Brokers record operations of half this length.
-const SPIKE: Duration = Duration::from_millis(10);
 /// Spikes in the table for people. JSON has all.
 const SHOWN_SPIKES: usize = 10;
 /// Time between two readings of the slow logs, which forget.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The slowest record of each stall, from when it was due until it arrived.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Spikes(Vec<Range<Instant>>);
-
-impl Spikes {
-    /// Takes the records in the order of their arrival.
-    pub(crate) fn record(&mut self, took: Range<Instant>) {
-        if length(&took) < SPIKE {
-            return;
-        }
-        match self.0.last_mut() {
-            Some(last) if took.start < last.end => {
-                if length(&took) > length(last) {
-                    *last = took;
-                }
-            }
-            _ => self.0.push(took),
-        }
-    }
-
-    /// Adds those of another generator.
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.0.extend_from_slice(&other.0);
-    }
-}
 
 /// A slow operation of a broker.
 #[derive(Debug, Clone, Serialize)]
@@ -135,7 +108,12 @@ impl SlowLogs {
     }
 
     /// The spikes of a run that was measured from `start` on, slowest first.
-    pub(crate) fn explain(self, spikes: &Spikes, start: Instant) -> Timeline {
+    pub(crate) fn explain(
+        self,
+        spikes: &Spikes<()>,
+        acknowledgements: &Spikes<Sending>,
+        start: Instant,
+    ) -> Timeline {
         let explain = |spike: &Range<Instant>| {
             let shared = |operation: &Operation| overlap(&operation.took, spike);
             let during = (self.operations.iter()).filter(|operation| !shared(operation).is_empty());
@@ -157,9 +135,10 @@ impl SlowLogs {
                 outside_syncs_us,
                 outside_syncs_and_pauses_us,
                 operations,
+                clients: acknowledgements.delays_of(spike),
             }
         };
-        let mut explained: Vec<_> = spikes.0.iter().map(explain).collect();
+        let mut explained: Vec<_> = spikes.spans().map(explain).collect();
         explained.sort_by_key(|spike| Reverse(spike.latency_us));
         Timeline {
             spikes: explained,
@@ -168,7 +147,7 @@ impl SlowLogs {
     }
 }
 
-/// The spikes of a run, with what the brokers did meanwhile.
+/// The spikes of a run, with what held them up.
 #[derive(Debug)]
 pub(crate) struct Timeline {
     pub(crate) spikes: Vec<Spike>,
@@ -195,6 +174,8 @@ pub(crate) struct Spike {
     /// The part of that during which no broker was paused either.
     outside_syncs_and_pauses_us: u128,
     operations: Vec<Operation>,
+    #[serde(flatten)]
+    clients: ClientDelays,
 }
 
 fn table(spikes: &[Spike]) -> String {
@@ -204,7 +185,7 @@ fn table(spikes: &[Spike]) -> String {
     let millis = |micros: u128| format!("{} ms", micros / 1000);
     let mut table = Table::new(["AT", "LATENCY", "OUTSIDE SYNCS", "MEANWHILE"]);
     for spike in spikes.iter().take(SHOWN_SPIKES) {
-        let mut lines = spike.operations.iter().map(|operation| {
+        let of_brokers = spike.operations.iter().map(|operation| {
             let Operation {
                 broker,
                 kind,
@@ -216,6 +197,7 @@ fn table(spikes: &[Spike]) -> String {
                 millis(operation.duration_us)
             )
         });
+        let mut lines = of_brokers.chain(spike.clients.lines());
         let first = lines.next();
         table.row([
             &format!("{:.3} s", spike.at_seconds),
@@ -230,14 +212,6 @@ fn table(spikes: &[Spike]) -> String {
         }
     }
     table.to_string()
-}
-
-fn length(span: &Range<Instant>) -> Duration {
-    span.end.saturating_duration_since(span.start)
-}
-
-fn overlap(one: &Range<Instant>, other: &Range<Instant>) -> Range<Instant> {
-    one.start.max(other.start)..one.end.min(other.end)
 }
 
 /// The time that lies in at least one of the spans.
@@ -264,7 +238,7 @@ mod tests {
             |from, to| start + Duration::from_millis(from)..start + Duration::from_millis(to);
         let mut spikes = Spikes::default();
         for (due, arrived) in [(0, 1), (10, 30), (11, 111), (50, 111), (200, 220)] {
-            spikes.record(span(due, arrived));
+            spikes.record(span(due, arrived), ());
         }
         let sync = |broker, detail: &str, took| Operation {
             broker,
@@ -285,7 +259,7 @@ mod tests {
             ],
             ..SlowLogs::default()
         };
-        let explained = logs.explain(&spikes, start);
+        let explained = logs.explain(&spikes, &Spikes::default(), start);
         let brief = |spike: &Spike| {
             (
                 spike.latency_us,
