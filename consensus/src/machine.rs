@@ -242,8 +242,8 @@ pub trait Machine: Send + 'static {
         heard: &mut Self::Heard,
     ) -> Result<Decision<Self::Response>, Self::Error>;
 
-    /// Delays the errors of [`Machine::decide`] until this index is applied, so that a caller who is
-    /// refused because of a proposal can see its effect afterwards. `None` refuses immediately.
+    /// Delays the errors of [`Machine::decide`] until this index is applied, so that a caller who
+    /// is refused because of a proposal can see its effect afterwards. `None` refuses immediately.
     fn refuses_after(&self) -> Option<RaftIndex> {
         None
     }

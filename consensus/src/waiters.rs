@@ -136,7 +136,11 @@ impl<M: Machine> Waiters<M> {
     pub(super) fn abandon(&mut self) {
         for queue in [&mut self.applied, &mut self.synced, &mut self.held] {
             for waiter in queue.0.drain(..) {
-                waiter.reply.refuse(Refusal::Indefinite);
+                waiter.reply.refuse(match waiter.outcome {
+                    Ok(_) => Refusal::Indefinite,
+                    // It has proposed nothing.
+                    Err(_) => Refusal::NotLeader { leader: None },
+                });
             }
         }
     }
@@ -212,6 +216,16 @@ mod tests {
         );
         waiters.applied(RaftIndex(2));
         assert_eq!(kept.try_recv(), Ok(Ok(RaftIndex(2))));
+    }
+
+    #[test]
+    fn who_was_to_be_refused_may_ask_the_next_leader() {
+        let mut waiters = Waiters::<Words>::new();
+        let (reply, mut answered) = Reply::once();
+        waiters.add(RaftIndex(2), Until::Applied, reply, Err(WordError::Bad));
+        waiters.abandon();
+        let refusal = Refusal::NotLeader { leader: None };
+        assert_eq!(answered.try_recv(), Ok(Err(WordError::Refused(refusal))));
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl ControllerClient {
         let answered = match self.put(&Question::Execute(command), deadline).await {
             // The caller goes on to use the topic, which this broker may not know yet.
             Err(exists) if exists.reason == Reason::TopicAlreadyExists => {
-                let _exists_either_way = self.read_barrier().await;
+                self.catch_up().await;
                 return Err(exists);
             }
             answered => answered?,
