@@ -1,12 +1,15 @@
 //! `highwater topic trim`
 
+use std::collections::HashMap;
+
 use clap::Args;
 use highwater_client::{Admin, Isolation, Offset};
-use highwater_terminal::{Progress, Table, counted, parse_partition};
+use highwater_terminal::{Table, counted, parse_partition};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::selection::Selection;
+use crate::bulk;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -104,7 +107,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         context.note("dry run: nothing was deleted");
         return context.answer(|| text(&plan), || &plan);
     }
-    let trimmed = trim(&admin, plan, context).await;
+    let trimmed = trim(&admin, plan, context).await?;
     context.answer(|| text(&trimmed), || &trimmed)
 }
 
@@ -134,9 +137,10 @@ async fn find(
     let wanted = &options.partitions;
     let ends = positions::find(&uncommitted, what, topic, wanted, OffsetSpec::End).await?;
     let found = positions::find(admin, what, topic, wanted, options.offset).await?;
+    let ends: HashMap<_, _> = ends.iter().map(|end| (end.partition, end.offset)).collect();
     let with_flag = |one: Position| {
-        let end = ends.iter().find(|end| end.partition == one.partition);
-        (one, end.is_some_and(|end| end.offset > one.held.end))
+        let end = ends.get(&one.partition);
+        (one, end.is_some_and(|end| *end > one.held.end))
     };
     Ok(found.into_iter().map(with_flag).collect())
 }
@@ -190,32 +194,27 @@ fn planned(
     planned
 }
 
-async fn trim(admin: &Admin, plan: Vec<Trimmed>, context: &CommandContext) -> Vec<Trimmed> {
-    let progress = Progress::of_items(plan.len() as u64);
+async fn trim(
+    admin: &Admin,
+    plan: Vec<Trimmed>,
+    context: &CommandContext,
+) -> Result<Vec<Trimmed>, Failure> {
+    let request = async |planned: &Trimmed| {
+        let before = Some(Offset(planned.to));
+        (admin.trim_partition(&planned.topic, planned.partition, before)).await
+    };
+    let starts = bulk::change(context, &plan, "partitions trimmed", request).await?;
     let mut trimmed = Vec::new();
-    for mut partition in plan {
-        let result = admin
-            .trim_partition(
-                &partition.topic,
-                partition.partition,
-                Some(Offset(partition.to)),
-            )
-            .await;
-        match result {
-            Ok(start) => {
-                partition.to = start.0;
-                trimmed.push(partition);
-            }
+    for (planned, start) in plan.into_iter().zip(starts) {
+        match start {
+            Ok(Offset(to)) => trimmed.push(Trimmed { to, ..planned }),
             Err(error) => {
-                let what = format!("cannot trim topic \"{}\"", partition.topic);
-                progress.aside(|| context.report(&explain(what, &error)));
+                let what = format!("cannot trim topic \"{}\"", planned.topic);
+                context.report(&explain(what, &error));
             }
         }
-        progress.advance(1);
-        progress.draw("partitions trimmed");
     }
-    progress.finish();
-    trimmed
+    Ok(trimmed)
 }
 
 fn text(trimmed: &[Trimmed]) -> String {
