@@ -331,3 +331,18 @@ fn gathered(
     let responses = requests.then(|answering| answering);
     responses.ready_chunks(MAX_GATHERED).boxed()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fewer_produce_requests_overlap_as_memory_runs_out() {
+        let overlapping = |used_kib: u64| {
+            let budget = Budget::new(1024 << 10);
+            let _used = budget.try_charge(used_kib << 10).unwrap();
+            1_000 / produce_share(10, 1_000, &budget)
+        };
+        assert_eq!([0, 600, 1_000].map(overlapping), [100, FEW_IN_FLIGHT, 1]);
+    }
+}

@@ -26,7 +26,7 @@ use crate::peer::{Missing, Peers};
 use crate::raft::Shards;
 use crate::replica::GroupMachine;
 
-/// Leader changes within this time after the last look are sent together: after a start or a failure
+/// Leader changes within this time of the last look are sent together: after a start or a failure
 /// thousands of partitions hold elections at once, and each answer lists all of them.
 const GATHER: Duration = Duration::from_millis(50);
 
