@@ -138,6 +138,9 @@ async fn measure<'a>(
     target: &Target,
     topic: &'a Topic,
 ) -> Result<Report<Parameters<'a, Options>>, Error> {
+    if options.rate.is_none() {
+        check_batch_size(&options.records, &target.client, topic).await?;
+    }
     let counter = Arc::new(Counter::default());
     let window = options.records.window();
     let generators = match options.raw {
@@ -167,6 +170,28 @@ async fn measure<'a>(
         bound,
         parameters,
     ))
+}
+
+/// The producer would send smaller batches than the report says.
+async fn check_batch_size(
+    records: &records::Options,
+    client: &Client,
+    topic: &Topic,
+) -> Result<(), Error> {
+    let names = [topic.name.clone()];
+    let found = client.admin().raw().metadata(&names).await;
+    let found = found.map_err(|error| Error::broker("cannot measure", error))?;
+    let limit = found.topics.first().and_then(|one| one.max_message_bytes);
+    match limit.filter(|limit| records.batch_size.0 > *limit) {
+        Some(limit) => Err(Error::new(
+            "cannot measure",
+            format!(
+                "--batch-size exceeds the topic's max.message.bytes of {limit}: lower it, or name \
+                 a --topic with a higher limit"
+            ),
+        )),
+        None => Ok(()),
+    }
 }
 
 fn start(

@@ -18,7 +18,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BYTES", default_value = "1024")]
     pub(crate) record_size: Size,
 
-    /// Size of a batch; at a fixed rate, those that have to wait grow up to fourfold
+    /// Size of a batch; with a rate or in transactions, the producer may grow those that wait
     #[arg(long, value_name = "BYTES", default_value = "64KiB")]
     pub(crate) batch_size: Size,
 

@@ -1,16 +1,18 @@
 //! Accumulates records into batches.
 //!
 //! Each partition gathers records in one open batch. A batch is complete when the next record would
-//! make it larger than its [`BatchSizes`] allow. It is due when it has been open for `linger`, or
-//! when the producer flushes. All that is buffered, gathered or sent and not yet acknowledged,
-//! counts against `buffer_bytes`: a record that does not fit is refused, and the caller waits.
+//! make it larger than the caller allows, or when the producer flushes. Under a low [`Load`]
+//! it is also due when it has been open for `linger`. All that is buffered, gathered or sent and
+//! not yet acknowledged, counts against `buffer_bytes`: a record that does not fit is refused, and
+//! the sender waits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use highwater_proto::batch::{self, BatchBuilder, NewRecord};
 
+use super::gathering::{Gathering, Load};
 use super::outcome::Outcome;
 
 /// A partition: the index of its topic among the producer's topics, and its number.
@@ -18,50 +20,6 @@ use super::outcome::Outcome;
 pub(crate) struct Lane {
     pub(crate) topic: usize,
     pub(crate) partition: u32,
-}
-
-/// Size and time limits for batching.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Gathering {
-    /// Bytes at which a batch is sent. A single larger record makes a batch of its own.
-    pub(crate) batch_bytes: usize,
-    /// The largest batch, and so the largest record.
-    pub(crate) max_batch_bytes: usize,
-    /// How long an open batch waits for more records.
-    pub(crate) linger: Duration,
-    /// Bytes of all batches that are not acknowledged.
-    pub(crate) buffer_bytes: usize,
-}
-
-/// How many times its usual size a batch may reach while it cannot be sent.
-const GROWTH: usize = 4;
-/// Larger batches are no faster.
-const MAX_GROWN_BYTES: usize = 512 << 10;
-
-/// The sizes at which a topic's batches are complete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BatchSizes {
-    pub(crate) usual: usize,
-    /// While the partition has all its batches in flight. Their number is fixed, so only larger
-    /// ones keep up the rate when acknowledgements are slow.
-    pub(crate) grown: usize,
-}
-
-impl Gathering {
-    /// For a topic with this `max.message.bytes`. Batches do not grow if it is unknown.
-    pub(crate) fn sizes(&self, max_message_bytes: Option<u64>) -> BatchSizes {
-        let (usual, grown) = (self.batch_bytes, self.batch_bytes * GROWTH);
-        let Some(limit) = max_message_bytes.and_then(|bytes| usize::try_from(bytes).ok()) else {
-            let grown = usual;
-            return BatchSizes { usual, grown };
-        };
-        // Compression makes random bytes a little larger.
-        let most = (limit - limit / 16).min(self.max_batch_bytes);
-        BatchSizes {
-            usual: usual.min(most),
-            grown: grown.min(MAX_GROWN_BYTES).max(usual).min(most),
-        }
-    }
 }
 
 /// A batch that is gathered and not yet sent.
@@ -268,23 +226,24 @@ impl Accumulator {
     }
 
     /// Takes the oldest batch of the lane that is complete or due.
-    pub(crate) fn take(&mut self, now: Instant, lane: Lane) -> Option<Gathered> {
-        let is_due = self.due_at(lane).is_some_and(|at| now >= at);
+    pub(crate) fn take(&mut self, now: Instant, lane: Lane, load: Load) -> Option<Gathered> {
+        let is_due = self.due_at(lane, load).is_some_and(|at| now >= at);
         let queue = self.queue(lane);
         let complete = queue.complete.pop_front();
         complete.or_else(|| queue.open.take_if(|_| is_due))
     }
 
-    /// When the lane's next batch is due. `None` when it holds nothing.
-    pub(crate) fn due_at(&self, lane: Lane) -> Option<Instant> {
+    /// When the lane's next batch is due. `None` when it holds nothing, or only a small batch that
+    /// waits for an acknowledgement.
+    pub(crate) fn due_at(&self, lane: Lane, load: Load) -> Option<Instant> {
         let queue = &self.lanes[lane.topic][lane.partition as usize];
         match (queue.complete.front(), &queue.open) {
             (Some(complete), _) => Some(complete.opened_at),
             (None, Some(grown)) if grown.buffered_bytes >= self.gathering.batch_bytes => {
                 Some(grown.opened_at)
             }
-            (None, Some(open)) => Some(open.opened_at + self.gathering.linger),
-            (None, None) => None,
+            (None, Some(open)) if load == Load::Low => Some(open.opened_at + self.gathering.linger),
+            (None, _) => None,
         }
     }
 
@@ -369,6 +328,8 @@ fn check_first(bytes: usize, gathering: &Gathering) -> Result<(), Refused> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const LANE: Lane = Lane {
@@ -383,6 +344,7 @@ mod tests {
             max_batch_bytes: 400,
             linger: LINGER,
             buffer_bytes: 500,
+            is_compressed: false,
         });
         accumulator.set_partitions(0, 2);
         accumulator
@@ -411,11 +373,15 @@ mod tests {
         assert!(!second.opened);
         assert_eq!((first.place, second.place), (0, 1));
         assert!(Arc::ptr_eq(&first.outcome, &second.outcome));
-        assert_eq!(accumulator.due_at(LANE), Some(now + LINGER));
-        assert!(accumulator.take(now + LINGER / 2, LANE).is_none());
-        let batch = accumulator.take(now + LINGER, LANE).unwrap();
+        assert_eq!(accumulator.due_at(LANE, Load::Low), Some(now + LINGER));
+        assert!(
+            accumulator
+                .take(now + LINGER / 2, LANE, Load::Low)
+                .is_none()
+        );
+        let batch = accumulator.take(now + LINGER, LANE, Load::Low).unwrap();
         assert_eq!(batch.builder.record_count(), 2);
-        assert_eq!(accumulator.due_at(LANE), None);
+        assert_eq!(accumulator.due_at(LANE, Load::Low), None);
     }
 
     #[test]
@@ -425,30 +391,9 @@ mod tests {
         append(&mut accumulator, now, 100).unwrap();
         let next = append(&mut accumulator, now, 100).unwrap();
         assert!(next.completed && next.opened);
-        let batch = accumulator.take(now, LANE).unwrap();
+        let batch = accumulator.take(now, LANE, Load::Low).unwrap();
         assert_eq!(batch.builder.record_count(), 1);
-        assert!(accumulator.take(now, LANE).is_none());
-    }
-
-    #[test]
-    fn batches_stay_within_the_limits_of_topic_and_producer() {
-        for (batch_kib, max_batch_kib, topic_kib, expected_kib) in [
-            (64, 8192, Some(1024), (64, 256)),
-            (256, 8192, Some(1024), (256, 512)),
-            (2048, 8192, Some(16_384), (2048, 2048)),
-            (64, 100, Some(1024), (64, 100)),
-            (64, 8192, Some(160), (64, 150)),
-            (128, 8192, Some(16), (15, 15)),
-            (64, 8192, None, (64, 64)),
-        ] {
-            let gathering = Gathering {
-                batch_bytes: batch_kib << 10,
-                max_batch_bytes: max_batch_kib << 10,
-                ..accumulator().gathering
-            };
-            let BatchSizes { usual, grown } = gathering.sizes(topic_kib.map(|kib: u64| kib << 10));
-            assert_eq!((usual >> 10, grown >> 10), expected_kib);
-        }
+        assert!(accumulator.take(now, LANE, Load::Low).is_none());
     }
 
     #[test]
@@ -458,7 +403,11 @@ mod tests {
         let appended = append(&mut accumulator, now, 300).unwrap();
         assert!(appended.completed);
         assert_eq!(
-            accumulator.take(now, LANE).unwrap().builder.record_count(),
+            accumulator
+                .take(now, LANE, Load::Low)
+                .unwrap()
+                .builder
+                .record_count(),
             1
         );
     }
@@ -479,7 +428,7 @@ mod tests {
         append(&mut accumulator, now, 300).unwrap();
         let refused = append(&mut accumulator, now, 300).unwrap_err();
         assert!(matches!(refused, Refused::Full { .. }));
-        let batch = accumulator.take(now, LANE).unwrap();
+        let batch = accumulator.take(now, LANE, Load::Low).unwrap();
         assert!(append(&mut accumulator, now, 300).is_err());
         accumulator.release(batch.buffered_bytes);
         assert_eq!(accumulator.buffered_bytes(), 0);
@@ -493,7 +442,7 @@ mod tests {
         for bytes in [1, 30, 64] {
             append(&mut accumulator, now, bytes).unwrap();
         }
-        let batch = accumulator.take(now + LINGER, LANE).unwrap();
+        let batch = accumulator.take(now + LINGER, LANE, Load::Low).unwrap();
         assert_eq!(batch.buffered_bytes, batch.builder.batch_bytes());
         assert_eq!(accumulator.buffered_bytes(), batch.buffered_bytes);
     }
@@ -505,7 +454,7 @@ mod tests {
         append(&mut accumulator, now, 10).unwrap();
         accumulator.complete(LANE);
         assert_eq!(accumulator.outcomes(LANE).count(), 1);
-        assert!(accumulator.take(now, LANE).is_some());
+        assert!(accumulator.take(now, LANE, Load::Low).is_some());
     }
 
     #[test]

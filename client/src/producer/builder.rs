@@ -7,8 +7,8 @@ use highwater_proto::batch::Compression;
 use highwater_proto::{REMEMBERED_BATCHES, v1};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::accumulator::Gathering;
 use super::core::{Core, Rules};
+use super::gathering::Gathering;
 use super::pipeline::Numbering;
 use super::task::Task;
 use super::{Producer, Running, Shared};
@@ -77,6 +77,7 @@ impl ProducerBuilder {
                 max_batch_bytes: 8 << 20,
                 linger: Duration::from_millis(5),
                 buffer_bytes: 64 << 20,
+                is_compressed: false,
             },
             max_in_flight: REMEMBERED_BATCHES,
             numbering: Numbering::On,
@@ -94,18 +95,20 @@ impl ProducerBuilder {
         }
     }
 
-    /// How long a batch waits for more records; 5 ms unless set. Zero sends at once, and still
-    /// batches records while earlier batches are in flight.
+    /// How long a batch waits for more records; 5 ms unless set. Zero sends at once, unless many
+    /// batches are in flight: see [`batch_bytes`](Self::batch_bytes).
     pub fn linger(mut self, linger: Duration) -> Self {
         self.rules.gathering.linger = linger;
         self
     }
 
-    /// Bytes at which a batch is sent without lingering; 128 KiB unless set, and less for a topic
-    /// whose `max.message.bytes` requires it.
+    /// Bytes at which a batch is sent without lingering; 128 KiB unless set. Before compression, a
+    /// batch stays within its topic's `max.message.bytes`.
     ///
-    /// While a partition has all its batches in flight, further ones grow to four times this size,
-    /// but not beyond 512 KiB or [`max_batch_bytes`](Self::max_batch_bytes).
+    /// While many batches of a partition are in flight (8 of the default 16), the next one waits
+    /// until it is full or one is acknowledged. If its records cannot go to another partition, it
+    /// is full at four times this size, but at 512 KiB or
+    /// [`max_batch_bytes`](Self::max_batch_bytes) at the latest.
     pub fn batch_bytes(mut self, bytes: usize) -> Self {
         self.rules.gathering.batch_bytes = bytes;
         self
@@ -127,6 +130,7 @@ impl ProducerBuilder {
     /// How batches are compressed; not at all unless set.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = compression;
+        self.rules.gathering.is_compressed = compression != Compression::None;
         self
     }
 

@@ -18,8 +18,9 @@ use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, NewRecord};
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
-use super::accumulator::{Accumulator, Appended, BatchSizes, Gathered, Gathering, Lane, Refused};
+use super::accumulator::{Accumulator, Appended, Gathered, Lane, Refused};
 use super::failures::{Failures, Report};
+use super::gathering::{BatchSizes, Gathering, Load};
 use super::outcome::{Outcome, Stored};
 use super::partitioner::{Sticky, partition_of_key};
 use super::pipeline::{ConnectionId, Finished, Identity, Numbering, Pipeline};
@@ -156,10 +157,10 @@ impl Core {
             topic: place,
             partition,
         };
-        let is_held_up = entry.pipelines[partition as usize].len() >= self.rules.max_in_flight;
-        let full_bytes = match is_held_up && is_bound {
-            true => entry.sizes.grown,
-            false => entry.sizes.usual,
+        let in_flight = entry.pipelines[partition as usize].len();
+        let full_bytes = match Load::of(in_flight, self.rules.max_in_flight) {
+            Load::High if is_bound => entry.sizes.grown,
+            _ => entry.sizes.usual,
         };
         let name = &entry.name;
         let outcome = || Outcome::new(Arc::clone(name), partition);
@@ -463,6 +464,7 @@ mod tests {
                 max_batch_bytes: 1_000,
                 linger: LINGER,
                 buffer_bytes: 1_000,
+                is_compressed: false,
             },
             max_in_flight: 5,
             numbering: Numbering::On,
@@ -545,6 +547,25 @@ mod tests {
     fn a_batch_grows_while_it_cannot_be_sent_and_then_does_not_linger() {
         assert_eq!(sent_after_waiting(1, None), [3]);
         assert_eq!(sent_after_waiting(2, Some(0)), [3]);
+    }
+
+    #[test]
+    fn half_of_the_batches_in_flight_are_kept_for_full_ones() {
+        let (mut core, mut now) = (core(1), Instant::now());
+        core.identify(IDENTITY);
+        core.rules.max_in_flight = 16;
+        let mut send = |core: &mut Core, value: &[u8]| {
+            append(core, now, value);
+            now += LINGER;
+            let plan = poll(core, now);
+            assert!(plan.wake_at > Some(now), "the task would spin");
+            encode(core, plan)
+        };
+        let sent = [(); 10].map(|()| send(&mut core, b"x").len());
+        assert_eq!(sent, [1, 1, 1, 1, 1, 1, 1, 1, 0, 0]);
+        core.acknowledged(0, stored(0)).resolve();
+        assert_eq!(send(&mut core, b"x")[0].1.record_count, 3);
+        assert_eq!(send(&mut core, &[0; 200]).len(), 1);
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod accumulator;
 mod builder;
 mod core;
 mod failures;
+mod gathering;
 mod outcome;
 mod partitioner;
 mod pipeline;

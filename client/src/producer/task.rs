@@ -484,8 +484,8 @@ mod tests {
 
     use super::*;
     use crate::cluster::Settings;
-    use crate::producer::accumulator::Gathering;
     use crate::producer::core::Core;
+    use crate::producer::gathering::Gathering;
     use crate::producer::pipeline::Numbering;
 
     #[test]
@@ -541,6 +541,7 @@ mod tests {
                 max_batch_bytes: 1_000,
                 linger: Duration::ZERO,
                 buffer_bytes: 1_000,
+                is_compressed: false,
             },
             max_in_flight: 5,
             numbering: Numbering::Off,

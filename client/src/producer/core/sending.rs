@@ -10,6 +10,7 @@ use super::Core;
 use crate::Error;
 use crate::metadata::Metadata;
 use crate::producer::accumulator::Lane;
+use crate::producer::gathering::Load;
 use crate::producer::pipeline::{ConnectionId, First};
 use crate::producer::plan::{Body, Plan, Send};
 
@@ -142,7 +143,7 @@ impl Core {
             return;
         };
         plan.wake_by(oldest + self.rules.delivery_timeout);
-        let due_at = self.accumulator.due_at(lane);
+        let due_at = self.accumulator.due_at(lane, self.load(lane));
         let is_due = due_at.is_some_and(|at| now >= at);
         let adopted = self.adopt_identity(lane, is_due, plan);
         let max_in_flight = self.rules.max_in_flight;
@@ -174,6 +175,11 @@ impl Core {
             self.send_again(now, lane, connection, plan);
         }
         self.send_new(now, lane, connection, plan);
+    }
+
+    fn load(&self, lane: Lane) -> Load {
+        let pipeline = &self.topics[lane.topic].pipelines[lane.partition as usize];
+        Load::of(pipeline.len(), self.rules.max_in_flight)
     }
 
     /// Ensures that the lane has an identity to send with.
@@ -208,8 +214,9 @@ impl Core {
     fn send_new(&mut self, now: Instant, lane: Lane, connection: ConnectionId, plan: &mut Plan) {
         let max_in_flight = self.rules.max_in_flight;
         while self.pipeline(lane).may_send_new(now, max_in_flight) {
-            let Some(gathered) = self.accumulator.take(now, lane) else {
-                if let Some(at) = self.accumulator.due_at(lane) {
+            let load = self.load(lane);
+            let Some(gathered) = self.accumulator.take(now, lane, load) else {
+                if let Some(at) = self.accumulator.due_at(lane, load) {
                     plan.wake_by(at);
                 }
                 break;

@@ -9,6 +9,7 @@ use super::Core;
 use crate::metadata::Metadata;
 use crate::monitor::PATIENCE;
 use crate::producer::accumulator::Lane;
+use crate::producer::gathering::Load;
 
 impl Core {
     /// The first partition whose records have waited too long, and why. Records that only queue
@@ -32,7 +33,9 @@ impl Core {
         let topic = &self.topics[lane.topic];
         let pipeline = &topic.pipelines[lane.partition as usize];
         let is_long_ago = |at: Instant| now.saturating_duration_since(at) >= PATIENCE;
-        let oldest = pipeline.oldest().or(self.accumulator.due_at(lane))?;
+        let oldest = pipeline
+            .oldest()
+            .or(self.accumulator.due_at(lane, Load::Low))?;
         if !is_long_ago(oldest) {
             return None;
         }
