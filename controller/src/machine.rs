@@ -8,6 +8,7 @@ mod limits;
 mod moves;
 mod policy;
 mod recovery;
+mod topics;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,20 +18,14 @@ use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, InvalidE
 use highwater_proto::{BrokerId, TopicId};
 use highwater_storage::RaftIndex;
 use highwater_topic::TopicConfig;
-use highwater_topic::config_keys;
 use uuid::Uuid;
 
-use super::command::{
-    AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, Registration, Response,
-};
+use super::command::{Command, Registration, Response};
 use super::error::Error;
 use super::event::{self, Event};
-use super::feature::Feature;
 use super::image::{Broker, BrokerState, ClusterImage, FOUNDING_REPLICA, Topic};
-use super::name;
 use super::snapshot::{self, BadSnapshot};
 
-use assignment::assigned_partitions;
 pub(super) use assignment::new_partitions;
 pub use limits::{Limits, default_replication_factor};
 pub use recovery::AWAY_AFTER;
@@ -195,122 +190,6 @@ impl ControllerMachine {
             return self.unchanged(Response::Done);
         }
         propose(&[Event::ClusterSucceeded { cluster_id }], Response::Done)
-    }
-
-    fn create_topic(&self, command: CreateTopic) -> Decided {
-        let view = self.view();
-        name::check(&command.name)?;
-        if let Some(existing) = view.topic_colliding(&command.name) {
-            return Err(Error::TopicAlreadyExists {
-                name: command.name,
-                existing: existing.name.clone(),
-            });
-        }
-        let count = command.partitions.unwrap_or(self.limits.default_partitions);
-        self.check_partitions(0, count)?;
-        let replication_factor = command.replication_factor.unwrap_or_else(|| {
-            default_replication_factor(
-                self.limits.default_replication_factor,
-                staying(view).count(),
-            )
-        });
-        let assigned = assigned_partitions(view, count, replication_factor, &command.assignments)?;
-        check_replication_factor(view, replication_factor)?;
-        let overrides = config_keys::check(&command.configs)?;
-        let config = config_keys::resolve(&overrides);
-        check_min_insync_replicas(&config, replication_factor)?;
-        let id = command.topic_id;
-        if id.0.is_nil() || view.topic(id).is_some() || view.deleted_topic(id).is_some() {
-            return Err(Error::TopicIdUsed { id });
-        }
-        let response = |topic_id| Response::TopicCreated {
-            topic_id,
-            partitions: count,
-            replication_factor,
-        };
-        if command.validate_only {
-            return Ok(self.unchanged(response(None)));
-        }
-        self.check_feature(Feature::needed_by_topic(&command.name, &overrides))?;
-        let topic = Topic {
-            id,
-            name: command.name,
-            replication_factor,
-            partitions: assigned
-                .unwrap_or_else(|| new_partitions(view, count, replication_factor, &command.avoid)),
-            overrides,
-            config: Arc::new(config),
-        };
-        Ok(propose(
-            &[Event::TopicCreated(Arc::new(topic))],
-            response(Some(id)),
-        ))
-    }
-
-    fn alter_topic(&self, command: AlterTopic) -> Decided {
-        let topic = self.find(&command.name, command.topic_id)?;
-        let mut overrides = topic.overrides.clone();
-        for name in command.unset {
-            config_keys::key(&name)?;
-            if command.set.contains_key(&name) {
-                return Err(Error::SetAndUnset { name });
-            }
-            overrides.remove(&name);
-        }
-        // Only what is new is checked: an override of another version must not stand in the way.
-        let set = config_keys::check(&command.set)?;
-        check_min_insync_replicas(&config_keys::resolve(&set), topic.replication_factor)?;
-        overrides.extend(set);
-        if command.validate_only || overrides == topic.overrides {
-            return Ok(self.unchanged(Response::Done));
-        }
-        self.check_feature(Feature::needed_by_topic(&topic.name, &overrides))?;
-        let altered = Event::TopicConfigsAltered {
-            topic_id: topic.id,
-            overrides,
-        };
-        Ok(propose(&[altered], Response::Done))
-    }
-
-    fn add_partitions(&self, command: &AddPartitions) -> Decided {
-        let view = self.view();
-        let topic = self.find(&command.name, command.topic_id)?;
-        let now = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        self.check_partitions(now, command.total)?;
-        // Reassignments may have given every partition more replicas, in different numbers.
-        let sizes = topic.partitions.iter().map(|one| one.coming().len());
-        let least = sizes.min().and_then(|size| u32::try_from(size).ok());
-        let factor = topic.replication_factor.max(least.unwrap_or(0));
-        let count = command.total - now;
-        let assigned = assigned_partitions(view, count, factor, &command.assignments)?;
-        check_replication_factor(view, factor)?;
-        if command.validate_only {
-            return Ok(self.unchanged(Response::Done));
-        }
-        let added = Event::PartitionsAdded {
-            topic_id: topic.id,
-            partitions: assigned
-                .unwrap_or_else(|| new_partitions(view, count, factor, &command.avoid)),
-        };
-        Ok(propose(&[added], Response::Done))
-    }
-
-    fn delete_topic(&self, command: &DeleteTopic) -> Decided {
-        let topic_id = self.find(&command.name, command.topic_id)?.id;
-        let response = Response::TopicDeleted { topic_id };
-        Ok(propose(&[Event::TopicDeleted { topic_id }], response))
-    }
-
-    /// A report may come twice, and after the last one nothing is known of the topic any more.
-    fn report_deletion(&self, topic_id: TopicId, broker: BrokerId) -> Decision<Response> {
-        let deleted = self.view().deleted_topic(topic_id);
-        if deleted.is_none_or(|deleted| !deleted.waiting.contains(&broker)) {
-            return self.unchanged(Response::Done);
-        }
-        propose(
-            &[Event::TopicDeletionReported { topic_id, broker }],
-            Response::Done,
-        )
     }
 
     fn grant_producer_ids(&self, broker: BrokerId) -> Decided {

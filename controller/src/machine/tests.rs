@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{PartitionIndex, ProducerId};
 use highwater_storage::{Offset, Term};
-use highwater_topic::config_keys::{ConfigError, Overrides};
+use highwater_topic::config_keys::{self, ConfigError, Overrides};
 use proptest::prelude::*;
 
 use super::*;
+use crate::feature::Feature;
 use crate::{
-    CancelMoves, Delta, FIRST_PARTITION_GROUP, Listener, Partition, ReplicaAssignment, Start,
+    AddPartitions, AlterTopic, CancelMoves, CreateTopic, DeleteTopic, Delta, FIRST_PARTITION_GROUP,
+    Listener, Partition, ReplicaAssignment, Start,
 };
 
 const LIMITS: Limits = Limits {
