@@ -27,10 +27,13 @@ pub mod network;
 pub mod ordeal;
 pub mod process;
 pub mod sim;
+mod skip;
 mod socket_owner;
 pub mod stamp;
 pub mod topic_model;
 pub mod workload;
+
+pub use skip::skip;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/transactions.md")]

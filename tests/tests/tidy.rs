@@ -890,6 +890,16 @@ fn libraries_do_not_print() {
     assert!(wrong.is_empty(), "return or log it: {wrong:?}");
 }
 
+/// The harness hides what a passing test prints, so CI would not hear of the skip.
+#[test]
+fn no_test_skips_in_silence() {
+    let hidden = ["println!(", "\"skipped"].concat();
+    let sources = sources().into_iter();
+    let wrong = sources.filter_map(|(name, text)| text.contains(&hidden).then_some(name));
+    let wrong: Vec<_> = wrong.collect();
+    assert!(wrong.is_empty(), "call `skip`: {wrong:?}");
+}
+
 #[test]
 fn only_the_gate_says_who_calls() {
     let says = |text: &str| {

@@ -1,7 +1,6 @@
 //! Whether a language can run here, and its example, made ready in a temporary folder as its README
 //! says.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
@@ -60,9 +59,7 @@ impl Language {
                 _folder: folder,
             }),
             Err(Skipped(why)) => {
-                // Past the harness, which keeps what succeeding tests print to itself.
-                let said = format!("skipped: examples/{}: {}\n", self.name, why.trim());
-                std::io::stderr().write_all(said.as_bytes()).unwrap();
+                highwater_tests::skip(&format!("examples/{}: {why}", self.name));
                 None
             }
         }

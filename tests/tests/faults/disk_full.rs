@@ -10,6 +10,7 @@ use highwater_proto::Reason;
 use highwater_tests::checker::FinalLog;
 use highwater_tests::history::SendOutcome;
 use highwater_tests::process::Setup;
+use highwater_tests::skip;
 use highwater_tests::workload::{Load, Sizes, WriterKind, read_all};
 
 use crate::scene::{Scene, setup};
@@ -37,11 +38,11 @@ impl SmallDisk {
             Ok(output) if output.status.success() => Some(Self { folder }),
             Ok(output) => {
                 let reason = String::from_utf8_lossy(&output.stderr).into_owned();
-                println!("skipped: cannot mount a small file system: {reason}");
+                skip(&format!("cannot mount a small file system: {reason}"));
                 None
             }
             Err(error) => {
-                println!("skipped: cannot run mount: {error}");
+                skip(&format!("cannot run mount: {error}"));
                 None
             }
         }

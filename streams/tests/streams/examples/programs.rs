@@ -4,7 +4,6 @@
 //! tests are skipped, and say so.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::process::Command;
 
 use highwater_broker::Broker;
@@ -19,9 +18,9 @@ async fn output_of(example: &str, output: &str) -> Option<Rows> {
     let program = tests.ancestors().nth(2).unwrap().join("examples");
     let program = program.join(example);
     if !program.exists() {
-        // Past the harness, which keeps what succeeding tests print to itself.
-        let said = format!("skipped: `cargo build --example {example}` has not been run\n");
-        std::io::stderr().write_all(said.as_bytes()).unwrap();
+        super::skip(&format!(
+            "`cargo build --example {example}` has not been run"
+        ));
         return None;
     }
     let broker = Broker::builder().in_memory().start().await.unwrap();
