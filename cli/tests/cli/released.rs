@@ -2,8 +2,9 @@
 //! kind.
 //!
 //! What today's version prints stands in the transcripts, which their own test holds to the
-//! program. With `HIGHWATER_RELEASE=NAME` in the environment the fields are written down as those
-//! of a new release.
+//! program. For the commands that no transcript shows, the manual's word counts. With
+//! `HIGHWATER_RELEASE=COMMIT` in the environment the fields are written down as those of a new
+//! release.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,11 +12,22 @@ use std::path::{Path, PathBuf};
 use serde_json::{Deserializer, Value};
 
 /// Commands that have commands of their own.
-const FAMILIES: &[&str] = &["topic", "group", "cluster", "profile", "bench"];
+const FAMILIES: &[&str] = &[
+    "topic",
+    "group",
+    "cluster",
+    "profile",
+    "bench",
+    "user",
+    "quota",
+    "app",
+    "transaction",
+];
 
 #[test]
 fn every_released_field_is_still_printed() {
-    let fields = fields();
+    let mut fields = fields();
+    fields.extend(documented_fields());
     if let Some(release) = std::env::var_os("HIGHWATER_RELEASE") {
         let text: String = fields.iter().map(|line| format!("{line}\n")).collect();
         std::fs::create_dir_all(releases().join(&release)).unwrap();
@@ -36,7 +48,7 @@ fn every_released_field_is_still_printed() {
     );
     assert!(
         missing.is_empty(),
-        "no transcript shows these fields any more, which programs read:\n{}",
+        "no transcript or page shows these fields any more, which programs read:\n{}",
         missing.join("\n")
     );
 }
@@ -63,6 +75,25 @@ fn fields() -> BTreeSet<String> {
                 }
             }
         }
+    }
+    fields
+}
+
+/// `COMMAND.FIELD documented` for the paragraphs of the manual that begin with commands and a shape.
+fn documented_fields() -> BTreeSet<String> {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/cli.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let (_, section) = page.split_once("\n## JSON\n").unwrap();
+    let mut fields = BTreeSet::new();
+    for line in section.lines().filter(|line| line.starts_with('`')) {
+        let mut quoted = line.split('`').skip(1).step_by(2);
+        let Some(shape) = quoted.clone().find(|text| text.contains('{')) else {
+            continue;
+        };
+        let names = shape.split(|c: char| !c.is_alphanumeric() && c != '_');
+        let command = quoted.next().unwrap();
+        let names = names.filter(|name| !name.is_empty());
+        fields.extend(names.map(|name| format!("{command}.{name} documented")));
     }
     fields
 }
