@@ -1,8 +1,8 @@
 //! A cluster is upgraded from a release to this build while programs use it, one broker after the
 //! other, and goes back again.
 //!
-//! `tests/tests/upgrade/run` builds the programs of the release and runs this. Where they are
-//! already, `UPGRADE_FROM` names their folder; without it the test is skipped, and says so.
+//! `tests/tests/upgrade/run` builds the programs of the releases and runs this. Where they are
+//! already, `RELEASES` names their folder; without it the tests are skipped, and say so.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
 
@@ -10,7 +10,7 @@ mod readers;
 mod scene;
 mod wanderer;
 
-use std::io::Write as _;
+use std::path::Path;
 
 use highwater_proto::Reason;
 use highwater_tests::checker::{Circumstances, check};
@@ -24,22 +24,42 @@ const PARTITIONS: u32 = 4;
 /// More than the producer has on its way: every partition has its leader again.
 const RECORDS: u64 = 2_500;
 
+/// Knows feature level 1.
+const FIRST_RELEASE: &str = "a34dbf8";
+/// Knows feature level 3.
+const SECOND_RELEASE: &str = "0f0b87e1";
+
 /// Brokers that run the release; `None` if its programs are not there.
-fn released_cluster() -> Option<Scene> {
-    let released = std::env::var_os("UPGRADE_FROM");
-    if released.is_none() {
-        // Past the harness, which keeps what succeeding tests print to itself.
-        let said = "skipped: no programs of a release: tests/tests/upgrade/run builds them\n";
-        std::io::stderr().write_all(said.as_bytes()).unwrap();
+fn released_cluster(release: &str) -> Option<Scene> {
+    let releases = std::env::var_os("RELEASES");
+    if releases.is_none() {
+        highwater_tests::skip("no programs of a release: tests/tests/upgrade/run builds them");
     }
-    released.map(|folder| Scene::new(folder.into()))
+    releases.map(|folder| Scene::new(Path::new(&folder).join(release)))
 }
 
 #[test]
-fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
-    let Some(mut scene) = released_cluster() else {
+fn a_rolling_upgrade_from_the_first_release_and_the_way_back_lose_nothing() {
+    if let Some(scene) = released_cluster(FIRST_RELEASE) {
+        roll_forth_and_back(scene, |_, _| {});
+    }
+}
+
+#[test]
+fn a_rolling_upgrade_from_the_second_release_and_the_way_back_lose_nothing() {
+    let Some(scene) = released_cluster(SECOND_RELEASE) else {
         return;
     };
+    scene.transact(1, "teller").unwrap();
+    assert_eq!(scene.feature_level(), 3);
+    roll_forth_and_back(scene, |scene, step| {
+        scene.compacted_topic(1, &format!("table-{step}")).unwrap();
+        scene.transact(1, "teller").unwrap();
+    });
+}
+
+/// `use_features` is called after each restart, with a name for that step.
+fn roll_forth_and_back(mut scene: Scene, use_features: impl Fn(&Scene, &str)) {
     let places = scene.topic(TOPIC, PARTITIONS);
     let runtime = scene.runtime.clone();
     let run = ClientRun::start(&runtime, scene.cluster.addresses(), TOPIC, places).unwrap();
@@ -56,7 +76,9 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
             readers.catch_up(run.history().note(|ledger| ledger.acked_records()));
             wanderer.move_to(number);
             // The controller's current leader writes what the others must understand.
-            scene.topic(&format!("{version:?}-{number}"), 1);
+            let step = format!("{version:?}-{number}");
+            scene.topic(&step, 1);
+            use_features(&scene, &step);
             assert_eq!(scene.feature_level(), level, "it rises by itself");
         }
     }
@@ -80,7 +102,7 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
 
 #[test]
 fn a_new_feature_waits_for_the_last_broker_and_then_keeps_the_release_out() {
-    let Some(mut scene) = released_cluster() else {
+    let Some(mut scene) = released_cluster(FIRST_RELEASE) else {
         return;
     };
     // Broker 1 leads the controller, so it drops the levels from the others' registrations.
@@ -106,7 +128,7 @@ fn a_new_feature_waits_for_the_last_broker_and_then_keeps_the_release_out() {
 
 #[test]
 fn transactions_are_refused_until_the_last_broker_is_upgraded() {
-    let Some(mut scene) = released_cluster() else {
+    let Some(mut scene) = released_cluster(FIRST_RELEASE) else {
         return;
     };
     for number in [3, 2] {
