@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/highwater-mq/highwater/examples/go/highwaterv1"
+	"example.com/highwater/examples/go/highwaterv1"
 )
 
 // broker has the services of one broker.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/highwater-mq/highwater/examples/go/highwaterv1"
+	"example.com/highwater/examples/go/highwaterv1"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highwater-mq/highwater/examples/go/highwaterv1"
+	"example.com/highwater/examples/go/highwaterv1"
 )
 
 // Member epochs with a special meaning.

@@ -1,4 +1,4 @@
-module github.com/highwater-mq/highwater/examples/go
+module example.com/highwater/examples/go
 
 go 1.26.0
 

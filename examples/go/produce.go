@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highwater-mq/highwater/examples/go/highwaterv1"
+	"example.com/highwater/examples/go/highwaterv1"
 )
 
 // Lines, and bytes of them, that are sent at once: a batch must stay below the topic's max.message.bytes (1 MiB).

@@ -19,7 +19,7 @@ import (
 
 const (
 	protos  = "../../proto/proto"
-	module  = "github.com/highwater-mq/highwater/examples/go"
+	module  = "example.com/highwater/examples/go"
 	goPlace = module + "/highwaterv1"
 )
 

@@ -1,4 +1,4 @@
-module github.com/highwater-mq/highwater/kafka/clients/go
+module example.com/highwater/kafka/clients/go
 
 go 1.26.0
 
