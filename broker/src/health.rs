@@ -144,7 +144,7 @@ impl Health {
         *lock(&self.told) = findings;
     }
 
-    /// The cluster has removed this broker.
+    /// The cluster has removed this broker, or taken another process for it.
     pub(crate) fn set_removed(&self, finding: HealthFinding) {
         *lock(&self.removed) = Some(finding);
     }

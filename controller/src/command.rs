@@ -31,6 +31,12 @@ pub enum Command {
         /// UUID of the cluster from now on.
         cluster_id: Uuid,
     },
+    /// Continue as a copy of the cluster: under a new cluster id, and without the addresses of the
+    /// original's brokers. Only the active controller sends it.
+    Fork {
+        /// UUID of the cluster from now on.
+        cluster_id: Uuid,
+    },
     /// A broker started, perhaps with new addresses. One that was never here is given a replica of
     /// the controller group.
     RegisterBroker(Registration),

@@ -91,6 +91,7 @@ impl ControllerMachine {
             } => self.found(cluster_id, feature_level, founder),
             _ if self.view().cluster_id().is_none() => Err(Error::NotFounded),
             Command::ChangeClusterId { cluster_id } => Ok(self.change_cluster_id(cluster_id)),
+            Command::Fork { cluster_id } => Ok(self.fork(cluster_id)),
             Command::RegisterBroker(registration) => self.register_broker(registration),
             Command::RaiseFeatureLevel {
                 level,

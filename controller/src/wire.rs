@@ -140,6 +140,7 @@ variants! {
         AlterPolicy { change: change, by: by, mask_key: mask_key } as AlterPolicyCommand;
         !Found;
         !ChangeClusterId;
+        !Fork;
     }
 }
 

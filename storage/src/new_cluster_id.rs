@@ -7,7 +7,8 @@
 //!   | "HWC1" | u32 | u32     | u8   | 16      |
 //!   +--------+-----+---------+------+---------+
 //! ```
-//! The CRC is CRC-32 (IEEE) over what follows it. Part 1: begins; part 2: follows.
+//! The CRC is CRC-32 (IEEE) over what follows it. Part 1: begins; part 2: follows; part 3:
+//! stays. A fork adds 128.
 
 use std::path::Path;
 
@@ -21,6 +22,8 @@ use crate::fs::Fs;
 const PATH: &str = "succession";
 const MAGIC: [u8; 4] = *b"HWC1";
 const VERSION: u32 = 1;
+/// The bit of the part that marks a fork. Versions that do not know it refuse the directory.
+const FORK: u8 = 0x80;
 
 /// The cluster that a data directory moves to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +32,8 @@ pub struct NewClusterId {
     pub cluster: Uuid,
     /// What the directory's broker does in it.
     pub part: Part,
+    /// Whether the directory is a copy, so that the addresses in it are those of the original.
+    pub is_fork: bool,
 }
 
 /// A broker's role in the successor cluster.
@@ -38,6 +43,8 @@ pub enum Part {
     Begins,
     /// The broker follows the one that started the cluster.
     Follows,
+    /// The broker keeps its place among the controllers, which change the cluster together.
+    Stays,
 }
 
 impl NewClusterId {
@@ -77,23 +84,32 @@ impl NewClusterId {
 }
 
 fn encode(new_cluster_id: NewClusterId) -> Vec<u8> {
-    let mut body = vec![match new_cluster_id.part {
+    let part = match new_cluster_id.part {
         Part::Begins => 1,
         Part::Follows => 2,
-    }];
+        Part::Stays => 3,
+    };
+    let fork = if new_cluster_id.is_fork { FORK } else { 0 };
+    let mut body = vec![part | fork];
     body.extend_from_slice(new_cluster_id.cluster.as_bytes());
     checked::encode(MAGIC, VERSION, &body)
 }
 
 fn decode(bytes: Vec<u8>) -> Option<NewClusterId> {
     let mut body = checked::decode(MAGIC, VERSION, bytes)?;
-    let part = match body.u8()? {
+    let byte = body.u8()?;
+    let part = match byte & !FORK {
         1 => Part::Begins,
         2 => Part::Follows,
+        3 => Part::Stays,
         _ => return None,
     };
     let cluster = Uuid::from_slice(&body.bytes(16)?).ok()?;
-    Some(NewClusterId { cluster, part })
+    Some(NewClusterId {
+        cluster,
+        part,
+        is_fork: byte & FORK != 0,
+    })
 }
 
 #[cfg(test)]
@@ -105,7 +121,15 @@ mod tests {
         let new_cluster_id = NewClusterId {
             cluster: Uuid::from_u128(0x0102),
             part: Part::Follows,
+            is_fork: false,
         };
+        let fork = NewClusterId {
+            part: Part::Stays,
+            is_fork: true,
+            ..new_cluster_id
+        };
+        assert_eq!(encode(fork)[8..13], [1, 0, 0, 0, 0x83]);
+        assert_eq!(decode(encode(fork)), Some(fork));
         let bytes = encode(new_cluster_id);
         assert_eq!(bytes[8..13], [1, 0, 0, 0, 2]);
         assert_eq!(bytes[13..27], [0; 14]);

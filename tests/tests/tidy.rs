@@ -348,6 +348,7 @@ const PURE: &[&str] = &[
     "controller/src/snapshot.rs",
     "broker/src/health/first_found.rs",
     "broker/src/health/log_finding.rs",
+    "broker/src/node/copies/verdict.rs",
     "broker/src/node/founding/decision.rs",
     "broker/src/node/replica_repair/repair_plan.rs",
     "broker/src/peer/liveness.rs",

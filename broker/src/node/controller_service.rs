@@ -11,6 +11,7 @@ use std::time::Duration;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId};
 use tonic::{Request, Response, Status};
+use uuid::Uuid;
 use wire::controller_service_server::ControllerService;
 use wire::peer_service_client::PeerServiceClient;
 
@@ -35,11 +36,22 @@ pub(super) struct Controller {
 }
 
 impl Controller {
+    /// This broker's cluster, once its image is not that of a cluster which it has left.
+    fn cluster_id(&self) -> Result<Uuid, ApiError> {
+        let shown = self.cluster.image().cluster_id();
+        let shown = shown.filter(|_| shown == self.peers.cluster_id());
+        shown.ok_or_else(not_ready)
+    }
+
+    /// Refuses the registration of a second process for a running broker.
+    async fn check_run(&self, broker: &Registration) -> Result<(), ApiError> {
+        let (directory, run_id) = (broker.incarnation_id, broker.start.run_id);
+        self.peers.check_run(broker.id, directory, run_id).await
+    }
+
     /// Refuses brokers of another cluster.
     fn check_cluster(&self, asked: &[u8]) -> Result<(), ApiError> {
-        let Some(own) = self.cluster.image().cluster_id() else {
-            return Err(not_ready());
-        };
+        let own = self.cluster_id()?;
         if asked == own.as_bytes() {
             return Ok(());
         }
@@ -170,6 +182,9 @@ impl ControllerService for Controller {
         let command = Command::decode(command).map_err(invalid)?;
         let asking = request.asking_broker_id;
         let command = self.admit(origin.as_ref(), asking, command).await?;
+        if let Command::RegisterBroker(registration) = &command {
+            self.check_run(registration).await?;
+        }
         let answered = self.client.execute_here(command).await?;
         Ok(Response::new(wire::ExecuteResponse {
             metadata_version: answered.metadata_version,
@@ -264,6 +279,8 @@ impl ControllerService for Controller {
         check_speaker(origin.as_ref(), registration.id)?;
         let level = self.cluster.image().feature_level();
         check_feature_level(level, request.feature_level)?;
+        let cluster_id = self.cluster_id()?;
+        self.check_run(&registration).await?;
         let answered = self
             .client
             .ask(Command::RegisterBroker(registration))
@@ -276,7 +293,6 @@ impl ControllerService for Controller {
             _ => return Err(unexpected().into()),
         };
         let image = self.cluster.image();
-        let cluster_id = image.cluster_id().ok_or_else(not_ready)?;
         Ok(Response::new(wire::JoinResponse {
             cluster_id: encode_cluster_id(cluster_id),
             controller_replica_id,

@@ -12,13 +12,14 @@
 //! meanwhile.
 
 mod controller_recovery;
+pub(super) mod fork;
 mod replacing;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_storage::{Identity, LogSpec, NewClusterId, RecoveredLog, Store};
+use highwater_storage::{Identity, LogSpec, NewClusterId, Part, RecoveredLog, Store};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -107,7 +108,13 @@ impl ControllerStart<'_> {
             }
             None => self.settle(logs.newest).await?,
         };
-        self.register(own, &mut replaced, &mut findings).await?;
+        let own = self.register(own, &mut replaced, &mut findings).await?;
+        if let Some(new) = self.new_cluster_id.filter(|new| new.part == Part::Stays) {
+            // The fork drops the addresses that were registered before it.
+            self.await_fork(new.cluster).await;
+            self.register(own, &mut replaced, &mut findings).await?;
+            self.make_durable().await?;
+        }
         let image = self.cluster.image();
         joining::check_feature_level(image.feature_level(), self.peers.me().feature_level)
             .map_err(Error::Join)?;
@@ -175,7 +182,10 @@ impl ControllerStart<'_> {
         self.start(replica, own.found.clone()).await?;
         if self.is_sole_voter(replica).await? {
             self.await_leadership().await?;
-            if replica == FOUNDING_REPLICA {
+            // The image of a fork has the original's id at first.
+            let is_forking =
+                self.new_cluster_id.is_some() && self.cluster.image().cluster_id().is_some();
+            if replica == FOUNDING_REPLICA && !is_forking {
                 self.found(cluster_id).await?;
             }
         }

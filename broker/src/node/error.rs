@@ -83,6 +83,28 @@ pub enum Error {
         /// Path of the data directory.
         data_dir: String,
     },
+    /// The broker runs as another process, on a copy of the data directory or on the original.
+    #[error(
+        "broker {broker} is already running at {address}, so {data_dir} is a copy of its data \
+         directory. It cannot run beside that process. To try a copy, make it a cluster of its own \
+         first: see `highwater-broker fork --help`"
+    )]
+    Duplicate {
+        /// The broker's id.
+        broker: u32,
+        /// Where the other process listens for brokers.
+        address: String,
+        /// Path of the data directory.
+        data_dir: String,
+    },
+    /// The data directory and the seeds mix a cluster with copies of it.
+    #[error("the data directory {data_dir} cannot start with these seeds: {reason}")]
+    MixedWithCopies {
+        /// Path of the data directory.
+        data_dir: String,
+        /// What was found, and what to do about it.
+        reason: String,
+    },
     /// Storage failed while the broker started.
     #[error("the data directory failed: {0}")]
     Storage(#[from] highwater_storage::Error),
@@ -103,6 +125,15 @@ impl Error {
     pub(crate) fn file(key: &'static str, path: &std::path::Path, source: std::io::Error) -> Self {
         let path = path.display().to_string();
         Self::File { key, path, source }
+    }
+
+    /// The broker with this configuration runs at `address` as another process.
+    pub(crate) fn duplicate(config: &Config, address: String) -> Self {
+        Self::Duplicate {
+            broker: config.broker_id,
+            address,
+            data_dir: config.data_dir.display().to_string(),
+        }
     }
 
     /// The cluster has removed the broker with this configuration.

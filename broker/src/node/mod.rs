@@ -10,6 +10,7 @@ mod cleaner;
 mod controller_membership;
 mod controller_service;
 mod controller_start;
+mod copies;
 mod data_directory;
 mod describe;
 mod engine;
@@ -76,6 +77,8 @@ pub(crate) struct Node {
     pub(crate) transaction_steps: TransactionSteps,
     /// Cancelled when the cluster has removed this broker.
     removed: CancellationToken,
+    /// The address of the process that took this broker's place, once one has.
+    displaced: watch::Receiver<Option<String>>,
     engine: Engine,
     tasks: Tasks,
 }
@@ -106,6 +109,19 @@ impl Node {
     /// Waits until the cluster has removed this broker.
     pub(crate) async fn removed(&self) {
         self.removed.cancelled().await;
+    }
+
+    /// Waits until another process has taken this broker's place, and returns its address.
+    pub(crate) async fn displaced(&self) -> String {
+        let mut displaced = self.displaced.clone();
+        loop {
+            if let Some(address) = displaced.borrow_and_update().clone() {
+                return address;
+            }
+            if displaced.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
     }
 
     /// Transfers this broker's leaderships to other brokers, if there are any.
@@ -147,6 +163,20 @@ async fn note_removal(
     error!("{message}");
     health.set_removed(finding(HealthState::Critical, "BROKER_REMOVED", message));
     told.cancel();
+}
+
+/// Signals when another process has taken this broker's place.
+async fn note_displacement(
+    config: Arc<Config>,
+    peers: Peers,
+    health: Arc<Health>,
+    told: watch::Sender<Option<String>>,
+) {
+    let address = copies::displaced(&peers).await;
+    let message = Error::duplicate(&config, address.clone()).to_string();
+    error!("{message}");
+    health.set_removed(finding(HealthState::Critical, "DUPLICATE_BROKER", message));
+    told.send_replace(Some(address));
 }
 
 /// Runs work on the blocking thread pool.

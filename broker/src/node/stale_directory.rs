@@ -23,7 +23,7 @@ use tracing::warn;
 use super::controller_membership;
 use super::describe::describe;
 use crate::controller::Registrations;
-use crate::peer::{Address, Peers};
+use crate::peer::Peers;
 use crate::raft::Members;
 
 /// How long to wait for the peers.
@@ -99,18 +99,13 @@ impl Inquiry {
 }
 
 impl Testimony {
-    /// Builds it from a log's registrations and members, and makes those brokers reachable.
+    /// Builds it from a log's registrations and members.
     pub(super) fn new(
         peers: &Peers,
         registrations: &Registrations,
         members: &Members,
         wanted_voters: usize,
     ) -> Self {
-        for broker in registrations.brokers() {
-            if let Some(address) = Address::of(broker) {
-                peers.routes().set_address(broker.id, address);
-            }
-        }
         let me = peers.me();
         Self {
             inquiry: Inquiry::new(me.broker, registrations, members, wanted_voters),

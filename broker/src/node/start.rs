@@ -10,7 +10,7 @@ use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
-use highwater_storage::Store;
+use highwater_storage::{Part, Store};
 use rand::Rng as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::balance::Balance;
 use super::cleaner::Cleaner;
 use super::controller_membership::ControllerMembership;
-use super::controller_start::ControllerStart;
+use super::controller_start::{ControllerStart, fork};
+use super::copies::CopyCheck;
 use super::data_directory::Recovered;
 use super::engine::Engine;
 use super::reassignment::Reassigner;
@@ -29,8 +30,8 @@ use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::transaction_upkeep::TransactionUpkeep;
 use super::{
-    Error, Node, auth_comparison, controller_service, group_upkeep, note_removal, removal,
-    strangers, upkeep,
+    Error, Node, auth_comparison, controller_service, group_upkeep, note_displacement,
+    note_removal, removal, strangers, upkeep,
 };
 use crate::api_error::REMOVED_BROKER;
 use crate::cluster::{
@@ -42,7 +43,7 @@ use crate::health::{Health, Readiness};
 use crate::metrics::{self, Metrics};
 use crate::net::Listener;
 use crate::partition::Leaderships;
-use crate::peer::{self, LocalBroker, Peers, PeersSpec, Throttle};
+use crate::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
 use crate::raft::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
 use crate::replica::{GroupMachine, Hosted};
 use crate::trusted_clock::TrustedClock;
@@ -83,7 +84,8 @@ impl Running {
         let peers = Peers::new(PeersSpec {
             config,
             me: me(config, recovered),
-            cluster_id: recovered.identity.cluster,
+            // No peer is called or listened to before `CopyCheck` sets it.
+            cluster_id: None,
             is_reachable: peer_listener.is_some(),
             tls: peer_listener
                 .as_ref()
@@ -163,6 +165,8 @@ impl Running {
         me: Registration,
         readiness: &Readiness,
     ) -> Result<(), Error> {
+        let copies = CopyCheck::new(&self.config, &self.peers, recovered);
+        copies.enter_cluster().await?;
         let mut logs = std::mem::take(&mut recovered.controller);
         let mut start = ControllerStart {
             config: &self.config,
@@ -185,20 +189,39 @@ impl Running {
             wanted_voters: self.config.cluster.controller_voters,
         };
         self.tasks.spawn(controller_membership.run());
-        let is_removed = |error: &Error| match error {
-            Error::Join(refused) => refused.metadata.contains_key(REMOVED_BROKER),
-            _ => false,
-        };
+        if let Some(new) = recovered
+            .new_cluster_id
+            .filter(|new| new.part == Part::Stays)
+        {
+            let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
+            self.tasks
+                .spawn(fork::propose(controller, cluster, new.cluster));
+        }
         let holds_others = !recovered.logs.is_empty();
         let findings = tokio::select! {
-            started = start.run(logs, begun, holds_others) => match started {
-                Err(error) if is_removed(&error) => Err(Error::removed(&self.config)),
-                started => started,
-            },
+            started = start.run(logs, begun, holds_others) => {
+                started.map_err(|error| self.explained(error))
+            }
+            error = copies.refused(&self.cluster) => Err(error),
             () = removal::removed(&self.peers, &self.cluster) => Err(Error::removed(&self.config)),
         };
         recovered.findings.extend(findings?);
+        self.peers.routes().forget_given();
         Ok(())
+    }
+
+    /// The error of its own that a refusal by the cluster has, if any.
+    fn explained(&self, error: Error) -> Error {
+        let Error::Join(refused) = &error else {
+            return error;
+        };
+        if refused.metadata.contains_key(REMOVED_BROKER) {
+            return Error::removed(&self.config);
+        }
+        match refused.metadata.get(RUNNING_AT) {
+            Some(address) => Error::duplicate(&self.config, address.clone()),
+            None => error,
+        }
     }
 
     /// Starts the replicas assigned to this broker, and their background tasks.
@@ -227,6 +250,10 @@ impl Running {
         self.start_cleaner();
         let removed = CancellationToken::new();
         self.look_after_broker(&health, &removed);
+        let (told, displaced) = watch::channel(None);
+        let (config, peers) = (Arc::clone(&self.config), self.peers.clone());
+        self.tasks
+            .spawn(note_displacement(config, peers, Arc::clone(&health), told));
         Node {
             transaction_steps: self.transaction_steps(),
             hosted: self.hosted,
@@ -238,6 +265,7 @@ impl Running {
             shards: self.shards,
             peers: self.peers,
             removed,
+            displaced,
             engine: self.engine,
             tasks: self.tasks,
         }

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{self, ControlRequest, DataRequest, Hello};
+use highwater_proto::{ApiError, BrokerId};
 use prometheus::IntCounter;
 use rand::Rng as _;
 use tokio_stream::Stream;
@@ -162,7 +162,12 @@ impl PeerConnection {
         let opened = async { tokio::try_join!(control, data) };
         let (mut control, mut data) = match tokio::time::timeout(OPENING_TIMEOUT, opened).await {
             Ok(Ok((control, data))) => (control.into_inner(), data.into_inner()),
-            Ok(Err(status)) => return Ended::Refused(status),
+            Ok(Err(status)) => {
+                self.shared
+                    .runs
+                    .note_refusal(&ApiError::from_status(&status));
+                return Ended::Refused(status);
+            }
             Err(_) => return Ended::Silent,
         };
         self.connected(address);

@@ -14,11 +14,12 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
+use super::duplicates::Run;
 use super::local_broker::Sender;
 use super::log_copy::{Given, give};
 use super::shared::{Groups, Shared};
 use super::speaker::check_speaker;
-use super::wire;
+use super::{Peers, wire};
 use crate::controller::CONTROLLER_GROUP;
 use crate::net::ConnectionInfo;
 use crate::raft::{self, GroupId, PeerMessage, ReplicaId, TERM_LIMIT};
@@ -35,6 +36,7 @@ const MAX_VOTERS: usize = 64;
 pub(super) struct Incoming {
     pub(super) shared: Arc<Shared>,
     pub(super) groups: Arc<dyn Groups>,
+    pub(super) peers: Peers,
 }
 
 /// A response stream that reports only how the call ended.
@@ -68,12 +70,13 @@ impl PeerService for Incoming {
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
         let sender = self.meet(first.hello, origin.as_ref())?;
+        let run = self.admit_run(&sender).await?;
         // The other broker is up, so an immediate connection attempt may succeed.
         if let Some(outbox) = self.shared.outboxes.load().get(&sender.broker) {
             outbox.retry.notify_one();
         }
         let incoming = self.clone();
-        Ok(Response::new(until_it_ends(async move {
+        Ok(Response::new(until_it_ends(run, async move {
             while let Some(request) = requests.message().await? {
                 incoming.take_control(&sender, request);
             }
@@ -89,8 +92,9 @@ impl PeerService for Incoming {
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
         let sender = self.meet(first.hello, origin.as_ref())?;
+        let run = self.admit_run(&sender).await?;
         let incoming = self.clone();
-        Ok(Response::new(until_it_ends(async move {
+        Ok(Response::new(until_it_ends(run, async move {
             while let Some(request) = requests.message().await? {
                 incoming.take_messages(&sender, request.messages);
             }
@@ -159,6 +163,12 @@ impl Incoming {
             Ok(sender)
         });
         met.inspect_err(|_| self.refuse("hello"))
+    }
+
+    /// Refuses a second process for a running broker.
+    async fn admit_run(&self, sender: &Sender) -> Result<Arc<Run>, Status> {
+        let admitted = self.peers.admit(sender).await;
+        Ok(admitted.inspect_err(|_| self.refuse("hello"))?)
     }
 
     fn take_control(&self, sender: &Sender, request: ControlRequest) {
@@ -259,11 +269,15 @@ async fn first<T>(requests: &mut Streaming<T>) -> Result<T, Status> {
     first.ok_or_else(|| Status::invalid_argument("the stream is empty"))
 }
 
-/// Reads until the stream closes, and responds with how it ended.
+/// Reads until the stream closes or its process is displaced, and responds with how it ended.
 fn until_it_ends<T: Send + 'static>(
+    run: Arc<Run>,
     reading: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) -> Answers<T> {
     use futures::StreamExt as _;
-    let ended = futures::stream::once(reading);
+    let ended = futures::stream::once(async move {
+        let read = run.displaced.run_until_cancelled(reading).await;
+        read.unwrap_or_else(|| Err(Status::aborted("the broker runs as another process")))
+    });
     Box::pin(ended.filter_map(|ended| std::future::ready(ended.err().map(Err))))
 }

@@ -14,6 +14,7 @@
 //! - `incoming` checks what arrives and hands it to the shards. `wire` is the form of messages on
 //!   the network.
 //! - `speaker` checks a peer's claimed identity against its certificate, if TLS is on.
+//! - `duplicates` refuses a second process for a broker that is running.
 //! - `log_copy` transfers whole logs over separate calls, for replicas that start from scratch.
 //! - `strangers` remembers brokers of other clusters that were met.
 //! - `liveness` detects which brokers are up; [`LeaderTable`] tracks the leaders.
@@ -23,6 +24,7 @@
 
 mod connection;
 mod counting;
+mod duplicates;
 mod endpoint;
 mod incoming;
 mod leaders;
@@ -65,6 +67,7 @@ use crate::tls::Tls;
 use crate::trusted_clock::{Doubt, TrustedClock};
 
 pub(crate) use counting::{CountedChannel, Counting};
+pub(crate) use duplicates::RUNNING_AT;
 pub(crate) use leaders::LeaderTable;
 pub(crate) use listener::serve;
 pub(crate) use local_broker::LocalBroker;
@@ -74,6 +77,7 @@ pub(crate) use shared::Groups;
 pub(crate) use speaker::{check_member, check_speaker};
 pub(crate) use strangers::Stranger;
 
+use duplicates::Runs;
 use endpoint::Way;
 use incoming::Incoming;
 use liveness::Liveness;
@@ -148,10 +152,7 @@ pub(crate) struct PeersSpec<'a> {
 impl Peers {
     /// Creates the handle. Initially it knows only the addresses of the seeds.
     pub(crate) fn new(spec: PeersSpec<'_>) -> Self {
-        let routes = Routes::new(spec.me.broker);
-        for seed in spec.config.cluster.seeds() {
-            routes.set_address(seed.broker, Address::from(&seed));
-        }
+        let routes = Routes::new(spec.me.broker, &spec.config.cluster.seeds());
         let cluster = &spec.config.cluster;
         let liveness = Liveness::new(
             spec.me.run_id,
@@ -177,6 +178,7 @@ impl Peers {
             giving: Throttle::new(cluster.seeding_bytes_per_second),
             identity: Identity::new(spec.me, spec.cluster_id),
             strangers: Strangers::default(),
+            runs: Runs::default(),
             routes,
             tls: spec.tls,
             clock: spec.clock,
@@ -399,6 +401,7 @@ impl Peers {
         let incoming = Incoming {
             shared: Arc::clone(&self.shared),
             groups: Arc::new(groups),
+            peers: self.clone(),
         };
         let services = PeerServiceServer::new(incoming);
         Services::new(services.max_decoding_message_size(self.message_bytes()))

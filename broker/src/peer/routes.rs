@@ -22,9 +22,6 @@ pub(crate) const PEER_LISTENER: &str = "peer";
 /// image. Only a sender that is not a broker exceeds it.
 const MAX_LEARNED: usize = 1024;
 
-/// Addresses kept per broker besides the image's: the seed address, and one that a peer reported.
-const MAX_GIVEN: usize = 2;
-
 /// Where a broker listens for others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
@@ -51,8 +48,9 @@ pub(super) struct Table {
     controllers: HashMap<ReplicaId, BrokerId>,
     learned: HashMap<ReplicaId, BrokerId>,
     registered: HashMap<BrokerId, Registered>,
-    /// Addresses from other sources, the latest first.
-    given: HashMap<BrokerId, Vec<Address>>,
+    /// Addresses from the controller's log or from a peer, until the image is current.
+    given: HashMap<BrokerId, Address>,
+    seeds: HashMap<BrokerId, Address>,
     /// The working address of each broker that did not answer at its first address.
     found: HashMap<BrokerId, Address>,
     /// The highest known start number of each data directory.
@@ -106,22 +104,33 @@ impl fmt::Display for Address {
 }
 
 impl Routes {
-    /// Creates an empty routing table for broker `me`.
-    pub(super) fn new(me: BrokerId) -> Self {
+    /// Creates a routing table for broker `me` that knows only the seeds.
+    pub(super) fn new(me: BrokerId, seeds: &[Seed]) -> Self {
+        let seeds = seeds.iter().map(|seed| (seed.broker, Address::from(seed)));
         Self {
             me,
-            table: RwLock::default(),
+            table: RwLock::new(Table {
+                seeds: seeds.collect(),
+                ..Table::default()
+            }),
             addresses_changed: watch::Sender::new(0),
         }
     }
 
     /// Adds a fallback address for `broker`, used if the image has none or its address fails.
     pub(crate) fn set_address(&self, broker: BrokerId, address: Address) {
+        self.write().given.insert(broker, address);
+        self.addresses_changed.send_modify(|count| *count += 1);
+    }
+
+    /// Drops the fallback addresses other than the seeds. Call it once the image is current: where
+    /// a broker used to be, the original of a restored cluster may run.
+    pub(crate) fn forget_given(&self) {
         let mut table = self.write();
-        let given = table.given.entry(broker).or_default();
-        given.retain(|known| *known != address);
-        given.insert(0, address);
-        given.truncate(MAX_GIVEN);
+        table.given.clear();
+        let mut found = std::mem::take(&mut table.found);
+        found.retain(|broker, address| table.addresses(*broker).any(|known| known == address));
+        table.found = found;
         drop(table);
         self.addresses_changed.send_modify(|count| *count += 1);
     }
@@ -178,7 +187,14 @@ impl Routes {
     }
 
     /// Applies the changes between two images, and returns the groups that no longer exist.
-    pub(super) fn follow(&self, old: &ClusterImage, new: &ClusterImage) -> Vec<GroupId> {
+    /// Addresses count only if `new` has this broker's cluster id: earlier ones may be those of the
+    /// cluster that it was forked from.
+    pub(super) fn follow(
+        &self,
+        old: &ClusterImage,
+        new: &ClusterImage,
+        is_own: bool,
+    ) -> Vec<GroupId> {
         let delta = Delta::between(old, new);
         let mut table = self.write();
         let changed = delta.changed.iter().map(|topic| topic.id);
@@ -193,8 +209,8 @@ impl Routes {
         for topic in &delta.changed {
             table.insert(topic);
         }
-        if delta.brokers_changed {
-            table.register(new);
+        if delta.brokers_changed || delta.cluster_changed {
+            table.register(new, is_own);
             drop(table);
             self.addresses_changed.send_modify(|count| *count += 1);
         }
@@ -211,6 +227,7 @@ impl Routes {
         let table = self.read();
         let known = table.registered.keys().chain(table.given.keys());
         known
+            .chain(table.seeds.keys())
             .filter(|broker| **broker != self.me)
             .filter_map(|broker| Some((*broker, table.addresses(*broker).next()?.clone())))
             .collect()
@@ -272,8 +289,8 @@ impl Table {
     fn addresses(&self, broker: BrokerId) -> impl Iterator<Item = &Address> {
         let registered = self.registered.get(&broker);
         let registered = registered.and_then(|registered| registered.address.as_ref());
-        let given = self.given.get(&broker).into_iter().flatten();
-        registered.into_iter().chain(given)
+        let sources = [registered, self.given.get(&broker), self.seeds.get(&broker)];
+        sources.into_iter().flatten()
     }
 
     fn note_start(&mut self, directory: Uuid, number: u64) {
@@ -281,14 +298,14 @@ impl Table {
         *known = number.max(*known);
     }
 
-    fn register(&mut self, image: &ClusterImage) {
+    fn register(&mut self, image: &ClusterImage, is_own: bool) {
         for broker in image.brokers() {
             self.note_start(broker.incarnation_id, broker.start.number);
         }
         let registered = image.brokers().map(|broker| {
             let registered = Registered {
                 incarnation_id: broker.incarnation_id,
-                address: Address::of(broker),
+                address: Address::of(broker).filter(|_| is_own),
             };
             (broker.id, registered)
         });

@@ -14,6 +14,7 @@ use prometheus::IntCounter;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, info, warn};
 
+use super::duplicates::Runs;
 use super::leaders::LeaderTable;
 use super::liveness::{Cause, Change, Liveness, Pulse};
 use super::local_broker::{Identity, Sender, uuid_bytes};
@@ -201,6 +202,7 @@ pub(super) type Outboxes = HashMap<BrokerId, Arc<Outbox>>;
 pub(super) struct Shared {
     pub(super) identity: Identity,
     pub(super) strangers: Strangers,
+    pub(super) runs: Runs,
     pub(super) routes: Routes,
     pub(super) tls: Option<Tls>,
     pub(super) clock: Arc<TrustedClock>,

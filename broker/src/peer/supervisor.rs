@@ -98,10 +98,9 @@ impl Supervisor {
     }
 
     fn follow(&mut self, image: &Arc<ClusterImage>) {
-        if let Some(cluster_id) = image.cluster_id() {
-            self.shared.identity.enter(cluster_id);
-        }
-        let gone = self.shared.routes.follow(&self.last, image);
+        let cluster_id = image.cluster_id();
+        let is_own = cluster_id.is_some_and(|id| self.shared.identity.enter(id));
+        let gone = self.shared.routes.follow(&self.last, image, is_own);
         if !gone.is_empty() {
             self.shared.leaders.forget(gone);
         }

@@ -245,6 +245,11 @@ impl Broker {
         self.node.removed().await;
     }
 
+    /// Waits until another process has taken this broker's place, and returns its address.
+    pub(super) async fn displaced(&self) -> String {
+        self.node.displaced().await
+    }
+
     /// Shuts down gracefully. Transfers leaderships first, so that clients are redirected while
     /// they are still served. Then stops accepting, answers requests in flight, ends streams, stops
     /// the shards, writes a final checkpoint and releases the data directory.

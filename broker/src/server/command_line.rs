@@ -55,6 +55,11 @@ enum Command {
     Repair(offline::AcceptLoss),
     /// Recover the controller from one stopped broker after its majority is permanently lost
     Recover(offline::Recover),
+    /// Make copies of data directories a cluster of their own, which never calls the original
+    ///
+    /// Run it on every copy before its first start, and never on an original. The copies keep their
+    /// topics, groups and users, get a new cluster id, and forget the original's addresses.
+    Fork(offline::Fork),
 }
 
 #[derive(Debug, Subcommand)]
@@ -212,6 +217,9 @@ pub fn main_with(
         Some(Command::Recover(options)) => {
             start_logging(&LogConfig::default()).and_then(|()| offline::recover(&options))
         }
+        Some(Command::Fork(options)) => {
+            start_logging(&LogConfig::default()).and_then(|()| offline::fork(&options))
+        }
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -302,9 +310,9 @@ fn run_traced(
     served
 }
 
-/// Serves until SIGTERM or SIGINT, or until the cluster has removed the broker. A second signal
-/// ends the process at once: what was acknowledged is safe, and the next start takes a little
-/// longer.
+/// Serves until SIGTERM or SIGINT, or until the cluster has removed the broker or taken another
+/// process for it. A second signal ends the process at once: what was acknowledged is safe, and the
+/// next start takes a little longer.
 async fn serve(config: Config, clock: Clock) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -316,15 +324,15 @@ async fn serve(config: Config, clock: Clock) -> anyhow::Result<()> {
     };
     crate::raise_open_file_limit();
     crate::keep_freed_buffers();
-    let removed = Error::removed(&config);
     let broker = tokio::select! {
-        started = Broker::start_by(config, clock) => started?,
+        started = Broker::start_by(config.clone(), clock) => started?,
         () = stop() => return Ok(()),
     };
     print_ready(broker.address())?;
     let ended = tokio::select! {
         () = stop() => Ok(()),
-        () = broker.removed() => Err(removed.into()),
+        () = broker.removed() => Err(Error::removed(&config).into()),
+        address = broker.displaced() => Err(Error::duplicate(&config, address).into()),
     };
     tokio::select! {
         () = broker.shutdown() => ended,

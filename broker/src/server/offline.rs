@@ -1,5 +1,6 @@
-//! Tools for the data directory of a stopped broker: inspect it, or accept a loss.
+//! Tools for the data directory of a stopped broker: inspect it, accept a loss, or fork a copy.
 
+mod fork;
 mod recover;
 
 use std::io::{IsTerminal as _, Write as _};
@@ -10,6 +11,7 @@ use clap::Args;
 use highwater_storage::fs::RealFs;
 use highwater_storage::{Detail, Repair};
 
+pub(crate) use fork::{Fork, fork};
 pub(crate) use recover::{Recover, recover};
 
 use super::command_line::config_variable;

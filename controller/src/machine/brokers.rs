@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_consensus::machine::Decision;
 use highwater_proto::BrokerId;
+use uuid::Uuid;
 
 use super::{ControllerMachine, Decided, propose, staying};
 use crate::command::{Decommission, Registration, Response};
@@ -78,6 +79,25 @@ impl ControllerMachine {
             events.push(Event::BrokerSetBack { broker: id });
         }
         propose(&events, response)
+    }
+
+    /// One entry, so that no image has the new cluster id and an address of the original. It may be
+    /// asked for again after a crash.
+    pub(super) fn fork(&self, cluster_id: Uuid) -> Decision<Response> {
+        let view = self.view();
+        if view.cluster_id() == Some(cluster_id) {
+            return self.unchanged(Response::Done);
+        }
+        let forgotten = view.brokers().map(|broker| {
+            Event::BrokerRegistered(Broker {
+                listeners: Vec::new(),
+                ..Broker::clone(broker)
+            })
+        });
+        let events: Vec<_> = forgotten
+            .chain([Event::ClusterSucceeded { cluster_id }])
+            .collect();
+        propose(&events, Response::Done)
     }
 
     pub(super) fn decommission(&self, command: &Decommission) -> Decided {

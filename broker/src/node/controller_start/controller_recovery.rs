@@ -53,9 +53,12 @@ impl ControllerStart<'_> {
         }
         self.await_leadership().await?;
         let cluster_id = new_cluster_id.cluster;
-        let succeeded = self
-            .controller
-            .execute_here(Command::ChangeClusterId { cluster_id });
+        let command = if new_cluster_id.is_fork {
+            Command::Fork { cluster_id }
+        } else {
+            Command::ChangeClusterId { cluster_id }
+        };
+        let succeeded = self.controller.execute_here(command);
         succeeded.await.map_err(Error::Join)?;
         let checkpointed = self.shards.checkpointed();
         let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;

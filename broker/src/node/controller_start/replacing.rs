@@ -7,15 +7,17 @@
 //! without its vote; and its files stay until it has no vote.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::BrokerId;
-use highwater_storage::{RecoveredLog, Starts};
+use highwater_storage::{Part, RecoveredLog, Starts};
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{ControllerStart, JOIN_PAUSE};
 use crate::controller::{CONTROLLER_GROUP, ControllerLogs, Start};
 use crate::health::{HealthFinding, HealthState, finding};
+use crate::node::describe::describe;
 use crate::node::joining::Registered;
 use crate::node::stale_directory::{Testimony, Verdict};
 use crate::node::{Error, blocking, joining};
@@ -23,6 +25,11 @@ use crate::raft::{FoundLog, Members, ReplicaId, ShardOperation};
 
 /// Why a replica in an old copy of the data directory is of no use.
 const STALE_DIRECTORY: &str = "the data directory was set back to an old copy";
+/// Logged while no broker provides another replica.
+const WAITING: &str = "waiting for another replica of the controller, which needs a majority of \
+    the other controllers; if that is permanently lost, see `highwater-broker recover --help`";
+/// How long a broker may take to say which cluster it belongs to.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A controller replica that is being replaced, and its log if the replica never started.
 pub(super) struct Replaced {
@@ -78,7 +85,7 @@ impl ControllerStart<'_> {
         self.lose(lost, &reason);
         loop {
             if let Some(replica) = self.ask_for_another(&reason).await? {
-                if self.new_cluster_id.is_none() {
+                if !self.follows() {
                     findings.push(self.told(&reason));
                 }
                 replaced.extend(newest);
@@ -106,7 +113,7 @@ impl ControllerStart<'_> {
         logs: &ControllerLogs,
         testimony: Option<&Testimony>,
     ) -> Result<Option<String>, Error> {
-        if self.new_cluster_id.is_some() {
+        if self.follows() {
             return Ok(Some("the cluster has a new id".to_owned()));
         }
         if let Some(damage) = &logs.damage {
@@ -149,6 +156,12 @@ impl ControllerStart<'_> {
             self.write_starts().await?;
         }
         Ok(self.me.is_set_back)
+    }
+
+    /// Whether this start takes the broker into a cluster that another one has recovered.
+    fn follows(&self) -> bool {
+        self.new_cluster_id
+            .is_some_and(|new| new.part == Part::Follows)
     }
 
     /// Whether no other broker can have a replica of the controller group.
@@ -231,13 +244,19 @@ impl ControllerStart<'_> {
     /// one now.
     async fn ask_for_another(&mut self, reason: &str) -> Result<Option<ReplicaId>, Error> {
         for seed in self.seeds() {
+            // A request to join names no cluster, so another cluster would carry it out.
+            let described = describe(self.peers, seed, ANSWER_TIMEOUT).await;
+            let mut strangers = self.peers.answering_for_others().into_iter();
+            if let Some((_, other)) = strangers.find(|(broker, _)| *broker == seed) {
+                return Err(self.unusable(&format!(
+                    "{reason}, and seed {seed} belongs to another cluster, {other}"
+                )));
+            }
+            if !matches!(described, Ok(Some(_))) {
+                warn!(%seed, "{WAITING}");
+                continue;
+            }
             match joining::join(self.peers, seed, &self.me).await {
-                Ok(joined) if Some(joined.cluster_id) != self.peers.cluster_id() => {
-                    return Err(self.unusable(&format!(
-                        "{reason}, and seed {seed} belongs to another cluster, {}",
-                        joined.cluster_id
-                    )));
-                }
                 Ok(joined) => match joined.registered {
                     Registered::With(replica) => {
                         self.start(replica, None).await?;
@@ -246,11 +265,7 @@ impl ControllerStart<'_> {
                     }
                     Registered::SupersededBy(known) => self.note_stale_directory(known).await?,
                 },
-                Err(error) if error.is_retriable() => {
-                    warn!(%seed, %error, "waiting for another replica of the controller, which \
-                        needs a majority of the other controllers; if that is permanently lost, \
-                        see `highwater-broker recover --help`");
-                }
+                Err(error) if error.is_retriable() => warn!(%seed, %error, "{WAITING}"),
                 Err(error) => return Err(Error::Join(error)),
             }
         }
@@ -263,13 +278,14 @@ impl ControllerStart<'_> {
         others.into_keys().collect()
     }
 
-    /// Registers this start. If the replica turns out to be unusable, it is replaced first.
+    /// Registers this start. If the replica turns out to be unusable, it is replaced first. Returns
+    /// the replica that the broker is registered with.
     pub(super) async fn register(
         &mut self,
         mut own: ReplicaId,
         replaced: &mut Vec<Replaced>,
         findings: &mut Vec<HealthFinding>,
-    ) -> Result<(), Error> {
+    ) -> Result<ReplicaId, Error> {
         loop {
             let registering = joining::register(self.controller, &self.me, own, self.readiness);
             let (lost, reason) = tokio::select! {
@@ -308,7 +324,7 @@ impl ControllerStart<'_> {
             self.me.is_set_back = false;
             self.write_starts().await?;
         }
-        Ok(())
+        Ok(own)
     }
 
     /// Waits until the other voters are a majority of the group without `own`, which takes part

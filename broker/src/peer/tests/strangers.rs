@@ -24,7 +24,7 @@ fn hello(broker: u32) -> v1::Hello {
         cluster_id: uuid_bytes(CLUSTER),
         broker_id: broker,
         incarnation_id: uuid_bytes(incarnation(broker)),
-        run_id: 77,
+        run_id: u64::from(broker),
         to_broker_id: 1,
     }
 }

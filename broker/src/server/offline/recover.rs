@@ -46,6 +46,15 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
     let own = identity.cluster.ok_or_else(|| {
         anyhow::anyhow!("the data directory belongs to no cluster: there is nothing to recover")
     })?;
+    let pending = store.new_cluster_id()?;
+    let is_fork = pending.is_some_and(|new| new.is_fork);
+    let prepare = |cluster, part| {
+        store.prepare_new_cluster_id(NewClusterId {
+            cluster,
+            part,
+            is_fork,
+        })
+    };
     let controller = logs.into_iter().filter(is_controller_log).collect();
     let controller = ControllerLogs::of(controller);
     println!("{}", summary(own, &controller)?);
@@ -57,8 +66,7 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
         if !options.yes && !is_confirmed("leave its cluster for the other one permanently")? {
             anyhow::bail!("nothing was changed");
         }
-        let part = Part::Follows;
-        store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
+        prepare(cluster, Part::Follows)?;
         println!(
             "start the broker: it asks the seeds to take it into cluster {cluster}, with the \
              partitions that it holds"
@@ -81,12 +89,11 @@ pub(crate) fn recover(options: &Recover) -> anyhow::Result<()> {
         anyhow::bail!("nothing was changed");
     }
     // A repeated request keeps the cluster id that was announced first.
-    let cluster = match store.new_cluster_id()? {
+    let cluster = match pending {
         Some(known) if known.part == Part::Begins => known.cluster,
         _ => Uuid::new_v4(),
     };
-    let part = Part::Begins;
-    store.prepare_new_cluster_id(NewClusterId { cluster, part })?;
+    prepare(cluster, Part::Begins)?;
     println!(
         "start the broker: the cluster continues as {cluster}. For each other broker that is to \
          take part, stop it, and run `highwater-broker recover --data-dir DIR --follow {cluster}` \

@@ -279,3 +279,27 @@ fn a_cluster_that_goes_on_as_another_one_gives_no_id_twice_and_nobody_begins_as_
     let fresh = &fresh.partitions[0];
     assert!(fresh.group >= image.next.group && fresh.founders.len() == fresh.replicas.len());
 }
+
+#[test]
+fn a_fork_keeps_its_brokers_and_forgets_their_addresses() {
+    let mut controller = Controller::of(3);
+    controller.done(create("a", 2));
+    let before = controller.image().clone();
+    let cluster_id = Uuid::from_u128(77);
+    assert_eq!(
+        controller.done(Command::Fork { cluster_id }),
+        Response::Done
+    );
+    let image = controller.image().clone();
+    assert_eq!(image.cluster_id(), Some(cluster_id));
+    assert_eq!(image.brokers().len(), 3);
+    for (now, was) in image.brokers().zip(before.brokers()) {
+        let mut expected = (**was).clone();
+        assert!(!std::mem::take(&mut expected.listeners).is_empty());
+        assert_eq!(**now, expected);
+    }
+    let restored = crate::snapshot::decode(&crate::snapshot::encode(&image)).unwrap();
+    assert_eq!(restored, image);
+    let again = controller.handle(Command::Fork { cluster_id });
+    assert!(matches!(again, Ok(Decision::Answer { .. })));
+}
