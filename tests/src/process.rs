@@ -167,6 +167,12 @@ impl Broker {
         self.running.as_ref().map(|running| running.child.id())
     }
 
+    /// How it is run.
+    #[must_use]
+    pub fn setup(&self) -> &Setup {
+        &self.setup
+    }
+
     /// Changes a configuration key from the next start on.
     pub fn set(&mut self, key: &str, value: impl ToString) {
         self.setup = self.setup.clone().set(key, value);

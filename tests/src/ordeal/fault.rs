@@ -5,7 +5,7 @@ use std::fmt;
 use anyhow::Result;
 
 use super::stage::{Stage, Suffered};
-use super::{changes, crashes, damages, disks_lost, newcomers, shortages};
+use super::{changes, copies, crashes, damages, disks_lost, newcomers, shortages};
 
 /// Something that happens to the cluster, and its way back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,7 @@ pub(super) enum Fault {
     TwoDisksLost,
     MajorityLost,
     SeedsEmptied,
+    CopiesStarted,
     SegmentFlipped,
     SegmentTruncated,
     JournalFlipped,
@@ -40,7 +41,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 27] = [
+    pub(super) const ALL: [Self; 28] = [
         Self::OneKilled,
         Self::TwoKilled,
         Self::AllKilled,
@@ -52,6 +53,7 @@ impl Fault {
         Self::TwoDisksLost,
         Self::MajorityLost,
         Self::SeedsEmptied,
+        Self::CopiesStarted,
         Self::SegmentFlipped,
         Self::SegmentTruncated,
         Self::JournalFlipped,
@@ -92,6 +94,7 @@ impl Fault {
             Self::TwoDisksLost => disks_lost::two_in_turn(stage),
             Self::MajorityLost => disks_lost::majority(stage, false),
             Self::SeedsEmptied => disks_lost::majority(stage, true),
+            Self::CopiesStarted => copies::started(stage),
             Self::SegmentFlipped => damages::segment_flipped(stage),
             Self::SegmentTruncated => damages::segment_truncated(stage),
             Self::JournalFlipped => damages::journal_flipped(stage),
@@ -126,6 +129,7 @@ impl fmt::Display for Fault {
             Self::TwoDisksLost => "two disks lost in turn, then kill -9 of all",
             Self::MajorityLost => "majority lost for good",
             Self::SeedsEmptied => "two seeds back with empty disks",
+            Self::CopiesStarted => "copies of all brokers started",
             Self::SegmentFlipped => "bit flipped in a segment",
             Self::SegmentTruncated => "segment truncated",
             Self::JournalFlipped => "bit flipped in the journal",

@@ -18,6 +18,7 @@
 mod audit;
 mod changes;
 mod committed;
+mod copies;
 mod crashes;
 mod damages;
 mod disk;

@@ -23,7 +23,7 @@
 //!
 //! Left out: the services and the network code above the shard, the controller, write caching,
 //! damage to a running broker's files, to the end of a journal, and to a replica that is being
-//! moved.
+//! moved. Copies of brokers are refused above the shard, so they are left to `ordeal`.
 
 mod ageing;
 mod attempt;

@@ -11,6 +11,7 @@ mod behind;
 mod chaos;
 mod client_crate;
 mod controller_damage;
+mod copies;
 mod damage;
 mod empty_seeds;
 mod founding;
