@@ -64,6 +64,24 @@ impl Buckets {
         Duration::from_secs_f64((bucket.used / rate.get() - burst).clamp(0.0, burst))
     }
 
+    /// Takes `amount` tokens unless the client is in debt.
+    ///
+    /// # Errors
+    /// How long the client must wait first. Nothing is taken.
+    pub fn spend(
+        &mut self,
+        quota: AppliedQuota,
+        amount: u64,
+        now: Duration,
+    ) -> Result<(), Duration> {
+        let debt = self.charge(quota.clone(), 0, now);
+        if !debt.is_zero() {
+            return Err(debt);
+        }
+        self.charge(quota, amount, now);
+        Ok(())
+    }
+
     fn has_room(&mut self, now: Duration) -> bool {
         if self.buckets.len() >= MAX_BUCKETS && now >= self.swept_at + SWEEP_INTERVAL {
             self.buckets.retain(|_, bucket| bucket.used_at(now) > 0.0);

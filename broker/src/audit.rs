@@ -1,9 +1,11 @@
 //! The audit log: one JSON object a line for logins, refusals and changes.
 //!
-//! Recording never waits for the disk. Events that do not fit into the queue are dropped and
-//! counted.
+//! Recording never waits for the disk. Changes that do not fit into the queue go to the broker's
+//! log; other events are dropped and counted.
 
-use std::collections::HashMap;
+mod change;
+mod repetitions;
+
 use std::fmt::Display;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -22,6 +24,11 @@ use tracing::{info, warn};
 
 use crate::mutex::lock;
 
+pub(crate) use change::{Change, audited, audited_each};
+use repetitions::Repetitions;
+
+/// The target of audit lines in the broker's log.
+pub(crate) const TARGET: &str = "audit";
 /// Lines that wait to be written, and different events whose repetitions are counted.
 const MAX_EVENTS: usize = 10_000;
 /// Longer values are cut: clients choose some of them.
@@ -53,6 +60,24 @@ impl Event {
             None => self,
         }
     }
+
+    /// Adds values, separated by commas.
+    pub(crate) fn with_all(
+        self,
+        key: &'static str,
+        values: impl IntoIterator<Item: Display>,
+    ) -> Self {
+        let values = values.into_iter().take(MAX_VALUE_BYTES);
+        self.with(
+            key,
+            Vec::from_iter(values.map(|one| one.to_string())).join(","),
+        )
+    }
+
+    fn get(&self, key: &str) -> Option<&str> {
+        let (_, value) = self.0.iter().find(|(one, _)| *one == key)?;
+        Some(value)
+    }
 }
 
 /// The audit log of a broker. Clones share it.
@@ -68,7 +93,7 @@ struct Shared {
     dropped: IntCounter,
     lines: Mutex<Vec<String>>,
     has_lines: Notify,
-    repetitions: Mutex<HashMap<Event, u64>>,
+    repetitions: Mutex<Repetitions>,
 }
 
 impl Audit {
@@ -102,24 +127,21 @@ impl Audit {
         self.0.records_allowed
     }
 
-    /// Records an event.
+    /// Records an event, which is never dropped.
     pub(crate) fn record(&self, event: Event) {
-        self.enqueue(event, 1, MAX_EVENTS);
+        if let Err(line) = self.enqueue(event, 1, MAX_EVENTS) {
+            info!(target: TARGET, "{line}");
+        }
     }
 
-    /// Records an event that clients can cause at any rate. Equal ones that follow are counted, and
-    /// written as one line within a minute. They leave half of the queue to the other events.
+    /// Records an event that clients can cause at any rate. Equal ones that follow, and those
+    /// beyond their client's share, are counted and written as one line within a minute. They leave
+    /// half of the queue to the other events.
     pub(crate) fn record_repeated(&self, event: Event) {
-        let mut repetitions = lock(&self.0.repetitions);
-        if let Some(count) = repetitions.get_mut(&event) {
-            *count += 1;
-            return;
+        let is_admitted = lock(&self.0.repetitions).admit(&event);
+        if is_admitted && self.enqueue(event, 1, MAX_EVENTS / 2).is_err() {
+            self.0.dropped.inc();
         }
-        if repetitions.len() < MAX_EVENTS {
-            repetitions.insert(event.clone(), 0);
-        }
-        drop(repetitions);
-        self.enqueue(event, 1, MAX_EVENTS / 2);
     }
 
     /// Writes events until `stop`, and then those that are left.
@@ -136,14 +158,16 @@ impl Audit {
         self.write().await;
     }
 
+    /// The tables of a window bound these lines, and they are written next.
     fn enqueue_repetitions(&self) {
         let repetitions = std::mem::take(&mut *lock(&self.0.repetitions));
-        for (event, count) in repetitions.into_iter().filter(|(_, count)| *count > 0) {
-            self.enqueue(event, count, MAX_EVENTS / 2);
+        for (event, count) in repetitions.into_counts() {
+            drop(self.enqueue(event, count, usize::MAX));
         }
     }
 
-    fn enqueue(&self, event: Event, count: u64, max_lines: usize) {
+    /// Gives the line back if `max_lines` are waiting.
+    fn enqueue(&self, event: Event, count: u64, max_lines: usize) -> Result<(), String> {
         let time = jiff::Timestamp::from_millisecond(self.0.clock.now_ms()).unwrap_or_default();
         let mut object = json!({"time": format!("{time:.3}")});
         for (key, value) in event.0 {
@@ -152,12 +176,12 @@ impl Audit {
         object["count"] = count.into();
         let line = object.to_string();
         let mut lines = lock(&self.0.lines);
-        if lines.len() < max_lines {
-            lines.push(line);
-            self.0.has_lines.notify_one();
-        } else {
-            self.0.dropped.inc();
+        if lines.len() >= max_lines {
+            return Err(line);
         }
+        lines.push(line);
+        self.0.has_lines.notify_one();
+        Ok(())
     }
 
     async fn write(&self) {
@@ -171,7 +195,7 @@ impl Audit {
             }
         }
         for line in lines {
-            info!(target: "audit", "{line}");
+            info!(target: TARGET, "{line}");
         }
     }
 }
@@ -188,6 +212,7 @@ fn append(path: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use highwater_proto::{ApiError, Reason};
     use serde_json::Value;
 
     use super::*;
@@ -219,10 +244,53 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_client_that_invents_names_uses_up_only_its_own_share() {
+        let refused = |who, topic: u64| {
+            Event::new("refused")
+                .with("principal", who)
+                .with("resource", topic)
+        };
+        let (lines, dropped) = written(|audit| {
+            for name in 0..20_000 {
+                audit.record_repeated(refused("User:eve", name));
+                let guess = Event::new("login_failed").with("from", "10.0.0.1");
+                audit.record_repeated(guess.with("principal", name));
+            }
+            audit.record_repeated(refused("User:ada", 0));
+        })
+        .await;
+        let (omitted, told): (Vec<_>, Vec<_>) =
+            lines.iter().partition(|line| line["event"] == "omitted");
+        let share = repetitions::REFUSALS_OF_CLIENT;
+        assert_eq!((told.len() as u64, dropped), (2 * share + 1, 0));
+        assert_eq!(told.last().unwrap()["principal"], "User:ada");
+        assert_eq!(
+            Vec::from_iter(omitted.iter().map(|line| &line["count"])),
+            [20_000 - share; 2]
+        );
+    }
+
+    #[tokio::test]
+    async fn a_change_is_recorded_unless_it_certainly_failed() {
+        let (lines, _) = written(|audit| {
+            let begin = || Change::begin(audit, Event::new("changed"));
+            begin().end(None);
+            begin().end(Some(&ApiError::new(Reason::PolicyViolation, "")));
+            begin().end(Some(&ApiError::new(Reason::RequestTimedOut, "")));
+            drop(begin());
+        })
+        .await;
+        assert_eq!(
+            Vec::from_iter(lines.iter().map(|line| line["error"].as_str())),
+            [None, Some("REQUEST_TIMED_OUT"), Some("abandoned")]
+        );
+    }
+
+    #[tokio::test]
     async fn a_flood_of_refusals_leaves_room_for_changes() {
         let flood = |audit: &Audit| {
             for number in 0..MAX_EVENTS / 2 + 3 {
-                audit.record_repeated(Event::new("refused").with("user", number));
+                audit.record_repeated(Event::new("refused").with("principal", number));
             }
             audit.record(Event::new("changed"));
         };

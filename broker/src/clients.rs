@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use highwater_access::{Login, Policy, QuotaEntity, Scope};
+use highwater_access::{Login, Policy, Principal, QuotaEntity, Scope};
 
 use crate::mutex::lock;
 
@@ -63,8 +63,8 @@ pub(crate) struct Readable {
 pub(crate) struct QuotaState {
     /// Whether it was counted as a new connection.
     pub(crate) is_counted: AtomicBool,
-    /// The entities among whose open connections it counts.
-    pub(crate) counted_for: Mutex<Vec<Arc<QuotaEntity>>>,
+    /// The entities among whose open connections it counts, one for each of its users.
+    pub(crate) counted_for: Mutex<Vec<(Principal, Arc<QuotaEntity>)>>,
     /// The connection age until which it is not read; 0 if it was never muted.
     muted_until_ms: AtomicU64,
 }

@@ -24,7 +24,7 @@ pub(crate) struct Authorizer {
     pub(super) metrics: Arc<Metrics>,
     pub(super) usage: Usage,
     pub(super) started: Instant,
-    audit: Audit,
+    pub(super) audit: Audit,
     mode: Mode,
     super_users: Vec<Principal>,
     /// Milliseconds from `started` until which the rules count as recent, if their age is limited.
@@ -133,11 +133,20 @@ impl Authorizer {
         permission: Permission,
         resource: Resource<'_>,
     ) -> bool {
+        self.verdict(login, permission, resource).allows()
+    }
+
+    /// As [`allows`](Self::allows), with the kind of rule that decides.
+    pub(super) fn verdict(
+        &self,
+        login: &Login,
+        permission: Permission,
+        resource: Resource<'_>,
+    ) -> Verdict {
         self.cluster.with_policy(|policy| {
             policy
                 .decide(&self.super_users, login, permission, resource)
                 .verdict
-                .allows()
         })
     }
 

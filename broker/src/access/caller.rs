@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
-use highwater_access::{Login, Scope};
+use highwater_access::{Login, Scope, Verdict};
 use highwater_proto::ApiError;
 use tokio::time::Instant;
 
 use super::{Authorizer, Permission, Resource};
-use crate::audit::Event;
+use crate::audit::{Change, Event};
 use crate::clients::{Client, Readable};
 use crate::mutex::lock;
 
@@ -20,6 +20,7 @@ pub(crate) struct Caller {
     deadline: Option<Instant>,
     client: Option<Arc<Client>>,
     method: Option<&'static str>,
+    pub(super) waits_until: Option<Instant>,
 }
 
 impl Caller {
@@ -38,6 +39,7 @@ impl Caller {
             deadline,
             client: None,
             method: None,
+            waits_until: None,
         }
     }
 
@@ -50,6 +52,14 @@ impl Caller {
     pub(crate) fn with_method(self, method: &'static str) -> Self {
         Self {
             method: Some(method),
+            ..self
+        }
+    }
+
+    /// The same caller, whose changes of topics wait for their quota until `end` at most.
+    pub(crate) fn waiting_until(self, end: Instant) -> Self {
+        Self {
+            waits_until: Some(end),
             ..self
         }
     }
@@ -114,6 +124,20 @@ impl Caller {
         }
     }
 
+    /// Checks that it has Delete on this topic, or on the cluster.
+    pub(crate) fn may_delete_topic(&self, name: &str) -> Result<(), ApiError> {
+        match self.deletes_through_cluster(name) {
+            true => self.may(Permission::Delete, Resource::Cluster),
+            false => self.may(Permission::Delete, Resource::Topic(name)),
+        }
+    }
+
+    /// Whether it has Delete on the cluster, and no rule denies it for this topic.
+    pub(crate) fn deletes_through_cluster(&self, name: &str) -> bool {
+        let verdict = |on| self.authorizer.verdict(&self.login, Permission::Delete, on);
+        verdict(Resource::Cluster).allows() && verdict(Resource::Topic(name)) != Verdict::Denied
+    }
+
     /// Checks that it has Write on some topic, or IdempotentWrite on the cluster (KIP-679).
     pub(crate) fn may_get_producer_id(&self) -> Result<(), ApiError> {
         match self.authorizer.topics(&self.login, Permission::Write) {
@@ -156,6 +180,15 @@ impl Caller {
             topics: find(),
         });
         kept.topics.clone()
+    }
+
+    /// Begins the audit of a change that it asks for. `describe` adds what is changed.
+    pub(crate) fn change(
+        &self,
+        name: &'static str,
+        describe: impl FnOnce(Event) -> Event,
+    ) -> Change {
+        Change::begin(&self.authorizer.audit, describe(self.event(name)))
     }
 
     /// An audit event about it.

@@ -2,7 +2,7 @@
 //! no row here.
 //!
 //! Operations check it, because only they know the names: before any lookup, and per item if a
-//! request has several. Peer requests use a separate listener and are authorized by certificate.
+//! request has several. Peer requests use a separate listener, which takes only brokers.
 
 use super::Permission::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,

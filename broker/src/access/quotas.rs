@@ -57,9 +57,7 @@ impl Caller {
     pub(crate) fn throttle(&self, kind: QuotaKind, amount: u64) -> Duration {
         let delay = self.charge(kind, amount);
         if !delay.is_zero() {
-            let (authorizer, seconds) = (self.authorizer(), delay.as_secs_f64());
-            authorizer.metrics.access.throttled(kind, delay);
-            authorizer.count(self.login(), |user| user.throttled_seconds.inc_by(seconds));
+            self.count_delay(kind, delay);
         }
         delay
     }
@@ -72,14 +70,38 @@ impl Caller {
         let Some(quota) = self.quota(kind) else {
             return Ok(Duration::ZERO);
         };
-        // The call itself keeps half of the time.
-        let patience = self
-            .deadline()
-            .map_or(BURST, |end| (end - Instant::now()) / 2);
         match self.charge_to(quota.clone(), 0) {
-            delay if delay > patience || delay >= BURST => Err(exceeded(&quota, delay)),
+            delay if delay > self.patience() || delay >= BURST => Err(exceeded(&quota, delay)),
             _ => Ok(self.throttle(kind, amount)),
         }
+    }
+
+    /// Whether a quota of this kind applies to the caller.
+    pub(crate) fn has_quota(&self, kind: QuotaKind) -> bool {
+        self.quota(kind).is_some()
+    }
+
+    /// Counts `amount` as soon as the caller has no debt. Looking and counting are one step, so
+    /// that of many changes at once only one can go into debt (KIP-599).
+    ///
+    /// # Errors
+    /// `THROTTLED`, and nothing is counted, if the caller cannot wait that long.
+    pub(crate) async fn spend(&self, kind: QuotaKind, amount: u64) -> Result<(), ApiError> {
+        let (authorizer, began) = (self.authorizer(), Instant::now());
+        let waits_until = self.waits_until.unwrap_or_else(|| began + self.patience());
+        while let Some(quota) = self.quota(kind).filter(|_| amount > 0) {
+            let now = authorizer.started.elapsed();
+            let spent = lock(&authorizer.usage.buckets).spend(quota.clone(), amount, now);
+            let Err(delay) = spent else {
+                break;
+            };
+            if delay >= BURST || Instant::now() + delay > waits_until {
+                return Err(exceeded(&quota, delay));
+            }
+            self.count_delay(kind, delay);
+            tokio::time::sleep(delay).await;
+        }
+        Ok(())
     }
 
     /// The pause that a stream must make before it continues, if any.
@@ -134,7 +156,7 @@ impl Caller {
             return Ok(());
         };
         let mut held = lock(&client.quotas.counted_for);
-        if held.iter().any(|entity| **entity == quota.shared_by)
+        if held.iter().any(|(_, entity)| **entity == quota.shared_by)
             || self.authorizer().is_admin(self.login())
         {
             return Ok(());
@@ -149,8 +171,23 @@ impl Caller {
         }
         let entity = open.upgrade().unwrap_or_else(|| Arc::new(quota.shared_by));
         *open = Arc::downgrade(&entity);
-        held.push(entity);
+        // At its login, the connection may not have had its client id yet.
+        let principal = &self.login().principal;
+        held.retain(|(of, _)| of != principal);
+        held.push((principal.clone(), entity));
         Ok(())
+    }
+
+    /// How long a call may wait for a quota. The call itself keeps half of its time.
+    fn patience(&self) -> Duration {
+        self.deadline()
+            .map_or(BURST, |end| (end - Instant::now()) / 2)
+    }
+
+    fn count_delay(&self, kind: QuotaKind, delay: Duration) {
+        let (authorizer, seconds) = (self.authorizer(), delay.as_secs_f64());
+        authorizer.metrics.access.throttled(kind, delay);
+        authorizer.count(self.login(), |user| user.throttled_seconds.inc_by(seconds));
     }
 
     fn quota(&self, kind: QuotaKind) -> Option<AppliedQuota> {

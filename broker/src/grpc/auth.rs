@@ -11,7 +11,7 @@ use v1::auth_service_server::AuthService;
 use super::decode::caller;
 use crate::access::Authorizer;
 use crate::login::{Authenticator, Exchange, SessionToken, Step};
-use crate::net::{ConnectionInfo, MessageCharges, explain};
+use crate::net::{self, ConnectionInfo, MessageCharges, explain};
 
 /// The auth service.
 pub(crate) struct Auth {
@@ -30,6 +30,7 @@ impl AuthService for Auth {
     ) -> Result<Response<Self::LoginStream>, Status> {
         let call = LoginCall {
             authenticator: Arc::clone(&self.authenticator),
+            authorizer: Arc::clone(&self.authorizer),
             connection: ConnectionInfo::of(request.extensions())?.clone(),
             charges: request.extensions().get().cloned().unwrap_or_default(),
             requests: request.into_inner(),
@@ -68,6 +69,7 @@ impl AuthService for Auth {
 /// An open Login stream. Its token is valid until it is dropped.
 struct LoginCall {
     authenticator: Arc<Authenticator>,
+    authorizer: Arc<Authorizer>,
     connection: ConnectionInfo,
     charges: MessageCharges,
     requests: Streaming<v1::LoginRequest>,
@@ -105,7 +107,10 @@ impl LoginCall {
                     }
                 }
                 Step::LoggedIn(session, message) => {
-                    self.connection.place.claim()?;
+                    let (connection, login) = (&self.connection, Arc::clone(&session.login));
+                    let caller =
+                        net::caller(&self.authorizer, Some(connection), Some(login), None, None);
+                    connection.take_place(&caller)?;
                     v1::LoginResponse {
                         message,
                         lifetime_ms: authenticator.lifetime_ms(&session).unsigned_abs(),

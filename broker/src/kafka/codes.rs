@@ -197,6 +197,9 @@ pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
             Reason::Unsupported,
         ) => InvalidConfig,
         (Api::CreateTopics | Api::CreatePartitions, Reason::LimitExceeded) => PolicyViolation,
+        (Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics, Reason::Throttled) => {
+            ThrottlingQuotaExceeded
+        }
         // Only heartbeats fence a member.
         (Api::OffsetCommit | Api::OffsetFetch, Reason::FencedMemberEpoch) => StaleMemberEpoch,
         (Api::OffsetCommit, Reason::LimitExceeded) => InvalidCommitOffsetSize,
@@ -219,8 +222,17 @@ pub(super) fn for_version(api: Api, version: i16, code: ErrorCode) -> ErrorCode 
         (TransactionAbortable, Api::Produce, ..11) | (TransactionAbortable, _, ..4) => {
             InvalidTxnState
         }
+        (ThrottlingQuotaExceeded, ..) if !knows_quota_error(api, version) => RequestTimedOut,
         _ => code,
     }
+}
+
+/// Whether the sender of a request knows `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
+pub(super) fn knows_quota_error(api: Api, version: i16) -> bool {
+    matches!(
+        (api, version),
+        (Api::CreateTopics, 6..) | (Api::CreatePartitions, 3..) | (Api::DeleteTopics, 5..)
+    )
 }
 
 /// Kafka's code for the same thing, where it has one.

@@ -142,7 +142,9 @@ impl Connection {
         in_flight: mpsc::Sender<Answering<'a>>,
     ) -> Result<(), Disconnect> {
         let idle = self.operations.config.server.kafka.idle_timeout_ms;
-        let mut sasl = Sasl::new(&self.operations.authenticator, &self.origin).await?;
+        let (authenticator, authorizer) =
+            (&self.operations.authenticator, &self.operations.authorizer);
+        let mut sasl = Sasl::new(authenticator, authorizer, &self.origin).await?;
         loop {
             sasl.check()?;
             let was_busy = self.window.available_permits() < self.window_bytes as usize;
@@ -193,7 +195,7 @@ impl Connection {
             method,
             arrived + limits.timeout(),
         );
-        call.count_connection()?;
+        call.count_connection(&self.origin)?;
         let request = Request {
             header,
             body,
@@ -214,8 +216,7 @@ impl Connection {
             memory.merge(frames::charge(budget, limits, decoded_bytes).await?);
             (dispatch::answer(operations, request), Some(memory))
         };
-        // Users who change their own password end their session, and must still get the answer.
-        let session = session.filter(|_| head.api != ApiKey::AlterUserScramCredentials);
+        let session = session.filter(|session| ends_with(session, head.api));
         Ok(Box::pin(async move {
             let response = during(session.as_deref(), answering).await;
             drop((turn, memory));
@@ -261,6 +262,8 @@ impl Connection {
             Some(deadline),
         )
         .with_method(header.api.name());
+        let caller =
+            throttle::with_patience(caller, header, self.operations.config.requests.timeout());
         Call {
             address: caller.client().and_then(|client| client.address),
             caller,
@@ -291,6 +294,16 @@ impl Connection {
     fn patience(&self) -> Duration {
         Duration::from_millis(self.operations.config.server.stall_timeout_ms.into())
     }
+}
+
+/// Whether a request ends with its session. Users who change or delete their own password end their
+/// session, and must still get the answer.
+fn ends_with(session: &Session, api: ApiKey) -> bool {
+    let may_change_own_user = api == ApiKey::AlterUserScramCredentials;
+    if may_change_own_user {
+        session.linger();
+    }
+    !may_change_own_user
 }
 
 /// Does the work of a request, unless its session ends first.

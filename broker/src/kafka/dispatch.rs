@@ -116,7 +116,7 @@ handlers! {
     // Administration.
     CreateTopics => topics::create(topics);
     CreatePartitions => topics::add_partitions(topics);
-    DeleteTopics => topics::delete(cluster, topics);
+    DeleteTopics => topics::delete(topics);
     DeleteRecords => topics::delete_records(topics);
     DescribeConfigs => configs::describe(cluster, topics);
     AlterConfigs => configs::replace(topics);

@@ -16,7 +16,7 @@ use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use super::call::Call;
 use super::consumer_groups::by_topic;
 use super::items;
-use crate::access::Resource;
+use crate::access::{Permission, Resource};
 use crate::ops::classic::Phase;
 use crate::ops::{
     ClassicBytes, GroupKind, GroupState, GroupSummary, GroupView, Groups, MemberState, MemberView,
@@ -157,6 +157,7 @@ pub(super) async fn describe_consumers(
     for group_id in items::distinct(request.group_ids, String::clone) {
         let found = groups.describe(&call.caller, &group_id).await;
         let described = found.and_then(|group| as_consumers(groups, group));
+        let described = described.and_then(|group| check_topics(call, &group).map(|()| group));
         let described = described.unwrap_or_else(|error| DescribedConsumerGroup {
             error_code: call.code(&error),
             error_message: Some(error.message),
@@ -202,6 +203,28 @@ fn as_consumers(groups: &Groups, group: GroupView) -> Result<DescribedConsumerGr
         assignor_name: group.assignor,
         members: group.members.into_iter().map(member).collect(),
         ..DescribedConsumerGroup::default()
+    })
+}
+
+/// Refuses a description that assigns a topic which the caller may not describe.
+fn check_topics(call: &Call, group: &DescribedConsumerGroup) -> Result<(), ApiError> {
+    let members = group.members.iter();
+    let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
+    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+    let checked = topics.try_for_each(|topic| {
+        call.caller
+            .may(Permission::Describe, Resource::Topic(&topic.topic_name))
+    });
+    checked.map_err(|mut error| {
+        // The refusal would name the topic.
+        if !error.is_retriable() {
+            let who = &call.caller.login().principal;
+            error.message = format!(
+                "{who} has no describe permission on a topic of the group: an administrator can \
+                 grant it"
+            );
+        }
+        error
     })
 }
 

@@ -1,5 +1,6 @@
 //! Metadata: the brokers, and the leaders of partitions. Creates topics where that is allowed.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use highwater_kafka::ErrorCode;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use super::{ids, items};
-use crate::access::{QuotaKind, Resource};
+use crate::access::{Permission, Resource};
 use crate::ops::{BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMetadata, Topics};
 
 /// How long a request waits for the topics that it creates. The client asks again for the rest.
@@ -33,9 +34,10 @@ pub(super) async fn describe(
         .map(distinct);
     let may_create =
         request.allow_auto_topic_creation && cluster.config.server.kafka.auto_create_topics;
-    if may_create && let Some(named) = &named {
-        create_missing(cluster, topics, call, named).await;
-    }
+    let mut refusals = match &named {
+        Some(named) if may_create => create_missing(cluster, topics, call, named).await,
+        _ => HashMap::new(),
+    };
     let mut metadata = cluster.overview(&call.caller);
     let mut listed = metadata.brokers.clone();
     listed.retain(|broker| {
@@ -59,7 +61,7 @@ pub(super) async fn describe(
     let describe_named = |named: MetadataRequestTopic| match find(cluster, call, &named) {
         Ok(topic) => describe(topic),
         Err(error) => MetadataResponseTopic {
-            error_code: call.code(&error),
+            error_code: call.code(&refusals.remove(&named.name).unwrap_or(error)),
             name: named.name,
             topic_id: named.topic_id,
             ..Default::default()
@@ -155,33 +157,41 @@ fn find(
     }
 }
 
-/// A topic that cannot be created is answered as unknown, and the log says why.
+/// Returns the refusals of the topics that the caller may not create, by name. Any other topic that
+/// is not created is answered as unknown, so that the client asks again.
 async fn create_missing(
     cluster: &Cluster,
     topics: &Topics,
     call: &Call,
     named: &[MetadataRequestTopic],
-) {
-    let deadline = Instant::now() + CREATION_WAIT;
+) -> HashMap<Option<String>, ApiError> {
+    let (caller, deadline) = (&call.caller, Instant::now() + CREATION_WAIT);
     let is_missing = |error: ApiError| error.reason == Reason::UnknownTopicOrPartition;
+    let mut refusals = HashMap::new();
     for named in named {
-        if !find(cluster, call, named).is_err_and(is_missing) {
+        let name = named.name.as_deref().unwrap_or_default();
+        // Its refusal is audited when it is answered.
+        if !caller.can(Permission::Describe, Resource::Topic(name))
+            || !find(cluster, call, named).is_err_and(is_missing)
+        {
             continue;
         }
-        // The client asks again, and gets its topic when the debt is paid.
-        if !call.caller.debt(QuotaKind::Mutations).is_zero() {
-            return;
-        }
         let topic = NewTopic {
-            name: named.name.clone().unwrap_or_default(),
+            name: name.to_owned(),
             ..Default::default()
         };
-        match timeout_at(deadline, topics.create(&call.caller, topic)).await {
+        match timeout_at(deadline, topics.create(caller, topic)).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::info!(topic = named.name, %error, "topic not created"),
-            Err(_) => return,
+            Ok(Err(error)) if error.reason == Reason::TopicAuthorizationFailed => {
+                refusals.insert(named.name.clone(), error);
+            }
+            // The client gets its topic when the debt is paid.
+            Ok(Err(error)) if error.reason == Reason::Throttled => break,
+            Ok(Err(error)) => tracing::info!(topic = name, %error, "topic not created"),
+            Err(_) => break,
         }
     }
+    refusals
 }
 
 /// The leaders that a response sends its client to, which saves it a Metadata request (KIP-951).

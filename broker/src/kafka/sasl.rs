@@ -15,9 +15,10 @@ use highwater_proto::{ApiError, Reason};
 
 use super::dispatch::Request;
 use super::frames::{Disconnect, Head, Response};
+use crate::access::Authorizer;
 use crate::budget::Budget;
 use crate::login::{Authenticator, Exchange, MAX_MESSAGE_BYTES, Session, Step, session_expired};
-use crate::net::ConnectionInfo;
+use crate::net::{self, ConnectionInfo};
 
 /// OAUTHBEARER sends this before it fails, and waits for the client's reply (RFC 7628, 3.2.2).
 const INVALID_TOKEN: Bytes = Bytes::from_static(br#"{"status":"invalid_token"}"#);
@@ -25,6 +26,7 @@ const INVALID_TOKEN: Bytes = Bytes::from_static(br#"{"status":"invalid_token"}"#
 /// The login state of a connection.
 pub(super) struct Sasl<'a> {
     authenticator: &'a Authenticator,
+    authorizer: &'a Arc<Authorizer>,
     connection: &'a ConnectionInfo,
     session: Option<Arc<Session>>,
     /// Of the session, if SASL opened it.
@@ -46,6 +48,7 @@ impl<'a> Sasl<'a> {
     /// Logs a new connection in by its certificate, if it has one.
     pub(super) async fn new(
         authenticator: &'a Authenticator,
+        authorizer: &'a Arc<Authorizer>,
         connection: &'a ConnectionInfo,
     ) -> Result<Self, Disconnect> {
         let (session, certificate_error) =
@@ -53,17 +56,19 @@ impl<'a> Sasl<'a> {
                 Ok(session) => (session, None),
                 Err(error) => (None, Some(error)),
             };
-        if session.is_some() {
-            connection.place.claim().map_err(Disconnect::Login)?;
-        }
-        Ok(Self {
+        let sasl = Self {
             authenticator,
+            authorizer,
             connection,
             session,
             mechanism: None,
             certificate_error,
             state: State::Idle,
-        })
+        };
+        if let Some(session) = &sasl.session {
+            sasl.take_place(session).map_err(Disconnect::Login)?;
+        }
+        Ok(sasl)
     }
 
     /// Decides whether a request may be read, and returns the session that it belongs to.
@@ -185,9 +190,15 @@ impl<'a> Sasl<'a> {
                 "a connection cannot change its user or mechanism: open a new one",
             ));
         }
-        self.connection.place.claim()?;
+        self.take_place(&new)?;
         (self.mechanism, self.session) = (Some(mechanism), Some(new));
         Ok(())
+    }
+
+    fn take_place(&self, session: &Session) -> Result<(), ApiError> {
+        let login = Some(Arc::clone(&session.login));
+        let caller = net::caller(self.authorizer, Some(self.connection), login, None, None);
+        self.connection.take_place(&caller)
     }
 }
 

@@ -4,26 +4,31 @@
 use std::time::Duration;
 
 use highwater_access::BURST;
-use highwater_kafka::ApiKey as Api;
+use highwater_kafka::{ApiKey as Api, RequestHeader};
+use tokio::time::Instant;
 
 use super::call::Call;
+use super::codes::knows_quota_error;
 use super::frames::Disconnect;
 use super::sasl::needs_no_login;
 use crate::access::{Caller, QuotaKind};
 use crate::clients::Client;
+use crate::net::ConnectionInfo;
 
 /// How often a request that is held back looks at its quota.
 const RECHECK: Duration = Duration::from_millis(500);
 
 impl Call {
     /// Counts the connection against the quotas on connections.
-    pub(super) fn count_connection(&self) -> Result<(), Disconnect> {
+    pub(super) fn count_connection(&self, connection: &ConnectionInfo) -> Result<(), Disconnect> {
         let refused = |error: highwater_proto::ApiError| Disconnect::Quota(error.message);
         self.mute(self.caller.count_new_connection().map_err(refused)?);
-        match needs_no_login(self.api) {
-            true => Ok(()),
-            false => self.caller.count_open_connection().map_err(refused),
+        if needs_no_login(self.api) {
+            return Ok(());
         }
+        self.caller.count_open_connection().map_err(refused)?;
+        // It has none yet if its user had too many connections at its login.
+        connection.take_place(&self.caller).map_err(refused)
     }
 
     /// Counts the request, mutes the connection if the caller is in debt, and returns the
@@ -42,7 +47,11 @@ impl Call {
                 return 0;
             }
             Api::Fetch => caller.throttle(QuotaKind::Consume, 0),
-            api => spent_by(api).map_or(Duration::ZERO, |kind| caller.throttle(kind, 0)),
+            Api::Produce => caller.throttle(QuotaKind::Produce, 0),
+            Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics => {
+                caller.throttle(QuotaKind::Mutations, 0)
+            }
+            _ => Duration::ZERO,
         };
         let delay = caller.throttle(QuotaKind::Requests, 1).max(own);
         self.mute(delay);
@@ -63,17 +72,31 @@ pub(super) async fn unmuted(client: Option<&Client>) {
     }
 }
 
-/// Holds a request back while the quota debt exceeds what one throttle time pays off. Otherwise
-/// every connection, including new ones, could add to the debt without bound.
+/// Sets how long a request's changes of topics wait for their quota: not at all if its client knows
+/// the error and asks again, otherwise for half of `timeout`.
+pub(super) fn with_patience(caller: Caller, header: &RequestHeader, timeout: Duration) -> Caller {
+    match header.api {
+        api if knows_quota_error(api, header.version) => caller.waiting_until(Instant::now()),
+        Api::Metadata => caller.waiting_until(Instant::now()),
+        Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics => {
+            caller.waiting_until(Instant::now() + timeout / 2)
+        }
+        _ => caller,
+    }
+}
+
+/// Holds a Produce request back while the quota debt exceeds what one throttle time pays off.
+/// Otherwise every connection, including new ones, could add to the debt without bound. A fetch in
+/// debt just gets no records.
 pub(super) async fn affordable(
     caller: Caller,
     api: Api,
     patience: Duration,
 ) -> Result<(), Disconnect> {
-    let Some(kind) = spent_by(api) else {
+    if api != Api::Produce {
         return Ok(());
-    };
-    let mut waited = Duration::ZERO;
+    }
+    let (kind, mut waited) = (QuotaKind::Produce, Duration::ZERO);
     while caller.debt(kind) >= BURST && waited < patience {
         tokio::time::sleep(RECHECK).await;
         waited += RECHECK;
@@ -83,14 +106,5 @@ pub(super) async fn affordable(
         false => Err(Disconnect::Quota(format!(
             "a request waited for the quota {kind} for all of requests.timeout_ms"
         ))),
-    }
-}
-
-/// The quota that a request spends by being carried out. A fetch in debt just gets no records.
-fn spent_by(api: Api) -> Option<QuotaKind> {
-    match api {
-        Api::Produce => Some(QuotaKind::Produce),
-        Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics => Some(QuotaKind::Mutations),
-        _ => None,
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreatePartitionsRequest,
     CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
@@ -19,9 +20,9 @@ use super::call::Call;
 use super::items::{self, PartitionKey, invalid_request};
 use super::reassignments::broker_ids;
 use super::{config_entries, configs, ids};
-use crate::access::Permission;
+use crate::access::{Permission, Resource};
 use crate::api_error::COLLIDING_TOPIC;
-use crate::ops::{AddPartitions, Cluster, DeleteTopic, NewTopic, Ownership, Topics};
+use crate::ops::{AddPartitions, DeleteTopic, NewTopic, Ownership, Topics};
 use crate::topic::config_keys;
 
 /// Leaves the number of partitions or replicas to the broker.
@@ -63,6 +64,9 @@ async fn create_one(
 ) -> Result<CreatableTopicResult, ApiError> {
     let topic = new_topic(topic, validate_only)?;
     let overrides = config_keys::check(&topic.configs).unwrap_or_default();
+    let may_see = call
+        .caller
+        .can(Permission::DescribeConfigs, Resource::Topic(&topic.name));
     let created = topics.create(&call.caller, topic).await.map_err(|error| {
         // After TOPIC_ALREADY_EXISTS, programs use the name that they asked for.
         match error.metadata.contains_key(COLLIDING_TOPIC) {
@@ -70,6 +74,14 @@ async fn create_one(
             false => error,
         }
     })?;
+    let topic_id = created.id.map_or(Uuid::nil(), |id| id.0);
+    if !may_see {
+        return Ok(CreatableTopicResult {
+            topic_id,
+            topic_config_error_code: ErrorCode::TopicAuthorizationFailed,
+            ..Default::default()
+        });
+    }
     let configs = config_entries::of_topic(&overrides)
         .into_iter()
         .map(|entry| CreatableTopicConfigs {
@@ -79,7 +91,7 @@ async fn create_one(
             ..Default::default()
         });
     Ok(CreatableTopicResult {
-        topic_id: created.id.map_or(Uuid::nil(), |id| id.0),
+        topic_id,
         num_partitions: created.partitions.cast_signed(),
         replication_factor: i16::try_from(created.replication_factor).unwrap_or(i16::MAX),
         configs: Some(configs.collect()),
@@ -188,7 +200,6 @@ pub(super) async fn add_partitions(
 }
 
 pub(super) async fn delete(
-    cluster: &Cluster,
     topics: &Topics,
     call: &Call,
     request: DeleteTopicsRequest,
@@ -207,7 +218,7 @@ pub(super) async fn delete(
         let topic_id = ids::topic_id(id);
         let name = match (name, topic_id) {
             (Some(name), None) => name,
-            (None, Some(id)) => cluster.topic_with_id(&call.caller, id)?.name,
+            (None, Some(id)) => topics.name_to_delete(&call.caller, id)?,
             _ => return Err(invalid_request("give either the topic's name or its id")),
         };
         let topic = DeleteTopic {

@@ -2,7 +2,8 @@
 //! is blocked or deleted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
 
 use highwater_access::{Login, Method, Policy, Principal};
 use highwater_auth::scram::Verifier;
@@ -14,6 +15,8 @@ use super::failures::Failure;
 use super::origin::Origin;
 
 const NEVER_MS: i64 = i64::MAX;
+/// Longer than a change of a user waits for the other brokers.
+const LINGER: Duration = Duration::from_secs(10);
 
 /// What an accepted credential proves.
 #[derive(Debug)]
@@ -47,6 +50,8 @@ pub(crate) struct Session {
     expiry_ms: AtomicI64,
     ended: CancellationToken,
     close_connection: CancellationToken,
+    lingers: AtomicBool,
+    is_closing: AtomicBool,
     open_sessions: IntGauge,
 }
 
@@ -65,6 +70,8 @@ impl Session {
             expiry_ms: AtomicI64::new(identity.expiry_ms),
             ended: CancellationToken::new(),
             close_connection: origin.close.clone(),
+            lingers: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             open_sessions: open,
         }
     }
@@ -72,6 +79,12 @@ impl Session {
     /// Cancelled when the session ends. Its calls must end with it.
     pub(crate) fn ended(&self) -> &CancellationToken {
         &self.ended
+    }
+
+    /// Delays the closing of the connection when the session ends, because it may be this client
+    /// who deletes or blocks the user, and awaits the answer. No other request is served meanwhile.
+    pub(crate) fn linger(&self) {
+        self.lingers.store(true, Ordering::Relaxed);
     }
 
     /// The time that is left, as both protocols state it: 0 stands for no limit.
@@ -117,9 +130,21 @@ impl Session {
         }
         // A certificate can be shown again only on a new connection.
         if lost_user || (is_expired && self.login.method == Method::Certificate) {
-            self.close_connection.cancel();
+            self.close();
         }
         !self.ended.is_cancelled()
+    }
+
+    fn close(&self) {
+        if !self.lingers.load(Ordering::Relaxed) {
+            self.close_connection.cancel();
+        } else if !self.is_closing.swap(true, Ordering::Relaxed) {
+            let close = self.close_connection.clone();
+            tokio::spawn(async move {
+                close.run_until_cancelled(tokio::time::sleep(LINGER)).await;
+                close.cancel();
+            });
+        }
     }
 }
 

@@ -21,7 +21,7 @@ use super::connection::ConnectionInfo;
 use super::gate::Answer;
 use crate::login::{Authenticator, Session, session_expired};
 
-/// Users who change their own password end their session, and must still get the answer.
+/// Users who change or delete themselves end their session, and must still get the answer.
 const ALTER_USER: &str = "/highwater.v1.AccessService/AlterUser";
 
 /// Whether the method at this path may be called without authentication.
@@ -77,10 +77,11 @@ where
             request
                 .extensions_mut()
                 .insert(Verdict(Ok(Arc::clone(&session.login))));
-            let may_change_password = request.uri().path() == ALTER_USER;
+            let may_change_own_user = request.uri().path() == ALTER_USER;
             // Both directions end: a client that reads no answers could otherwise keep writing.
             let answer = gate.oneshot(request.map(|body| SessionBody::wrap(body, &session, Err)));
-            if may_change_password {
+            if may_change_own_user {
+                session.linger();
                 return answer.await;
             }
             Ok(match session.ended().run_until_cancelled(answer).await {
@@ -115,9 +116,8 @@ async fn authenticate(
             .into()
     });
     let session = authenticator.by_header(origin, header).await?;
-    match session {
-        Some(_) => connection.place.claim()?,
-        None => authenticator.admit_anonymous(origin)?,
+    if session.is_none() {
+        authenticator.admit_anonymous(origin)?;
     }
     Ok(session)
 }

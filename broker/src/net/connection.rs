@@ -18,6 +18,7 @@ use tonic::transport::server::Connected;
 use super::listener::ListenerName;
 use super::pending::{MAX_BYTES_BEFORE_LOGIN, Place};
 use super::stall::ConnectionCut;
+use crate::access::Caller;
 use crate::clients::{Client, Listing, Protocol};
 use crate::login::Origin;
 use crate::tls::brokers_named;
@@ -97,6 +98,18 @@ impl ConnectionInfo {
         extensions
             .get()
             .ok_or_else(|| ApiError::new(Reason::UnknownServerError, message))
+    }
+
+    /// Gives a connection that has logged in its place at the listener. While its user has too many
+    /// connections, it stays among the pending ones, and its requests are refused.
+    ///
+    /// # Errors
+    /// `THROTTLED` if no place is free.
+    pub(crate) fn take_place(&self, caller: &Caller) -> Result<(), ApiError> {
+        if self.place.settled.is_cancelled() || caller.count_open_connection().is_err() {
+            return Ok(());
+        }
+        self.place.claim()
     }
 
     /// Whether the other end may speak as `broker`. Without TLS this cannot be checked, so it may.

@@ -205,6 +205,7 @@ impl Rules {
             .or(parts.headers.get(http::header::USER_AGENT))
             // The first name stays, and clients add their headers only to the calls after a login.
             .filter(|_| !parts.uri.path().ends_with("/Login"));
+        let has_login = login.is_some();
         let caller = caller(
             &self.authorizer,
             parts.extensions.get(),
@@ -213,7 +214,15 @@ impl Rules {
             deadline.map(|deadline| Instant::now() + deadline),
         )
         .with_method(name);
-        let delay = pacing::delay(&caller, parts.uri.path())?;
+        let delay = pacing::delay(&caller, parts.uri.path());
+        if let Some(origin) = parts
+            .extensions
+            .get::<ConnectionInfo>()
+            .filter(|_| has_login)
+        {
+            origin.take_place(&caller)?;
+        }
+        let delay = delay?;
         parts.extensions.insert(caller);
         parts.extensions.insert(charges.clone());
         let body = MeteredBody::new(body, measure, budget, charges.clone());

@@ -1,4 +1,5 @@
-//! How quotas delay gRPC calls before they begin. Streams of records pause by themselves.
+//! How quotas delay gRPC calls before they begin. Streams of records and changes of topics wait by
+//! themselves.
 
 use std::time::Duration;
 
@@ -34,9 +35,6 @@ pub(super) fn delay(caller: &Caller, path: &str) -> Result<Duration, ApiError> {
             caller.reserve(QuotaKind::Produce, 0)?
         }
         "Fetch" => caller.reserve(QuotaKind::Consume, 0)?,
-        "CreateTopic" | "AddPartitions" | "DeleteTopic" => {
-            caller.reserve(QuotaKind::Mutations, 0)?
-        }
         _ => Duration::ZERO,
     };
     Ok(caller

@@ -61,7 +61,7 @@ impl Place {
     ///
     /// # Errors
     /// `THROTTLED` if none is free.
-    pub(crate) fn claim(&self) -> Result<(), ApiError> {
+    pub(super) fn claim(&self) -> Result<(), ApiError> {
         let mut state = self.state();
         if let State::Pending { places, .. } = &*state {
             let message = "the listener has reached max_connections: try again later";

@@ -24,6 +24,8 @@ use crate::controller::{Command, Feature, Response};
 
 /// The longest wait before a failed confirmation of the rules is tried again.
 const RETRY_CONFIRMATION: Duration = Duration::from_millis(500);
+const NO_ADMINISTRATOR: &str = "this leaves the cluster without an administrator: to get one, run \
+     `highwater user create NAME --admin --local DATA_DIR` on a broker's machine";
 
 /// The administration of users, access rules and quotas.
 #[derive(Clone)]
@@ -123,7 +125,10 @@ impl AccessControl {
         };
         let planned = self.plan(&change, caller.deadline()).await?;
         self.check_deletion(&planned)?;
-        let warnings = self.warnings(&change);
+        let mut warnings = self.warnings(&change);
+        if self.removes_last_administrator(&planned) {
+            warnings.push(NO_ADMINISTRATOR.to_owned());
+        }
         let mut outcome = Outcome {
             warnings,
             ..Outcome::default()
@@ -280,6 +285,21 @@ impl AccessControl {
             ));
         }
         Ok(())
+    }
+
+    fn removes_last_administrator(&self, planned: &Delta) -> bool {
+        let (policy, auth) = (self.authorizer.policy(), &self.config.auth);
+        let administers = |user: &User| user.is_admin && !user.is_blocked;
+        let is_changed = |user: &User| {
+            planned.removed_users.contains(&user.name)
+                || planned.users.iter().any(|new| new.name == user.name)
+        };
+        let mut before = policy.users().filter(|user| administers(user)).peekable();
+        auth.is_on()
+            && auth.super_users().next().is_none()
+            && before.peek().is_some()
+            && before.all(is_changed)
+            && !planned.users.iter().any(administers)
     }
 
     fn admits_unstored_users(&self) -> bool {

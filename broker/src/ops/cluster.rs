@@ -183,6 +183,7 @@ impl Cluster {
                            clock, and this one is trusted automatically";
             ApiError::new(Reason::PolicyViolation, message)
         })?;
+        caller.change("clock_trusted", |event| event).end(None);
         info!(time_ms = now.0, "an operator declared the clock trusted");
         Ok(now.0)
     }

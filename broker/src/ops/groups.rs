@@ -28,11 +28,12 @@ use super::metadata::{BrokerMetadata, with_sources};
 use super::named::{self, Named};
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
+use crate::audit::{Change, audited};
 use crate::cluster::{Coordination, MemberOwners};
 use crate::config::GroupsConfig;
 use crate::coordinator::{
-    self, Command, CommittedOffset, DeleteOffsets, Dialect, FetchOffsets, GroupSummary,
-    HeartbeatKind, Subscription,
+    self, Command, CommittedOffset, Dialect, FetchOffsets, GroupSummary, HeartbeatKind,
+    Subscription,
 };
 
 use connections::MemberConnections;
@@ -289,11 +290,13 @@ impl Groups {
         let place = coordinators.place_of(&commit.group).await?;
         coordinators.check_watermarks(&mut items).await;
         let (positions, valid) = items.valid();
+        let is_outside = asker.member.is_empty() && !valid.is_empty();
+        let audit = is_outside.then(|| audit_commit(caller, asker.group));
         let command = Command::Commit(coordinator::Commit {
             items: valid,
             ..commit
         });
-        let response = coordinators.ask(&place, command, asker.bytes).await?;
+        let response = audited(audit, coordinators.ask(&place, command, asker.bytes)).await?;
         let coordinator::Response::Items(refusals) = response else {
             return Err(unexpected());
         };
@@ -387,41 +390,6 @@ impl Groups {
         Ok(FetchedOffsets { offsets, unstable })
     }
 
-    /// Deletes committed offsets. Returns one result per partition, in order.
-    ///
-    /// # Errors
-    /// For the request as a whole: what the coordinator refuses.
-    pub(crate) async fn delete_offsets(
-        &self,
-        caller: &Caller,
-        asker: Asker<'_>,
-        partitions: &[Named<'_>],
-    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-        let coordinators = &self.coordinators;
-        intake::check_items(partitions.len(), &coordinators.config.groups)?;
-        let group = allowed(caller, asker.group, Permission::Delete)?;
-        let place = coordinators.place_of(&group).await?;
-        let identified = self.identities(caller, Permission::Read, partitions);
-        let command = Command::DeleteOffsets(DeleteOffsets {
-            group,
-            partitions: identified.iter().flatten().copied().collect(),
-            catalog: self.coordination.catalog(),
-        });
-        let response = coordinators.ask(&place, command, asker.bytes).await?;
-        let coordinator::Response::Items(refusals) = response else {
-            return Err(unexpected());
-        };
-        let mut refusals = refusals.into_iter();
-        let result = |partition: Result<TopicIdPartition, ApiError>| {
-            partition?;
-            match refusals.next().flatten() {
-                Some(refusal) => Err(api_error::of_coordinator(&refusal)),
-                None => Ok(()),
-            }
-        };
-        Ok(identified.into_iter().map(result).collect())
-    }
-
     /// The name of a topic; empty if it was deleted.
     pub(crate) fn topic_name(&self, id: TopicId) -> String {
         let image = self.coordinators.partitions.cluster.image();
@@ -462,6 +430,22 @@ pub(super) fn allowed(
     let group = intake::group_id(group)?;
     caller.may(permission, Resource::Group(&group))?;
     Ok(group)
+}
+
+/// Begins the audit of a commit from outside the group, which is how offsets are reset. Consumers
+/// that assign partitions themselves commit that way too.
+fn audit_commit(caller: &Caller, group: &str) -> Change {
+    caller
+        .change("offsets_set", |event| event.with("group", group))
+        .routine()
+}
+
+/// The coordinator's verdicts on the items of a request.
+fn results_of(refusals: &[Option<coordinator::Error>]) -> Vec<Result<(), ApiError>> {
+    let errors = refusals
+        .iter()
+        .map(|one| one.as_ref().map(api_error::of_coordinator));
+    errors.map(|error| error.map_or(Ok(()), Err)).collect()
 }
 
 /// The memory that offsets take in a command.

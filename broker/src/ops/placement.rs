@@ -1,5 +1,6 @@
 //! Replica placement and broker membership. The controller decides, and partition leaders execute.
 
+mod audit;
 mod partition;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use super::limits::within;
 use super::metadata::replica_brokers;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
+use crate::audit::audited;
 use crate::cluster::{ControllerClient, Partitions, unexpected};
 use crate::config::Config;
 use crate::controller::{
@@ -23,6 +25,7 @@ use crate::raft::ReplicaId;
 use crate::raft::machine::{Refusal, Role};
 use crate::replica::{HostedPartition, PartitionName, unknown_topic};
 
+use audit::{audit_transfer, audits};
 pub(crate) use partition::Election;
 
 /// Moves replicas, leaderships, and whole brokers.
@@ -67,12 +70,12 @@ impl Placement {
         may_alter(caller)?;
         let most = self.config.admin.max_items;
         within(moves.len(), "partitions", "admin.max_items", most)?;
-        self.change(Command::MoveReplicas(MoveReplicas {
+        let command = MoveReplicas {
             moves,
             allow_resize: false,
             validate_only,
-        }))
-        .await
+        };
+        self.change(caller, Command::MoveReplicas(command)).await
     }
 
     /// Gives the partitions of a topic more replicas, or fewer.
@@ -85,7 +88,8 @@ impl Placement {
         change: SetReplicationFactor,
     ) -> Result<Vec<PlannedMove>, ApiError> {
         may_alter(caller)?;
-        self.change(Command::SetReplicationFactor(change)).await
+        self.change(caller, Command::SetReplicationFactor(change))
+            .await
     }
 
     /// Cancels the reassignments of a partition, of a topic, or of all topics.
@@ -103,11 +107,14 @@ impl Placement {
             let problem = "a partition is named without its topic";
             return Err(ApiError::new(Reason::InvalidRequest, problem));
         }
-        self.change(Command::CancelMoves(CancelMoves {
-            topic,
-            partition,
-            down: BTreeSet::new(),
-        }))
+        self.change(
+            caller,
+            Command::CancelMoves(CancelMoves {
+                topic,
+                partition,
+                down: BTreeSet::new(),
+            }),
+        )
         .await
     }
 
@@ -122,11 +129,14 @@ impl Placement {
         validate_only: bool,
     ) -> Result<Vec<PlannedMove>, ApiError> {
         may_alter(caller)?;
-        self.change(Command::Decommission(Decommission {
-            broker,
-            avoid: BTreeSet::new(),
-            validate_only,
-        }))
+        self.change(
+            caller,
+            Command::Decommission(Decommission {
+                broker,
+                avoid: BTreeSet::new(),
+                validate_only,
+            }),
+        )
         .await
     }
 
@@ -140,7 +150,8 @@ impl Placement {
         broker: BrokerId,
     ) -> Result<Vec<PlannedMove>, ApiError> {
         may_alter(caller)?;
-        self.change(Command::CancelDecommission { broker }).await
+        self.change(caller, Command::CancelDecommission { broker })
+            .await
     }
 
     /// Lets the next broker that joins with this id replace the one whose disk is lost.
@@ -159,7 +170,9 @@ impl Placement {
             avoid: BTreeSet::new(),
             validate_only,
         };
-        self.controller.ask(command).await.map(drop)
+        audited(audits(caller, &command), self.controller.ask(command))
+            .await
+            .map(drop)
     }
 
     /// The changes of replicas that are under way; of one topic, if `named` is not empty.
@@ -205,14 +218,19 @@ impl Placement {
     ) -> Result<(), ApiError> {
         may_alter(caller)?;
         let here = self.partitions.find(partition)?;
-        self.hand_over(&here, to).await?;
+        let audit = audit_transfer(caller, &here.topic.name, here.index, to);
+        audited([audit], self.hand_over(&here, to)).await?;
         info!(partition = ?here, "leadership was handed over");
         Ok(())
     }
 
     /// Asks the controller to reassign replicas, and returns the planned changes.
-    async fn change(&self, command: Command) -> Result<Vec<PlannedMove>, ApiError> {
-        match self.controller.ask(command).await? {
+    async fn change(
+        &self,
+        caller: &Caller,
+        command: Command,
+    ) -> Result<Vec<PlannedMove>, ApiError> {
+        match audited(audits(caller, &command), self.controller.ask(command)).await? {
             controller::Response::Moves(planned) => Ok(planned),
             _ => Err(unexpected()),
         }

@@ -11,6 +11,7 @@ use super::limits::within;
 use super::metadata::replica_brokers;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
+use crate::audit::audited;
 use crate::cluster::{ControllerClient, Partitions};
 use crate::config::Config;
 use crate::controller::{self, Command, Partition, RecoverPartition, ReplicaAssignment, Topic};
@@ -121,9 +122,14 @@ impl Recovery {
         self.check_voters(&recover).await?;
         self.check_lost(&recover).await?;
         let told = recover.clone();
-        self.controller
-            .ask(Command::RecoverPartition(recover))
-            .await?;
+        let audit = caller.change("partition_recovered", |event| {
+            let event = event
+                .with("topic", &told.topic)
+                .with("partition", told.partition);
+            event.with_all("lost", &told.lost)
+        });
+        let recovering = self.controller.ask(Command::RecoverPartition(recover));
+        audited([audit], recovering).await?;
         warn!(
             topic = told.topic,
             partition = %told.partition,

@@ -21,6 +21,7 @@ use super::named::{self, Named};
 use super::ownership::Ownership;
 use crate::access::{Caller, Permission, QuotaKind, Resource};
 use crate::api_error;
+use crate::audit::{Change, Event, audited};
 use crate::cluster::{ControllerClient, Partitions, unexpected};
 use crate::config::Config;
 use crate::controller::{
@@ -28,8 +29,8 @@ use crate::controller::{
 };
 use crate::health::Health;
 use crate::partition::{self, TrimTo};
-use crate::replica::{HostedPartition, unknown_topic};
-use crate::topic::config_keys::Overrides;
+use crate::replica::{HostedPartition, unknown_topic, unknown_topic_id};
+use crate::topic::config_keys::{self, Overrides};
 
 pub(crate) use configs::{ConfigEdit, ConfigEdits};
 pub(crate) use describe::{LocalReplica, PartitionDescription, ReplicaStanding, TopicDescription};
@@ -81,7 +82,6 @@ impl Topics {
         caller: &Caller,
         topic: NewTopic,
     ) -> Result<CreatedTopic, ApiError> {
-        let deadline = self.in_force_by(caller);
         caller.may_create_topic(&topic.name)?;
         self.check_configs(topic.configs.len())?;
         self.check_assignments(&topic.assignments).await?;
@@ -98,26 +98,33 @@ impl Topics {
             })
         };
         let needed = Feature::needed_by_topic(&topic.name, &topic.configs);
-        let controller::Response::TopicCreated {
-            topic_id: id,
-            partitions,
-            replication_factor,
-        } = self.change(create, needed, topic.validate_only).await?
-        else {
-            return Err(unexpected());
-        };
-        if let Some(id) = id {
-            caller.charge(QuotaKind::Mutations, partitions.into());
+        // Only a valid request counts, and only the controller knows its number of partitions.
+        if !topic.validate_only && caller.has_quota(QuotaKind::Mutations) {
+            let planned = created_in(&self.change(create, needed, true).await?)?;
+            let partitions = planned.partitions.into();
+            caller.spend(QuotaKind::Mutations, partitions).await?;
+        }
+        let deadline = self.in_force_by(caller);
+        let audit = (!topic.validate_only).then(|| {
+            caller.change("topic_created", |event| {
+                let event = event.with("topic", &topic.name);
+                with_configs(
+                    event.with_some("partitions", topic.partitions),
+                    &topic.configs,
+                    &[],
+                )
+            })
+        });
+        let creating = self.change(create, needed, topic.validate_only);
+        let created = created_in(&audited(audit, creating).await?)?;
+        if let Some(id) = created.id {
+            let partitions = created.partitions;
             self.wait_until(deadline, |image| image.topic(id).is_some())
                 .await;
             self.wait_for_leaders(id, deadline).await;
             info!(topic = topic.name, %id, partitions, "topic created");
         }
-        Ok(CreatedTopic {
-            id,
-            partitions,
-            replication_factor,
-        })
+        Ok(created)
     }
 
     /// Changes configs of a topic.
@@ -142,7 +149,16 @@ impl Topics {
             })
         };
         let needed = Feature::needed_by_topic(&change.name, &change.set);
-        self.change(alter, needed, change.validate_only).await?;
+        let audit = (!change.validate_only).then(|| {
+            caller.change("topic_altered", |event| {
+                with_configs(
+                    event.with("topic", &change.name),
+                    &change.set,
+                    &change.unset,
+                )
+            })
+        });
+        audited(audit, self.change(alter, needed, change.validate_only)).await?;
         if !change.validate_only {
             let version = self.partitions.cluster.image().version();
             self.wait_until(deadline, |image| image.version() >= version)
@@ -162,20 +178,38 @@ impl Topics {
         topic: DeleteTopic,
         ownership: Ownership,
     ) -> Result<TopicId, ApiError> {
-        let deadline = self.in_force_by(caller);
-        caller.may(Permission::Delete, Resource::Topic(&topic.name))?;
+        caller.may_delete_topic(&topic.name)?;
         self.check_owner(&topic.name, ownership)?;
         let name = topic.name.clone();
-        let partitions = self.partition_count(&name);
-        let deleting = self.controller.ask(Command::DeleteTopic(topic));
+        if caller.has_quota(QuotaKind::Mutations) {
+            self.catch_up().await;
+            let partitions = self.partition_count(&name);
+            caller.spend(QuotaKind::Mutations, partitions).await?;
+        }
+        let deadline = self.in_force_by(caller);
+        let audit = caller.change("topic_deleted", |event| event.with("topic", &name));
+        let deleting = audited([audit], self.controller.ask(Command::DeleteTopic(topic)));
         let controller::Response::TopicDeleted { topic_id } = deleting.await? else {
             return Err(unexpected());
         };
-        caller.charge(QuotaKind::Mutations, partitions);
         self.wait_until(deadline, |image| image.topic(topic_id).is_none())
             .await;
         info!(topic = name, id = %topic_id, "topic deleted");
         Ok(topic_id)
+    }
+
+    /// The name of a topic that is to be deleted by its id.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_ID`, also for a topic that the caller may neither see nor delete.
+    pub(crate) fn name_to_delete(&self, caller: &Caller, id: TopicId) -> Result<String, ApiError> {
+        let image = self.partitions.cluster.image();
+        let topic = image.topic(id).filter(|topic| {
+            let is_known = caller.deletes_through_cluster(&topic.name)
+                || caller.can(Permission::Describe, Resource::Topic(&topic.name));
+            is_known && !topic.is_internal()
+        });
+        Ok(topic.ok_or_else(|| unknown_topic_id(id))?.name.clone())
     }
 
     /// Adds partitions to a topic, and waits for its leaders on this broker.
@@ -188,17 +222,27 @@ impl Topics {
         add: AddPartitions,
         ownership: Ownership,
     ) -> Result<(), ApiError> {
-        let deadline = self.in_force_by(caller);
         caller.may(Permission::Alter, Resource::Topic(&add.name))?;
         self.check_owner(&add.name, ownership)?;
         self.check_assignments(&add.assignments).await?;
-        let (name, total, validate_only) = (add.name.clone(), add.total, add.validate_only);
-        let added = u64::from(total).saturating_sub(self.partition_count(&name));
-        self.controller.ask(Command::AddPartitions(add)).await?;
-        if validate_only {
+        let (name, total) = (add.name.clone(), add.total);
+        if add.validate_only || caller.has_quota(QuotaKind::Mutations) {
+            let planned = AddPartitions {
+                validate_only: true,
+                ..add.clone()
+            };
+            self.controller.ask(Command::AddPartitions(planned)).await?;
+        }
+        if add.validate_only {
             return Ok(());
         }
-        caller.charge(QuotaKind::Mutations, added);
+        let added = u64::from(total).saturating_sub(self.partition_count(&name));
+        caller.spend(QuotaKind::Mutations, added).await?;
+        let deadline = self.in_force_by(caller);
+        let audit = caller.change("partitions_added", |event| {
+            event.with("topic", &name).with("partitions", total)
+        });
+        audited([audit], self.controller.ask(Command::AddPartitions(add))).await?;
         let id = {
             let image = self.partitions.cluster.image();
             let topic = image.topic_named(&name);
@@ -248,7 +292,7 @@ impl Topics {
         let mut outcomes = Vec::with_capacity(found.len());
         for (partition, before) in found {
             outcomes.push(match partition {
-                Ok(partition) => self.trim_one(&partition, before, ownership).await,
+                Ok(partition) => self.trim_one(caller, &partition, before, ownership).await,
                 Err(error) => Err(error),
             });
         }
@@ -265,6 +309,7 @@ impl Topics {
 
     async fn trim_one(
         &self,
+        caller: &Caller,
         partition: &HostedPartition,
         before: Option<Offset>,
         ownership: Ownership,
@@ -273,14 +318,33 @@ impl Topics {
         let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
         let by = Instant::now() + self.config.requests.timeout();
         let trimming = partition.execute(partition::Command::Trim { to }, TRIM_BYTES, by);
-        match trimming.await {
+        let audit = self.audit_trim(caller, partition, before);
+        let trimming = async { trimming.await.map_err(api_error::of_replica) };
+        match audited([audit], trimming).await {
             Ok(partition::Response::Trimmed { log_start }) => Ok(log_start),
             Ok(_) => Err(unexpected()),
-            Err(error) => {
-                let error = api_error::of_replica(error);
-                Err(self.partitions.with_leader_of(partition, error))
-            }
+            Err(error) => Err(self.partitions.with_leader_of(partition, error)),
         }
+    }
+
+    /// Apps trim their own topics all the time, so those get one line for many.
+    fn audit_trim(
+        &self,
+        caller: &Caller,
+        partition: &HostedPartition,
+        before: Option<Offset>,
+    ) -> Change {
+        let (name, image) = (&partition.topic.name, self.partitions.cluster.image());
+        let topic = image.topic(partition.topic.id);
+        if topic.is_some_and(|topic| topic.config.owner.is_some()) {
+            return caller
+                .change("records_deleted", |event| event.with("topic", name))
+                .routine();
+        }
+        caller.change("records_deleted", |event| {
+            let event = event.with("topic", name).with("partition", partition.index);
+            event.with_some("before", before.map(|offset| offset.0))
+        })
     }
 
     /// Has the controller carry out `command(validate_only)`. A change that needs a higher feature
@@ -348,6 +412,36 @@ impl Topics {
             warn!(%topic, "the topic is durable but not all of its partitions have leaders yet");
         }
     }
+}
+
+fn created_in(response: &controller::Response) -> Result<CreatedTopic, ApiError> {
+    match *response {
+        controller::Response::TopicCreated {
+            topic_id,
+            partitions,
+            replication_factor,
+        } => Ok(CreatedTopic {
+            id: topic_id,
+            partitions,
+            replication_factor,
+        }),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Adds each config as a field of its own, so that a long value cannot hide another config.
+fn with_configs(mut event: Event, set: &Overrides, unset: &[String]) -> Event {
+    let unset = unset.iter().map(|name| (name, "default"));
+    for (name, value) in set
+        .iter()
+        .map(|(name, value)| (name, &**value))
+        .chain(unset)
+    {
+        if let Ok(key) = config_keys::key(name) {
+            event = event.with(key.name, value);
+        }
+    }
+    event
 }
 
 /// The deadline for waiting until a durable change is applied. It is well before the call's

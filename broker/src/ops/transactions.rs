@@ -21,6 +21,7 @@ use super::{named, within};
 use crate::access::{Caller, Permission};
 use crate::cluster::{COMPLETION_WAIT, TransactionSteps, ask_about_transaction};
 use crate::controller::Feature;
+use crate::coordinator::KafkaCommit;
 use crate::coordinator::classic::Identity;
 use crate::coordinator::transaction::{
     Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Protocol,
@@ -154,7 +155,7 @@ impl Transactions {
     /// group's coordinator answers.
     ///
     /// # Errors
-    /// What either coordinator refuses.
+    /// For the request as a whole: missing permission, a negative offset, too many offsets.
     pub(crate) async fn stage_offsets(
         &self,
         caller: &Caller,
@@ -171,11 +172,28 @@ impl Transactions {
             let message = "a transaction cannot commit a negative offset";
             return Err(ApiError::new(Reason::InvalidRequest, message));
         }
-        let place = self.groups.coordinators.place_of(group).await?;
+        if commit.items.is_empty() {
+            return Ok(results);
+        }
+        // An offset that is refused by itself keeps its own error.
+        let staged = self.stage(&owner, name, commit).await;
+        let results = results.into_iter();
+        Ok(results
+            .map(|one| one.and_then(|()| staged.clone()))
+            .collect())
+    }
+
+    async fn stage(
+        &self,
+        owner: &Owner,
+        name: TransactionName<'_>,
+        commit: KafkaCommit,
+    ) -> Result<(), ApiError> {
+        let place = self.groups.coordinators.place_of(&commit.group).await?;
         let added = Participants::group(Arc::clone(&commit.group));
         let number = self
             .steps
-            .enlist(&owner, name.producer, &added, name.protocol, None)
+            .enlist(owner, name.producer, &added, name.protocol, None)
             .await?;
         let (bytes, offsets) = (
             groups::memory_of(&commit.items),
@@ -190,8 +208,8 @@ impl Transactions {
             },
             bytes,
         )
-        .await?;
-        Ok(results)
+        .await
+        .map(drop)
     }
 
     /// Commits or aborts a transaction, and returns the identity for the next one.

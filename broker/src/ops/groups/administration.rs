@@ -1,11 +1,13 @@
-//! Describes, lists and deletes consumer groups.
+//! Describes, lists and deletes consumer groups, and deletes their offsets.
 
-use highwater_proto::ApiError;
+use highwater_proto::{ApiError, TopicIdPartition};
 
-use super::{GroupList, Groups, allowed};
+use super::{Asker, GroupList, Groups, allowed, intake, results_of};
 use crate::access::{Caller, Permission, Resource};
-use crate::coordinator::{self, Command, GroupSummary, GroupView};
+use crate::audit::{audited, audited_each};
+use crate::coordinator::{self, Command, DeleteOffsets, GroupSummary, GroupView};
 use crate::ops::coordinators::{LocalCoordinator, hint_of, unexpected};
+use crate::ops::named::Named;
 
 impl Groups {
     /// A group with all of its members.
@@ -70,10 +72,54 @@ impl Groups {
         let group = allowed(caller, group, Permission::Delete)?;
         let place = self.coordinators.place_of(&group).await?;
         let bytes = group.len();
+        let audit = caller.change("group_deleted", |event| event.with("group", &group));
         let command = Command::DeleteGroup { group };
-        match self.coordinators.ask(&place, command, bytes).await? {
+        match audited([audit], self.coordinators.ask(&place, command, bytes)).await? {
             coordinator::Response::Done => Ok(()),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Deletes committed offsets. Returns one result per partition, in order.
+    ///
+    /// # Errors
+    /// For the request as a whole: what the coordinator refuses.
+    pub(crate) async fn delete_offsets(
+        &self,
+        caller: &Caller,
+        asker: Asker<'_>,
+        partitions: &[Named<'_>],
+    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+        let coordinators = &self.coordinators;
+        intake::check_items(partitions.len(), &coordinators.config.groups)?;
+        let group = allowed(caller, asker.group, Permission::Delete)?;
+        let place = coordinators.place_of(&group).await?;
+        let identified = self.identities(caller, Permission::Read, partitions);
+        let partitions = Vec::from_iter(identified.iter().flatten().copied());
+        let audits = Vec::from_iter(partitions.iter().map(|partition| {
+            caller.change("offset_deleted", |event| {
+                let topic = self.topic_name(partition.topic);
+                event
+                    .with("group", &group)
+                    .with("topic", topic)
+                    .with("partition", partition.index)
+            })
+        }));
+        let command = Command::DeleteOffsets(DeleteOffsets {
+            group,
+            partitions,
+            catalog: self.coordination.catalog(),
+        });
+        let deleting = async {
+            match coordinators.ask(&place, command, asker.bytes).await? {
+                coordinator::Response::Items(refusals) => Ok(results_of(&refusals)),
+                _ => Err(unexpected()),
+            }
+        };
+        let mut results = audited_each(audits, deleting).await?.into_iter();
+        let result = |partition: Result<TopicIdPartition, ApiError>| {
+            partition.and_then(|_| results.next().unwrap_or(Ok(())))
+        };
+        Ok(identified.into_iter().map(result).collect())
     }
 }

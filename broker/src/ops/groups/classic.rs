@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use highwater_proto::{ApiError, Reason};
 
-use super::{Groups, allowed, intake};
+use super::{Groups, allowed, intake, results_of};
 use crate::access::{Caller, Permission};
 use crate::api_error;
+use crate::audit::audited_each;
 use crate::controller::Feature;
 use crate::coordinator::classic::{
     Action, Answer, Assigned, Identity, Join, Joined, Request, SyncGroup,
@@ -112,15 +113,22 @@ impl Groups {
         )?;
         let place = self.coordinators.place_of(&group).await?;
         let bytes = members.iter().map(|identity| identity.member.len()).sum();
-        let action = Action::Leave(members);
-        let Answer::Left(refusals) = self.act(&place, &group, action, bytes).await? else {
-            return Err(unexpected());
+        let audits = Vec::from_iter(members.iter().map(|identity| {
+            caller.change("member_left", |event| {
+                let event = event.with("group", &group).with("member", &identity.member);
+                event.with_some("instance", identity.instance.as_ref())
+            })
+        }));
+        let leaving = async {
+            match self
+                .act(&place, &group, Action::Leave(members), bytes)
+                .await?
+            {
+                Answer::Left(refusals) => Ok(results_of(&refusals)),
+                _ => Err(unexpected()),
+            }
         };
-        let results = refusals.iter().map(|refusal| match refusal {
-            Some(refusal) => Err(api_error::of_coordinator(refusal)),
-            None => Ok(()),
-        });
-        Ok(results.collect())
+        audited_each(audits, leaving).await
     }
 
     fn check_member_bytes(&self, bytes: usize) -> Result<(), ApiError> {

@@ -2,8 +2,9 @@
 
 use highwater_proto::ApiError;
 
-use super::{Groups, OffsetToCommit, allowed, intake, memory_of};
+use super::{Groups, OffsetToCommit, allowed, audit_commit, intake, memory_of};
 use crate::access::{Caller, Permission};
+use crate::audit::audited;
 use crate::coordinator::classic::Identity;
 use crate::coordinator::{Command, KafkaCommit};
 use crate::ops::named::Named;
@@ -35,9 +36,9 @@ impl Groups {
         let place = self.coordinators.place_of(group).await?;
         let bytes = memory_of(&commit.items) + size_of_val(&commit.cleared[..]);
         if !commit.items.is_empty() || !commit.cleared.is_empty() {
-            self.coordinators
-                .ask(&place, Command::KafkaCommit(commit), bytes)
-                .await?;
+            let audit = (generation < 0).then(|| audit_commit(caller, group));
+            let command = Command::KafkaCommit(commit);
+            audited(audit, self.coordinators.ask(&place, command, bytes)).await?;
         }
         Ok(results)
     }

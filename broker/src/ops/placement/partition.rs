@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use highwater_proto::{ApiError, BrokerId, Reason, TopicIdPartition};
 
-use super::{Placement, brokers, may_alter};
+use super::{Placement, audit_transfer, brokers, may_alter};
 use crate::access::Caller;
 use crate::api_error;
+use crate::audit::audited;
 use crate::controller::{Command, MoveReplicas, Partition, PartitionMove};
 use crate::replica::{PartitionName, unknown_topic};
 
@@ -69,7 +70,9 @@ impl Placement {
             allow_resize: true,
             validate_only: false,
         };
-        self.change(Command::MoveReplicas(command)).await.map(drop)
+        self.change(caller, Command::MoveReplicas(command))
+            .await
+            .map(drop)
     }
 
     /// The leader of a partition, if it has one that is up.
@@ -114,9 +117,11 @@ impl Placement {
         }
         let mut changes = self.partitions.hosted.leaderships().watch();
         let electing = async {
-            self.controller
-                .transfer_leader(leader, partition.group, preferred.id)
-                .await?;
+            let audit = audit_transfer(caller, named.topic, place.index, Some(preferred.broker));
+            let transferring =
+                self.controller
+                    .transfer_leader(leader, partition.group, preferred.id);
+            audited([audit], transferring).await?;
             while self.partitions.leader_of_partition(place) != Some(preferred.broker) {
                 changes
                     .changed()

@@ -87,7 +87,18 @@ impl Transactions {
         if producer.is_some_and(|producer| producer != open.producer) {
             return Ok(false);
         }
-        let answer = self.act(&place, &owner, Action::Abort(open.number)).await?;
+        let audit = caller.change("transaction_aborted", |event| match &owner {
+            Owner::Id(id) => event.with("transactional_id", id),
+            Owner::Member { group, member, .. } => {
+                event.with("group", group).with("member", member)
+            }
+        });
+        let answer = self.act(&place, &owner, Action::Abort(open.number)).await;
+        match &answer {
+            Ok(answer) if *answer != Answer::Done => audit.cancel(),
+            _ => audit.end(answer.as_ref().err()),
+        }
+        let answer = answer?;
         await_markers(&place, &owner).await;
         Ok(answer == Answer::Done)
     }

@@ -194,3 +194,29 @@ async fn authorized_operations_follow_the_rules() {
     let topics = log_in(&broker, "ada").await.ask(12, request).await.topics;
     assert_eq!(topics[0].topic_authorized_operations, 1 << 3 | 1 << 8);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_administrator_who_deletes_itself_is_told_the_way_back() {
+    let builder = closed(builder()).configure(|config| config.auth.super_users.clear());
+    let broker = builder.start().await.unwrap();
+    populate(&broker).await;
+    for name in ["ada", "bob"] {
+        alter_user(&broker, name, UserAction::SetAdmin(true)).await;
+    }
+    for (name, is_last) in [("bob", false), ("ada", true)] {
+        let delete = message!(v1::AlterUserRequest {
+            name: name,
+            action: UserAction::Delete.encode()
+        });
+        let mut access = AccessServiceClient::new(grpc(&broker));
+        let answer = access.alter_user(of_user(name, delete.clone())).await;
+        let warnings = answer.unwrap().into_inner().warnings;
+        assert_eq!(
+            warnings.concat().contains("--admin --local"),
+            is_last,
+            "{warnings:?}"
+        );
+        let refused = access.alter_user(of_user(name, delete)).await.unwrap_err();
+        assert_eq!(ApiError::from(refused).reason, Reason::AuthenticationFailed);
+    }
+}

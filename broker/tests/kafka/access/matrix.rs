@@ -53,6 +53,7 @@ fn cases(needs: &[(Operation, Resource<'_>)]) -> Vec<(Vec<Rule>, bool)> {
     for need in needs {
         let denied = match *need {
             (Create, _) => vec![(Create, CLUSTER), (Create, TOPIC)],
+            (Delete, Resource::Cluster) => vec![(Delete, CLUSTER), (Delete, TOPIC)],
             (IdempotentWrite, _) | (Write, Resource::Topic(_)) => {
                 vec![(IdempotentWrite, CLUSTER), (Write, Resource::Topic("*"))]
             }
@@ -157,6 +158,8 @@ async fn groups(matrix: &mut Matrix) {
         [Delete GROUP, Read TOPIC] 0
             message!(OffsetDeleteRequest { group_id: "g", topics: [deleted] });
         [Read GROUP, Read TOPIC] 1 consumer_join(&["t"], None);
+        [Describe GROUP, Describe TOPIC] 0
+            message!(ConsumerGroupDescribeRequest { group_ids: ids() });
         [Read GROUP] 5 classic_join();
         [Read GROUP] 3 message!(SyncGroupRequest { group_id: "g", member_id: "m" });
         [Read GROUP] 3 message!(HeartbeatRequest { group_id: "g", member_id: "m" });
@@ -314,7 +317,10 @@ async fn topics(matrix: &mut Matrix) {
         [AlterConfigs TOPIC] 1 edit_configs(2, "t");
         [Alter TOPIC] 3 message!(CreatePartitionsRequest { topics: [grown] });
         [Delete TOPIC] 5 message!(DeleteTopicsRequest { topic_names: ["t".to_owned()] });
-        [Create TOPIC] 7 message!(CreateTopicsRequest { topics: [new.clone()] });
+        [Delete CLUSTER] 5 message!(DeleteTopicsRequest { topic_names: ["t".to_owned()] });
+        [Create TOPIC, DescribeConfigs TOPIC] 7
+            message!(CreateTopicsRequest { topics: [new.clone()], validate_only: true });
+        [Create TOPIC] 4 message!(CreateTopicsRequest { topics: [new.clone()] });
         [Create CLUSTER] 7 message!(CreateTopicsRequest { topics: [new] });
     }
 }

@@ -10,11 +10,13 @@ macro_rules! message {
 }
 
 mod administration;
+mod audit;
 mod groups;
 mod matrix;
 mod modes;
 mod quotas;
 mod revocation;
+mod topics;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_access::Operation::{Read, Write};
@@ -203,6 +205,22 @@ fn commit(member: &str, epoch: i32) -> OffsetCommitRequest {
         member_id: member,
         generation_id_or_member_epoch: epoch,
         topics: [topic]
+    })
+}
+
+fn new_topics(
+    names: impl IntoIterator<Item: Into<String>>,
+    partitions: i32,
+) -> CreateTopicsRequest {
+    let topics = names.into_iter().map(|name| {
+        message!(CreatableTopic {
+            name: name,
+            num_partitions: partitions,
+            replication_factor: 1_i16
+        })
+    });
+    message!(CreateTopicsRequest {
+        topics: Vec::from_iter(topics)
     })
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use futures::StreamExt as _;
+
 use super::*;
 use crate::metadata::about;
 
@@ -184,6 +186,126 @@ async fn deleted_partitions_count_as_mutations() {
         .create_topic(of_ada(message!(v1::CreateTopicRequest { name: "u" })))
         .await;
     assert_eq!(exceeded_quota(created).unwrap(), "controller_mutation_rate");
+}
+
+#[tokio::test]
+async fn the_quota_on_mutations_holds_inside_a_request() {
+    let (broker, mut root) = limited(ADA, "controller_mutation_rate", CRAWL).await;
+    let exceeded = ErrorCode::ThrottlingQuotaExceeded;
+    let mut rate = CRAWL;
+    let mut without_debt = async || {
+        rate += CRAWL;
+        root.ask(1, request(ADA, "controller_mutation_rate", rate))
+            .await;
+        log_in(&broker, "ada").await
+    };
+    let only_one_passes = |mut codes: Vec<ErrorCode>, refusal| {
+        let count = codes.len();
+        codes.retain(|code| *code != ErrorCode::None);
+        assert_eq!(codes, vec![refusal; count - 1]);
+    };
+    for (version, refusal) in [(7, exceeded), (5, ErrorCode::RequestTimedOut)] {
+        let names = (0..100).map(|n| format!("v{version}-{n}"));
+        let answer = without_debt()
+            .await
+            .ask(version, new_topics(names, 3))
+            .await;
+        assert_eq!(answer.throttle_time_ms, LONGEST_MS);
+        only_one_passes(
+            answer.topics.iter().map(|one| one.error_code).collect(),
+            refusal,
+        );
+    }
+    let topics = log_in(&broker, "root").await.all_metadata().await.topics;
+    let names = Vec::from_iter(topics.into_iter().map(|topic| topic.name.unwrap()));
+    assert_eq!(names.len(), 3);
+    let grown = names.iter().map(|name| {
+        message!(CreatePartitionsTopic {
+            name: name,
+            count: 4
+        })
+    });
+    let grow = message!(CreatePartitionsRequest {
+        topics: Vec::from_iter(grown)
+    });
+    let answer = without_debt().await.ask(3, grow).await;
+    only_one_passes(
+        answer.results.iter().map(|one| one.error_code).collect(),
+        exceeded,
+    );
+    let delete = message!(DeleteTopicsRequest { topic_names: names });
+    let answer = without_debt().await.ask(5, delete).await;
+    only_one_passes(
+        answer.responses.iter().map(|one| one.error_code).collect(),
+        exceeded,
+    );
+}
+
+#[tokio::test]
+async fn of_many_calls_at_once_only_one_goes_into_debt_and_invalid_ones_cost_nothing() {
+    let (broker, _) = limited(ADA, "controller_mutation_rate", CRAWL).await;
+    let admin = v1::admin_service_client::AdminServiceClient::new(grpc(&broker));
+    let create = async |name: String| {
+        let request = of_ada(message!(v1::CreateTopicRequest { name: name }));
+        admin.clone().create_topic(request).await
+    };
+    let exists = ApiError::from(create("t".to_owned()).await.unwrap_err());
+    assert_eq!(exists.reason, Reason::TopicAlreadyExists);
+    let answers = futures::future::join_all((0..20).map(|n| create(format!("u{n}")))).await;
+    assert_eq!(answers.into_iter().filter_map(exceeded_quota).count(), 19);
+}
+
+#[tokio::test]
+async fn an_older_client_waits_for_its_topics() {
+    let (broker, _) = limited(ADA, "controller_mutation_rate", 1.0).await;
+    let (mut ada, began) = (log_in(&broker, "ada").await, Instant::now());
+    // Each takes a second more than the burst.
+    let answer = ada.ask(4, new_topics(["u", "v"], 11)).await;
+    assert!(
+        answer
+            .topics
+            .iter()
+            .all(|one| one.error_code == ErrorCode::None)
+    );
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test]
+async fn idle_logins_beyond_a_users_limit_take_no_place_from_others() {
+    let broker = start_closed(builder().configure(|config| {
+        config.server.kafka.max_connections = 3;
+        config.server.client.max_connections = 3;
+    }))
+    .await;
+    let mut root = log_in(&broker, "root").await;
+    root.ask(1, request(ADA, "max_connections", 1.0)).await;
+    let (mut kafka, mut channels, mut logins) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..4 {
+        kafka.push(log_in(&broker, "ada").await);
+        let (by_header, by_sasl) = (grpc(&broker), grpc(&broker));
+        let mut auth = v1::auth_service_client::AuthServiceClient::new(by_header.clone());
+        let refused = exceeded_quota(auth.who_am_i(of_ada(Default::default())).await);
+        assert_eq!(refused.unwrap(), "max_connections");
+        let login = message!(v1::LoginRequest {
+            mechanism: "PLAIN",
+            message: format!("\0ada\0{PASSWORD}")
+        });
+        let requests = futures::stream::iter([login]).chain(futures::stream::pending());
+        let mut auth = v1::auth_service_client::AuthServiceClient::new(by_sasl.clone());
+        let mut answers = auth.login(requests).await.unwrap().into_inner();
+        answers.message().await.unwrap().unwrap();
+        channels.extend([by_header, by_sasl]);
+        logins.push(answers);
+    }
+    log_in(&broker, "bob").await.all_metadata().await;
+    let mut auth = v1::auth_service_client::AuthServiceClient::new(grpc(&broker));
+    auth.who_am_i(of_user("bob", Default::default()))
+        .await
+        .unwrap();
+    let mut waiting = kafka.remove(1);
+    waiting.send(12, MetadataRequest::default()).await;
+    assert_eq!(waiting.frame().await, None);
+    kafka[0].all_metadata().await;
 }
 
 #[tokio::test]
