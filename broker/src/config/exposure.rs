@@ -9,6 +9,21 @@ use super::named_listener;
 /// Whether a setting is made, and how to make it.
 type Need = (bool, &'static str);
 
+impl Config {
+    /// Whether brokers without TLS must belong to this broker's system user, because the peer port
+    /// would be a way around logins. `insecure` lifts that only where other brokers may need it.
+    pub(crate) fn guards_peers_by_system_user(&self) -> bool {
+        let address = self.server.peer.address.parse::<SocketAddr>();
+        let is_alone = address.is_ok_and(|address| address.ip().is_loopback())
+            && self
+                .cluster
+                .seeds()
+                .iter()
+                .all(|seed| seed.broker.0 == self.broker_id);
+        self.auth.requires_login() && (!self.insecure || is_alone)
+    }
+}
+
 /// Refuses each address beyond loopback whose listener is not protected.
 pub(super) fn check(config: &Config, check: &mut Check) {
     if config.insecure {
@@ -73,6 +88,33 @@ fn check_address(check: &mut Check, key: &'static str, address: SocketAddr, need
 #[cfg(test)]
 mod tests {
     use crate::config::Layers;
+
+    #[test]
+    fn insecure_opens_the_peer_port_only_where_other_brokers_may_need_it() {
+        let insecure = ("insecure", "true");
+        let seeds = ("cluster.seeds", "1@127.0.0.1:7411,2@127.0.0.1:7421");
+        let reachable = ("server.peer.address", "10.0.0.1:7411");
+        for (settings, is_guarded) in [
+            (vec![], true),
+            (vec![seeds], true),
+            (vec![insecure], true),
+            (vec![insecure, ("cluster.seeds", "1@127.0.0.1:7411")], true),
+            (vec![insecure, seeds], false),
+            (vec![insecure, reachable], false),
+            (vec![("auth.enforce", "false")], false),
+        ] {
+            let mut layers = Layers::new().flag("--set", "auth.methods", "scram");
+            for (key, value) in &settings {
+                layers = layers.flag("--set", *key, *value);
+            }
+            let config = layers.load().unwrap().into_config();
+            assert_eq!(
+                config.guards_peers_by_system_user(),
+                is_guarded,
+                "{settings:?}"
+            );
+        }
+    }
 
     #[test]
     fn each_missing_protection_is_named() {

@@ -8,6 +8,7 @@
 //!
 //! `docs/configuration.md` is generated from the declarations in here.
 
+mod advertised;
 mod auth;
 mod check;
 mod cluster;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::advertised;
 use super::server::split_host_port;
 
 /// The name of the listener that is always there.
@@ -29,6 +30,13 @@ pub struct NamedListener {
     pub address: SocketAddr,
     /// Host and port advertised to its clients; `None`: the address that was bound.
     pub advertised: Option<(String, u16)>,
+}
+
+impl NamedListener {
+    /// The host and port advertised to its clients, given the bound address.
+    pub(crate) fn advertised_or(&self, bound: SocketAddr) -> (String, u16) {
+        advertised::or_bound(self.advertised.clone(), bound)
+    }
 }
 
 /// The first listener of the protocol that the listener `name` speaks.

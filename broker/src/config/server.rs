@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
+use super::advertised;
 use super::check::{Bound, Check};
 use super::log_level::LogLevel;
 use super::named_listener::{self, CLIENT_LISTENER, KAFKA_PREFIX, NAMED_LISTENERS, NamedListener};
 use super::setting::settings;
 use super::tls::TlsConfig;
+use crate::audit;
 
 settings! {
     /// Where and how the broker listens.
@@ -49,8 +51,8 @@ settings! {
     pub struct ListenerConfig {
         /// IP address and port; port 0 takes any free one.
         pub address: String = "127.0.0.1:7410".to_owned();
-        /// Host and port advertised to clients; empty: the bound address. Needed if clients reach
-        /// the broker by another name or through a proxy.
+        /// Host and port advertised to clients; empty: the bound address. Needed if that is
+        /// `0.0.0.0` or `[::]`, or if clients reach the broker by another name or through a proxy.
         pub advertised: String = String::new();
         /// Additional listeners, as `NAME=IP:PORT@HOST:PORT,...`, for clients that reach the
         /// brokers by other addresses, such as from outside a container network. A client gets each
@@ -71,7 +73,8 @@ settings! {
         /// IP address and port, such as `127.0.0.1:9092`; port 0 takes any free one; empty: the
         /// broker does not speak Kafka's protocol.
         pub address: String = String::new();
-        /// Host and port advertised to clients; empty: the bound address.
+        /// Host and port advertised to clients; empty: the bound address. Needed if that is
+        /// `0.0.0.0` or `[::]`.
         pub advertised: String = String::new();
         /// Further listeners, each with its advertised address, as in `server.client.named`.
         pub named: String = String::new();
@@ -94,8 +97,8 @@ settings! {
     pub struct PeerListenerConfig {
         /// IP address and port; port 0 takes any free one.
         pub address: String = "127.0.0.1:7411".to_owned();
-        /// Host and port advertised to other brokers; empty: the bound address. Needed if they
-        /// reach this broker by another name.
+        /// Host and port advertised to other brokers; empty: the bound address. Needed if that is
+        /// `0.0.0.0` or `[::]`, or if they reach this broker by another name.
         pub advertised: String = String::new();
         /// Accepts only TLS connections from brokers with a broker certificate, and connects to
         /// other brokers in the same way (`server.tls`). Set it on all brokers or on none, unless
@@ -162,6 +165,7 @@ impl ServerConfig {
                 HOST_AND_PORT,
             );
         }
+        advertised::check(self, check);
         self.check_tls(check);
         self.http2.check(check);
     }
@@ -241,7 +245,7 @@ impl PeerListenerConfig {
 }
 
 fn advertised_or(advertised: &str, bound: SocketAddr) -> (String, u16) {
-    split_host_port(advertised).unwrap_or_else(|| (bound.ip().to_string(), bound.port()))
+    advertised::or_bound(split_host_port(advertised), bound)
 }
 
 fn check_named(check: &mut Check, key: &'static str, text: &str) {
@@ -315,7 +319,7 @@ settings! {
         /// Lines for people (`text`) or objects for programs (`json`).
         pub format: LogFormat = LogFormat::Text;
         /// Lowest level to log: error, warn, info, debug or trace; or directives such as
-        /// `info,highwater_broker::grpc=debug`.
+        /// `info,highwater_broker::grpc=debug`. The audit log passes at every level.
         pub level: String = "info".to_owned();
     }
 }
@@ -345,7 +349,8 @@ impl LogConfig {
     }
 
     /// The log filter for [`level`](Self::level). A directive for a module in [`OTHER_NAMES`] also
-    /// applies to the modules that it stands for, unless they have their own directive.
+    /// applies to the modules that it stands for, unless they have their own directive. Only a
+    /// directive that names the audit log filters it.
     ///
     /// # Errors
     /// A directive is invalid.
@@ -354,7 +359,8 @@ impl LogConfig {
         let names = OTHER_NAMES.iter();
         let renamed = names.flat_map(|(name, module)| renamed(name, module, &level));
         // Of two directives for the same target the later one holds.
-        let directives: Vec<_> = renamed.chain([level.clone()]).collect();
+        let audit = std::iter::once(format!("{}=info", audit::TARGET));
+        let directives: Vec<_> = audit.chain(renamed).chain([level.clone()]).collect();
         EnvFilter::try_new(directives.join(","))
     }
 }
@@ -405,12 +411,16 @@ mod tests {
         holds(part, "highwater_consensus::shard=debug");
         let own = "highwater_consensus=error,highwater_broker=debug";
         holds(own, "highwater_consensus=error");
-        assert_eq!(filter("info"), "info");
+        assert_eq!(filter("info"), "audit=info,info");
+        for quiet in ["warn", "off", "highwater_broker=debug"] {
+            holds(quiet, "audit=info");
+        }
+        assert_eq!(filter("info,audit=off"), "audit=off,info");
         let service = "highwater_broker::service=debug";
         holds(service, "highwater_broker::grpc=debug");
         holds(service, "highwater_broker::ops=debug");
         let other = "highwater_broker::peer=debug";
-        assert_eq!(filter(other), other);
+        assert_eq!(filter(other), format!("{other},audit=info"));
     }
 
     #[test]

@@ -182,6 +182,7 @@ fn validate_names_every_key_that_is_wrong() {
 fn addresses_that_others_can_reach_need_the_insecure_flag() {
     let mut config = Config::default();
     config.server.client.address = "0.0.0.0:7410".to_owned();
+    config.server.client.advertised = "broker-1:7410".to_owned();
     let error = config.validate().unwrap_err().to_string();
     assert!(
         error.contains("server.client.address") && error.contains("--insecure"),

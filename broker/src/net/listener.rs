@@ -24,8 +24,10 @@ use super::connection::{Connection, Transport};
 use super::half_open::HalfOpen;
 use super::handshake::{begins_with_tls, first_words, shake_hands};
 use super::local_socket;
+use super::owners::{Owners, OwnersOnly};
 use super::pending::{Pending, Place};
 use super::stall::ConnectionCut;
+use crate::audit::Audit;
 use crate::clients::{Clients, Protocol};
 use crate::config::{AuthConfig, CLIENT_LISTENER, ServerConfig};
 use crate::metrics;
@@ -35,8 +37,8 @@ use crate::tls::{Acceptor, Tls};
 /// Backoff after a failed accept. The connection stays queued, so an immediate retry would fail the
 /// same way.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Interval between log messages about failing accepts.
-const REMINDER: Duration = Duration::from_secs(60);
+/// Interval between log messages about failing accepts and refused users.
+pub(super) const REMINDER: Duration = Duration::from_secs(60);
 
 /// The connection slots of a listener. Clones share them.
 #[derive(Clone, Debug)]
@@ -113,6 +115,8 @@ pub(crate) struct Listener {
     told: Option<Instant>,
     socket: Option<TcpListener>,
     local: Option<UnixListener>,
+    /// Present if connections without TLS must come from certain system users.
+    owners: Option<OwnersOnly>,
     /// Present if clients must log in before they get a slot.
     pending: Option<Pending>,
     memory: Option<mpsc::Receiver<DuplexStream>>,
@@ -142,6 +146,7 @@ impl Listener {
             told: None,
             socket: None,
             local: None,
+            owners: None,
             pending: None,
             memory: None,
             connections: Connections::new(max_connections),
@@ -166,6 +171,11 @@ impl Listener {
     /// Gives socket connections a slot only after login.
     pub(crate) fn require_login(&mut self, config: &AuthConfig, metrics: &metrics::Logins) {
         self.pending = Some(Pending::new(config, metrics.clone()));
+    }
+
+    /// Takes connections without TLS only from these system users, and audits the others.
+    pub(crate) fn require_owner(&mut self, owners: Owners, audit: &Audit) {
+        self.owners = Some(OwnersOnly::new(owners, self.name.clone(), audit.clone()));
     }
 
     /// The listener's name.
@@ -221,11 +231,17 @@ impl Listener {
         Ok(self)
     }
 
-    /// Listens at the local socket instead of a port.
+    /// Listens at the local socket instead of a port, for `owners` only.
     ///
     /// # Errors
     /// The operating system's error.
-    pub(crate) fn bind_local(mut self, path: &Path) -> io::Result<Self> {
+    pub(crate) fn bind_local(
+        mut self,
+        path: &Path,
+        owners: Owners,
+        audit: &Audit,
+    ) -> io::Result<Self> {
+        self.require_owner(owners, audit);
         self.local = Some(local_socket::bind(path)?);
         Ok(self)
     }
@@ -266,9 +282,11 @@ impl Listener {
                 (None, None) => return Poll::Pending,
             };
             match accepted {
-                Ok(Transport::Local(stream)) if !local_socket::is_from_owner(&stream) => {
-                    warn!("refused another user's connection to the local socket");
-                }
+                Ok(Transport::Local(stream))
+                    if !self
+                        .owners
+                        .as_ref()
+                        .is_some_and(|only| only.admits_local(&stream)) => {}
                 Ok(transport) => return Poll::Ready(transport),
                 Err(error) if is_of_connection(&error) => {
                     debug!(%error, "connection lost while it was accepted");
@@ -314,9 +332,13 @@ impl Listener {
             return None;
         }
         let beginning = begun(stream, peer, self.tls.clone(), self.patience);
-        let abort = self.abort.clone();
+        let (abort, owners) = (self.abort.clone(), self.owners.clone());
         self.half_open.admit(peer.ip(), async move {
-            abort.run_until_cancelled(beginning).await.flatten()
+            let (transport, words) = abort.run_until_cancelled(beginning).await.flatten()?;
+            if let (Transport::Socket(stream, _), Some(owners)) = (&transport, owners) {
+                owners.admits_peer(stream, peer).await.then_some(())?;
+            }
+            Some((transport, words))
         });
         None
     }

@@ -1,13 +1,11 @@
 //! The socket in the data directory, whose clients are administrators.
-//!
-//! Only the broker's own user and root get in. Both could change the data directory anyway.
 
 use std::fs::{Permissions, remove_file, set_permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 
 /// Replaces the socket of an earlier run. The caller must hold the lock of the data directory.
 pub(super) fn bind(path: &Path) -> io::Result<UnixListener> {
@@ -18,12 +16,4 @@ pub(super) fn bind(path: &Path) -> io::Result<UnixListener> {
     let socket = UnixListener::bind(path)?;
     set_permissions(path, Permissions::from_mode(0o600))?;
     Ok(socket)
-}
-
-/// The file's mode alone is not enough: it is set only after the socket exists.
-pub(super) fn is_from_owner(stream: &UnixStream) -> bool {
-    let owners = [0, rustix::process::geteuid().as_raw()];
-    stream
-        .peer_cred()
-        .is_ok_and(|peer| owners.contains(&peer.uid()))
 }

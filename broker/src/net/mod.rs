@@ -10,6 +10,7 @@ mod listener;
 mod local_socket;
 pub(crate) mod meter;
 mod metered_body;
+mod owners;
 mod pacing;
 mod paid_body;
 mod pending;
@@ -18,6 +19,7 @@ pub(crate) mod raw_codec;
 pub(crate) mod schema;
 #[cfg(target_os = "linux")]
 mod sendfile;
+mod socket_table;
 mod stall;
 
 pub(crate) use authentication::Authentication;
@@ -27,5 +29,6 @@ pub(crate) use connection::{Connection, ConnectionInfo};
 pub(crate) use gate::{GateLayer, caller, explain};
 pub(crate) use listener::{Connections, HalfOpenLimits, Listener, ListenerName};
 pub(crate) use metered_body::MessageCharges;
+pub(crate) use owners::Owners;
 pub(crate) use paid_body::AnswerCharges;
 pub(crate) use stall::Stalls;

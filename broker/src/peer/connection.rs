@@ -147,7 +147,7 @@ impl PeerConnection {
             return Ended::Silent;
         };
         let hello = self.shared.identity.hello_to(self.broker, cluster_id);
-        let way = Way::to(self.broker, address, self.shared.tls.as_ref());
+        let way = Way::to(self.broker, address, &self.shared);
         let Some(way) = way else {
             return Ended::Address(address.clone());
         };

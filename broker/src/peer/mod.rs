@@ -61,6 +61,7 @@ use crate::config::Config;
 use crate::controller::ClusterView;
 use crate::metrics;
 use crate::mutex::lock;
+use crate::net::Owners;
 use crate::partition::Leaderships;
 use crate::raft::{NoPeers, PeerTransport, Pull};
 use crate::tls::Tls;
@@ -181,6 +182,7 @@ impl Peers {
             runs: Runs::default(),
             routes,
             tls: spec.tls,
+            owners: Owners::of_peers(spec.config),
             clock: spec.clock,
             is_clock_wrong: AtomicBool::new(false),
             leaders: Arc::new(LeaderTable::new(spec.leaderships)),
@@ -356,7 +358,7 @@ impl Peers {
         match channels.get(&broker) {
             Some((known, channel)) if *known == address => Ok(channel.clone()),
             _ => {
-                let way = Way::to(broker, &address, self.shared.tls.as_ref());
+                let way = Way::to(broker, &address, &self.shared);
                 let channel = way.ok_or_else(unknown)?.connect_lazy();
                 let channel = CountedChannel::new(channel, self.counting.clone());
                 channels.insert(broker, (address, channel.clone()));
@@ -375,7 +377,7 @@ impl Peers {
         broker: BrokerId,
         address: &Address,
     ) -> Result<CountedChannel, ApiError> {
-        let way = Way::to(broker, address, self.shared.tls.as_ref());
+        let way = Way::to(broker, address, &self.shared);
         let way = way.ok_or_else(|| {
             let problem =
                 format!("broker {broker} advertises {address}, which is not a valid address");

@@ -25,6 +25,7 @@ use super::strangers::Strangers;
 use super::{outbox, wire};
 use crate::metrics;
 use crate::mutex::lock;
+use crate::net::Owners;
 use crate::raft::{
     self, GroupId, LogCopyProgress, PeerMessage, Pull, Pulled, ReplicaId, ShardOperation, Shards,
     Source, SourceRefusal,
@@ -205,6 +206,8 @@ pub(super) struct Shared {
     pub(super) runs: Runs,
     pub(super) routes: Routes,
     pub(super) tls: Option<Tls>,
+    /// The system users to whom it connects without TLS; `None`: any.
+    pub(super) owners: Option<Owners>,
     pub(super) clock: Arc<TrustedClock>,
     /// Whether most brokers disagree with this broker's clock.
     pub(super) is_clock_wrong: AtomicBool,

@@ -1,7 +1,7 @@
 //! Verifies the identity of callers on the peer listener.
 //!
 //! With TLS, the sender named in a request is checked against the brokers named in the caller's
-//! certificate. Without TLS, the claim cannot be checked.
+//! certificate. Without TLS, the claim cannot be checked; `net/owners.rs` decides who connects.
 
 use highwater_proto::{ApiError, BrokerId, Reason};
 

@@ -8,10 +8,11 @@ use highwater_auth::{LOCAL_SOCKET, Secret};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::audit::Audit;
 use crate::clients::{Clients, Protocol};
 use crate::config::Config;
 use crate::controller::ClusterImage;
-use crate::net::{HalfOpenLimits, Listener};
+use crate::net::{HalfOpenLimits, Listener, Owners};
 use crate::node::Error;
 use crate::ops::AccessControl;
 
@@ -27,6 +28,7 @@ const RETRY_WAIT: Duration = Duration::from_secs(2);
 pub(super) fn local_listener(
     config: &Config,
     clients: &Clients,
+    audit: &Audit,
     abort: &CancellationToken,
 ) -> Option<Listener> {
     let (path, limits) = (
@@ -35,7 +37,7 @@ pub(super) fn local_listener(
     );
     Listener::new(LOCAL_LISTENER, LOCAL_CONNECTIONS, limits, abort.clone())
         .for_clients(clients, Protocol::Grpc)
-        .bind_local(&path)
+        .bind_local(&path, Owners::of_process(), audit)
         .inspect_err(|error| warn!(?path, %error, "cannot open the socket for --local"))
         .ok()
 }

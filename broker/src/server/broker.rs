@@ -119,11 +119,12 @@ impl Broker {
         // A failed or cancelled start stops the tasks that it spawned.
         let (stop_guard, abort_guard) = (stop.clone().drop_guard(), abort.clone().drop_guard());
         let (connector, incoming) = Connector::new();
-        let listeners = Listeners::open(&config, ports, incoming, &abort).await?;
+        let mut listeners = Listeners::open(&config, ports, incoming, &abort).await?;
         let addresses = listeners.addresses;
         let readiness = Readiness::default();
         let (schema, metrics, pages) = metrics_and_pages(&config, &readiness)?;
         let audit = open_audit(&config, &clock, &metrics)?;
+        listeners.guard_peers(&config, &audit).await?;
         let mut servers =
             begin_serving(listeners.http, listeners.tls.clone(), &pages, &stop, &abort);
         let describe = |identity: &Identity| entry(&config, identity, listeners.advertised);
@@ -381,7 +382,7 @@ impl Opening<'_> {
         tls: Option<Tls>,
     ) -> Open {
         let (config, node) = (self.config, self.node);
-        listeners.prepare_logins(config, &self.metrics, self.abort);
+        listeners.prepare_logins(config, &self.metrics, &self.audit, self.abort);
         let (budget, stalls) = (Budget::new(config.requests.memory_bytes), Stalls::new());
         let partitions = partitions(config, node);
         let services = Services {

@@ -7,15 +7,17 @@ use rustls::pki_types::UnixTime;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use super::administrators::local_listener;
 use super::broker::Addresses;
 use super::builder::Ports;
+use crate::audit::Audit;
 use crate::clients::{Clients, Protocol};
 use crate::config::{CLIENT_LISTENER, Config, NamedListener};
 use crate::controller;
 use crate::metrics::Metrics;
-use crate::net::{Connections, HalfOpenLimits, Listener, ListenerName};
+use crate::net::{Connections, HalfOpenLimits, Listener, ListenerName, Owners};
 use crate::node::Error;
 use crate::peer::PEER_LISTENER;
 use crate::tls::{Side, Tls};
@@ -58,6 +60,7 @@ impl ClientListeners {
         &mut self,
         config: &Config,
         metrics: &Metrics,
+        audit: &Audit,
         abort: &CancellationToken,
     ) {
         if config.auth.requires_login() {
@@ -67,7 +70,7 @@ impl ClientListeners {
         }
         if config.auth.is_on() && self.can_have_socket {
             self.grpc
-                .extend(local_listener(config, &self.connected, abort));
+                .extend(local_listener(config, &self.connected, audit, abort));
         }
     }
 }
@@ -150,6 +153,30 @@ impl Listeners {
         Ok(listeners)
     }
 
+    /// Keeps the peer port from being a way around logins.
+    pub(super) async fn guard_peers(
+        &mut self,
+        config: &Config,
+        audit: &Audit,
+    ) -> Result<(), Error> {
+        let (Some(listener), Some(address)) = (&mut self.peer, self.addresses.peer) else {
+            return Ok(());
+        };
+        let peer = &config.server.peer;
+        if let Some(owners) = Owners::of_peers(config) {
+            let checking = owners.check_seeds(config, address);
+            checking.await.map_err(Error::Listen)?;
+            listener.require_owner(owners, audit);
+        } else if config.auth.requires_login() && (!peer.tls || peer.accept_plaintext) {
+            warn!(
+                %address,
+                "`insecure` lets everybody who reaches the peer port administer the cluster \
+                 without a login: require `server.peer.tls`"
+            );
+        }
+        Ok(())
+    }
+
     async fn open_kafka(
         &mut self,
         config: &Config,
@@ -189,9 +216,8 @@ impl Listeners {
         let listener = listener.map_err(Error::Listen)?;
         let bound = listener.address().map_err(Error::Listen)?;
         let bound = bound.unwrap_or(named.address);
-        let told = named.advertised.clone();
-        let told = told.unwrap_or_else(|| (bound.ip().to_string(), bound.port()));
-        self.advertised.push(entry(&named.name, told));
+        self.advertised
+            .push(entry(&named.name, named.advertised_or(bound)));
         Ok((listener, bound))
     }
 }

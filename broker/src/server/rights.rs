@@ -1,6 +1,9 @@
 //! Each method of the API, called without rights, with exactly those of its row, and with all
 //! rights but one of those.
 
+#[cfg(target_os = "linux")]
+mod ports;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
