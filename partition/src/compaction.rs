@@ -6,7 +6,7 @@
 //!
 //! Tombstones need agreement, so that a reader that changes replicas misses no delete. The leader
 //! collects each member's [`vouched_offset`] and replicates the lowest as the [`DeleteHorizon`].
-//! Tombstones below it expire `delete.retention.ms` later.
+//! Tombstones below it expire `delete.retention.ms` later, except at the very end of the log.
 //!
 //! Aborted transactions are removed in three steps. Aborted records go with the first pass, and
 //! never replace others. Their entry in the aborted index goes when all replicas have cleaned them.

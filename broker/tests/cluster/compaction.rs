@@ -61,23 +61,23 @@ async fn a_log_whose_first_batches_were_removed_is_copied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_accepts_no_gaps_gets_runs_and_an_end_that_it_reaches() {
+async fn a_client_that_accepts_no_gaps_gets_runs_and_the_log_keeps_its_last_record() {
     let cluster = with_table(1).await;
     write(&cluster, "x=1 a=1 b=1 x=2 c=1 x=3").await.unwrap();
-    write(&cluster, "x=").await.unwrap();
-    until_all_hold(&cluster, "1:a=1 2:b=1 4:c=1").await;
+    write(&cluster, "x= y=").await.unwrap();
+    until_all_hold(&cluster, "1:a=1 2:b=1 4:c=1 7:y=").await;
 
     let client = cluster.client(1);
     for (offset, max_bytes, runs, next) in [
-        (0, 1000, &["1:a=1 2:b=1", "4:c=1"][..], 7),
+        (0, 1000, &["1:a=1 2:b=1", "4:c=1", "7:y="][..], 8),
         (2, 1, &["2:b=1"], 3),
-        (5, 1000, &[], 7),
+        (5, 1000, &["7:y="], 8),
     ] {
         let (batches, next_offset) = fetch(&client, offset, max_bytes, false).await;
         assert_eq!(batches, runs);
         assert_eq!(next_offset, next);
     }
-    for (accepts_gaps, end) in [(true, 7), (false, 5)] {
+    for (accepts_gaps, end) in [(true, 8), (false, 8)] {
         let spec = Some(v1::offset_spec::Spec::Latest(Default::default()));
         let item = v1::ListOffsetsItem {
             partition: Some(named("t", 0)),

@@ -155,8 +155,12 @@ impl Survey {
 
     /// Tombstones below this offset go. They are in the clean part, so this log holds no older
     /// value that they hide.
+    ///
+    /// The record or abort marker before the last stable offset stays until another follows, as in
+    /// Kafka's active segment: clients and programs take it as the sign that they are at the end.
     pub(super) fn tombstones_expired_below(&self) -> Offset {
-        self.expired_below.min(self.cleaned.clean_offset)
+        let last = Offset(self.stable_offset.0.saturating_sub(1));
+        self.expired_below.min(self.cleaned.clean_offset).min(last)
     }
 
     pub(super) fn plan(&self) -> Result<Plan, Activity> {

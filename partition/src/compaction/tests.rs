@@ -25,18 +25,37 @@ fn the_last_record_of_each_key_and_records_without_a_key_stay() {
 #[test]
 fn a_tombstone_goes_one_retention_after_all_replicas_have_cleaned_it() {
     let mut replica = Replica::new(|config| config.compaction.delete_retention_ms = 100);
-    replica.write("a=1 b=1 a=");
+    replica.write("a=1 b=1 a= c=1");
     replica.roll();
     for (now_ms, everywhere) in [(0, 0), (1000, 2), (2000, 2), (2000, 3), (2099, 3)] {
         replica.now_ms = now_ms;
         replica.note_cleaned(everywhere);
         assert_eq!(replica.clean(), Activity::Clean);
-        assert_eq!(replica.stored(), "1:b=1 2:a=");
+        assert_eq!(replica.stored(), "1:b=1 2:a= 3:c=1");
     }
     replica.now_ms = 2100;
     replica.note_cleaned(0);
     replica.clean();
-    assert_eq!(replica.stored(), "1:b=1");
+    assert_eq!(replica.stored(), "1:b=1 3:c=1");
+}
+
+#[test]
+fn an_expired_tombstone_at_the_end_stays_until_a_committed_record_follows() {
+    let mut replica = Replica::new(|config| config.compaction.delete_retention_ms = 0);
+    replica.write("a=1 b=1 c=1");
+    replica.write("b= c=");
+    replica.roll();
+    for _ in 0..3 {
+        assert_eq!(replica.clean(), Activity::Clean);
+        replica.note_cleaned(5);
+    }
+    assert_eq!(replica.stored(), "0:a=1 4:c=");
+    replica.write_in_transaction(1, "d=1");
+    replica.clean();
+    assert_eq!(replica.stored(), "0:a=1 4:c= 5:d=1");
+    replica.end(1, Outcome::Commit);
+    replica.clean();
+    assert_eq!(replica.stored(), "0:a=1 5:d=1");
 }
 
 #[test]
@@ -76,12 +95,16 @@ fn open_and_aborted_records_replace_nothing() {
             .overlapping(Offset(0)..Offset(7))
             .is_empty()
     };
-    for (indexed, marker) in [(true, " 6:abort"), (false, " 6:abort"), (false, "")] {
+    for indexed in [true, false, false] {
         replica.clean();
-        assert_eq!(replica.stored(), format!("0:a=1 1:b=1 5:c=2{marker}"));
+        assert_eq!(replica.stored(), "0:a=1 1:b=1 5:c=2 6:abort");
         assert_eq!(is_indexed(&replica), indexed);
         replica.note_cleaned(7);
     }
+    // The marker has expired, and stayed only because it was the end of the log.
+    replica.write("d=1");
+    replica.clean();
+    assert_eq!(replica.stored(), "0:a=1 1:b=1 5:c=2 7:d=1");
 }
 
 #[test]

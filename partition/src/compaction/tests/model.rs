@@ -26,6 +26,7 @@ struct Run {
     random: SplitMix64,
     pass: Option<Pass>,
     committed: History,
+    aborted: History,
     /// By producer.
     open: BTreeMap<i64, History>,
 }
@@ -41,6 +42,7 @@ fn the_last_committed_value_of_each_key_survives_everything() {
             random: SplitMix64::new(seed),
             pass: None,
             committed: History::new(),
+            aborted: History::new(),
             open: BTreeMap::new(),
         };
         for now_ms in 0..300 {
@@ -102,6 +104,8 @@ impl Run {
             self.replica.end(producer, Outcome::commit_if(commits));
             if commits {
                 self.committed.extend(records);
+            } else {
+                self.aborted.extend(records);
             }
         }
     }
@@ -141,6 +145,7 @@ impl Run {
         for (offset, record) in &read {
             assert_eq!(self.committed.get(offset), Some(record));
         }
+        self.check_ends();
         let log = self.replica.log.reader();
         let end = Offset(read.last().map_or(0, |(offset, _)| offset + 1));
         assert_eq!(readable_end(shared, &log, true, 1 << 20).unwrap(), end);
@@ -155,11 +160,24 @@ impl Run {
         );
     }
 
+    /// The log ends in a record or a marker. So does its stable part, unless an aborted record
+    /// stood just before an open transaction.
+    fn check_ends(&self) {
+        let (shared, stored) = (&self.replica.shared, self.replica.records(|_| true));
+        let ends_at = |end: u64| end == 0 || stored.iter().any(|(offset, _)| offset + 1 == end);
+        assert!(ends_at(shared.high_watermark().0));
+        let stable = shared.last_stable_offset().0;
+        assert!(ends_at(stable) || self.aborted.contains_key(&(stable - 1)));
+    }
+
     /// In the end nothing is left but the values.
     fn finish(mut self) {
         while !self.open.is_empty() {
             self.end_transaction();
         }
+        let last = self.replica.log.next_offset().0;
+        self.replica.write("last=1");
+        self.committed.insert(last, "last=1".to_owned());
         self.replica.roll();
         for _ in 0..3 {
             assert_eq!(self.replica.clean(), Activity::Clean);
