@@ -128,6 +128,15 @@ pub(crate) fn of_batch(error: &batch::Error) -> ApiError {
     }
 }
 
+/// Lists the records of a batch that are at fault, by their numbers.
+pub(crate) fn with_records(error: ApiError, records: &[u64]) -> ApiError {
+    if records.is_empty() {
+        return error;
+    }
+    let numbers: Vec<_> = records.iter().map(u64::to_string).collect();
+    error.with("records", numbers.join(","))
+}
+
 /// The error for a batch that is intact and yet not what its header says: its producer built it
 /// wrongly.
 pub(crate) fn of_bad_batch(bad: &BadBatch) -> ApiError {
@@ -242,10 +251,7 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
             limit_ms,
             ..
         } => api.with("limit", limit_name).with("most", limit_ms),
-        Error::MissingKey { all, .. } if !all.is_empty() => {
-            let numbers: Vec<_> = all.iter().map(u64::to_string).collect();
-            api.with("records", numbers.join(","))
-        }
+        Error::MissingKey { all, .. } => with_records(api, all),
         Error::OutOfOrderSequence { expected, .. } => api.with("expected_sequence", expected),
         Error::InvalidProducerEpoch { current, .. } => api.with("producer_epoch", current),
         Error::TooManyProducers { limit } => api

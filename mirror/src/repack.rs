@@ -92,7 +92,12 @@ struct Packer {
 
 impl Packer {
     fn push(&mut self, record: Record, compression: Compression) -> Result<()> {
-        let headers: Vec<_> = record.headers.collect();
+        let headers = record.headers.try_to_vec().map_err(|error| {
+            let offset = record.offset;
+            Error::permanent(format!(
+                "the record at offset {offset} cannot be copied: {error}"
+            ))
+        })?;
         let copy = NewRecord {
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_deref(),

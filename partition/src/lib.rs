@@ -34,7 +34,10 @@ mod watchers;
 pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
 pub use leaderships::Leaderships;
-pub use machine::{Command, FirstSequence, Limits, PartitionMachine, Response, TrimTo};
+pub use machine::{
+    Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,
+    check_timestamp,
+};
 pub use marks::TimeMarks;
 pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;

@@ -20,6 +20,7 @@ use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 use super::transactions::ProposedStatuses;
 
 pub use command::{Command, FirstSequence, Response, TrimTo};
+pub use topic_limits::{NO_TIMESTAMP, check_timestamp};
 
 /// Limits on a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -82,14 +82,16 @@ settings! {
         pub max_stream_batches: usize = 16_384;
         /// Records in one batch. A header can claim any count, and readers allocate memory by it.
         pub max_batch_records: u32 = 1 << 20, in 1..=1 << 24;
-        /// Bytes of a record's key, checked where the broker sees it: in batches that are not
-        /// compressed.
-        pub max_key_bytes: u32 = 64 << 10, in 1..=1 << 30;
-        /// Headers of one record, as far as the broker sees them: each takes memory in every client
-        /// that decodes them.
-        pub max_headers: u32 = 1_024, in 0..=1 << 20;
-        /// Bytes of all headers of one record, as far as the broker sees them.
-        pub max_header_bytes: u32 = 256 << 10, in 0..=1 << 30;
+        /// Bytes of a record's key, compressed or not. By default only the batch limits it, as in
+        /// Kafka.
+        pub max_key_bytes: u32 = 1 << 30, in 1..=1 << 30;
+        /// Headers of one record, compressed or not. Each takes memory in every client that decodes
+        /// it, so a whole batch may have no more than fit into its topic's `max.message.bytes`
+        /// uncompressed, or 1048576 if that is more.
+        pub max_headers: u32 = 1 << 23, in 0..=1 << 23;
+        /// Bytes of all headers of one record, compressed or not. By default only the batch limits
+        /// them, as in Kafka.
+        pub max_header_bytes: u32 = 1 << 30, in 0..=1 << 30;
         /// Bytes that the records of a batch may take when they are decompressed. If
         /// `fetch.max_decompressed_bytes` is larger, that limit applies. By default consumers
         /// accept at most 64 MiB, and a larger batch would block them.

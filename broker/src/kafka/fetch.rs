@@ -10,12 +10,13 @@ use highwater_kafka::messages::{
     FetchTopic, FetchableTopicResponse,
 };
 use highwater_kafka::{ErrorCode, RecordBatches};
-use highwater_proto::{ApiError, batch};
+use highwater_proto::ApiError;
 use tokio::time::Instant;
 
 use super::call::Call;
 use super::dispatch::{Operations, Request};
 use super::frames::{Disconnect, Response};
+use super::gap::GapAnswer;
 use super::metadata::LeaderHints;
 use super::{ids, items};
 use crate::budget::Charge;
@@ -141,6 +142,7 @@ fn open(
         filtered_by: FilteredBy::Client,
     };
     let mut opened = reader.open(&call.caller, from)?;
+    opened.waits_in_gaps = GapAnswer::to(call.version, from.offset) == GapAnswer::Nothing;
     if !request.rack_id.is_empty() {
         reader.prefer_rack(&call.caller, &mut opened, &request.rack_id);
     }
@@ -182,15 +184,9 @@ fn partition(
     match read.found {
         Found::Batches(batches) => response.records = RecordBatches(batches),
         Found::Nearer(broker) => response.preferred_read_replica = ids::node_id(broker),
-        // Offsets without records: only a batch moves a client past them.
         Found::Nothing if read.next_offset.0 > from => {
-            let count = i32::try_from(read.next_offset.0 - from).unwrap_or(i32::MAX);
-            let gap = batch::empty(
-                highwater_proto::Offset(from),
-                count.unsigned_abs(),
-                batch::NO_LEADER_EPOCH,
-            );
-            response.records = RecordBatches(vec![gap]);
+            let batch = GapAnswer::to(call.version, from).batch(from..read.next_offset.0);
+            response.records = RecordBatches(batch.into_iter().collect());
         }
         Found::Nothing | Found::Awaits(_) | Found::Records(_) => {}
     }

@@ -1,7 +1,5 @@
 //! Produce. A batch stays a slice of its frame until it is in the log.
 
-use std::collections::HashMap;
-use std::hash::BuildHasher as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -11,63 +9,35 @@ use highwater_kafka::messages::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
     TopicProduceResponse,
 };
-use highwater_proto::batch::ProducerStamp;
-use highwater_proto::{ApiError, Reason, TopicId};
+use highwater_proto::{ApiError, Reason};
 use tokio::time::Instant;
 
 use super::call::Call;
 use super::dispatch::{Answering, Operations, Request};
 use super::frames::{self, Disconnect, Response};
+use super::open_batches::{BatchKey, OpenBatches};
 use super::{ids, metadata, transactions};
 use crate::access::QuotaKind;
 use crate::budget::Charge;
 use crate::mutex::lock;
 use crate::ops::transaction::Protocol;
-use crate::ops::{
-    Acks, Appender, FirstSequence, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending,
-};
+use crate::ops::{Acks, Appender, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending};
 
 /// Memory that a topic or a batch of a request takes until it is answered, beside its frame.
 const ITEM_BYTES: usize = 512;
-/// Pairs of producer and partition whose oldest open batch a connection remembers.
-const MAX_OPEN: usize = 16_384;
-/// A refused batch that has not come again after this time went to another broker.
-const RETRIED_WITHIN: Duration = Duration::from_secs(120);
 
 /// The batches of one connection that are on their way.
-///
-/// Kafka's producers continue their sequence when a partition has forgotten them. Only a producer's
-/// oldest unacknowledged batch may do that: a later one would overtake it.
 #[derive(Default)]
 pub(super) struct Pipeline {
     lanes: Lanes,
-    /// That oldest batch, by a hash of producer, topic name and partition.
-    oldest_open: Mutex<HashMap<u64, OpenBatch>>,
-}
-
-/// A batch that this connection has not seen acknowledged.
-#[derive(Clone, Copy)]
-struct OpenBatch {
-    stamp: ProducerStamp,
-    arrived: Instant,
-    /// `None` if the topic did not exist yet.
-    topic_id: Option<TopicId>,
-}
-
-impl OpenBatch {
-    /// Whether `next` must wait for this batch, because it may still come again.
-    fn holds_up(&self, next: &Self) -> bool {
-        let is_topic_gone = self.topic_id.is_some() && self.topic_id != next.topic_id;
-        let may_come = !is_topic_gone && next.arrived - self.arrived <= RETRIED_WITHIN;
-        may_come && next.stamp.sequence.is_after(self.stamp.sequence)
-    }
+    open: Mutex<OpenBatches>,
 }
 
 /// A batch that was sent to its partition.
 struct Sent {
     pending: Pending,
-    /// Its key in [`Pipeline::oldest_open`], if its producer is idempotent.
-    key: Option<u64>,
+    /// Present if its producer may continue a sequence.
+    key: Option<BatchKey>,
 }
 
 impl Pipeline {
@@ -150,41 +120,29 @@ impl Pipeline {
         memory: &Arc<Charge>,
     ) -> Result<Sent, ApiError> {
         let partition = appender.open(&call.caller, to);
-        let mut batch = match appender.check_and_normalize(batch) {
+        let batch = match appender.check_and_normalize(batch) {
             Ok(batch) => batch,
             Err(error) => return Err(partition.err().unwrap_or(error)),
         };
         let protocol = transactions::protocol(call);
-        batch = batch.owned_by(&call.caller, owner, protocol)?;
-        if let Ok(partition) = &partition {
-            partition.check_owner(&batch, Ownership::Respect)?;
-        }
-        // Recorded even if the partition is not here yet: it may arrive before the next batch.
         // Transactions of version 2 need no record, since each begins at sequence 0.
         let may_continue = owner.is_none() || protocol == Protocol::V1;
-        let key = batch.header.producer.filter(|_| may_continue).map(|stamp| {
-            let mut open = self.oldest_open();
-            if open.len() >= MAX_OPEN {
-                open.clear();
+        let stamp = batch.header.producer.filter(|_| may_continue);
+        let key = stamp.map(|stamp| self.open().key(stamp, to));
+        let append = || {
+            let mut batch = batch.owned_by(&call.caller, owner, protocol)?;
+            // Recorded even if the partition is not here yet: it may arrive before the next batch.
+            if let Some(key) = key {
+                let topic_id = (partition.as_ref())
+                    .map_or_else(|_| appender.topic_id(to), |opened| Some(opened.topic_id()));
+                batch.first_sequence = self.open().arrive(key, topic_id, Instant::now());
             }
-            let key = open
-                .hasher()
-                .hash_one((stamp.id, stamp.epoch, to.topic, to.partition));
-            let this = OpenBatch {
-                stamp,
-                arrived: Instant::now(),
-                topic_id: (partition.as_ref())
-                    .map_or_else(|_| appender.topic_id(to), |opened| Some(opened.topic_id())),
-            };
-            let oldest = open.entry(key).or_insert(this);
-            if !oldest.holds_up(&this) {
-                *oldest = this;
-                batch.first_sequence = FirstSequence::Any;
-            }
-            key
-        });
-        let memory = Some(Arc::clone(memory));
-        let pending = appender.append(&self.lanes, partition?, batch, acks, memory);
+            let partition = partition?;
+            partition.check_owner(&batch, Ownership::Respect)?;
+            let memory = Some(Arc::clone(memory));
+            Ok(appender.append(&self.lanes, partition, batch, acks, memory))
+        };
+        let pending = self.note_refusal(key, append())?;
         Ok(Sent { pending, key })
     }
 
@@ -195,15 +153,26 @@ impl Pipeline {
         by: Instant,
     ) -> Outcome {
         let Sent { pending, key } = sent?;
-        let appended = pending.outcome(appender, by).await?;
+        let appended = self.note_refusal(key, pending.outcome(appender, by).await)?;
         if let Some(key) = key {
-            self.oldest_open().remove(&key);
+            self.open().acknowledged(key);
         }
         Ok(appended)
     }
 
-    fn oldest_open(&self) -> MutexGuard<'_, HashMap<u64, OpenBatch>> {
-        lock(&self.oldest_open)
+    fn note_refusal<T>(
+        &self,
+        key: Option<BatchKey>,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        if let (Some(key), Err(error)) = (key, &result) {
+            self.open().refused(key, error.reason);
+        }
+        result
+    }
+
+    fn open(&self) -> MutexGuard<'_, OpenBatches> {
+        lock(&self.open)
     }
 }
 

@@ -12,6 +12,9 @@ use crate::partition::FirstSequence;
 /// to a hundred microseconds, about as long as handing it to a thread.
 const AT_ONCE_BYTES: usize = 8 << 10;
 const AT_ONCE_DECOMPRESSED_BYTES: usize = 64 << 10;
+/// Headers that a compressed batch may have however small its topic's `max.message.bytes` is. A
+/// reader that decodes them all needs about 100 MiB.
+const HEADERS_IN_ANY_BATCH: u64 = 1 << 20;
 
 /// A batch whose bytes match its header.
 #[derive(Debug)]
@@ -23,6 +26,8 @@ pub(crate) struct CheckedBatch {
     pub(crate) is_readable: bool,
     /// Whether a wrong max timestamp is corrected when its records are read.
     pub(crate) normalizes: bool,
+    /// The headers of its records, if they are compressed and have been read.
+    compressed_headers: u64,
     pub(crate) first_sequence: FirstSequence,
     /// Present if it is transactional.
     pub(crate) transaction: Option<Enlistment>,
@@ -36,31 +41,55 @@ impl CheckedBatch {
             header,
             is_readable: false,
             normalizes: false,
+            compressed_headers: 0,
             first_sequence: FirstSequence::Zero,
             transaction: None,
         }
     }
 
     /// Reads all records as a consumer would.
-    pub(super) fn read(&mut self, max_decompressed_bytes: usize) -> Result<(), batch::Error> {
-        let (batch, header) = (&self.batch, &self.header);
-        if !self.normalizes {
-            batch::check_readable(batch, header, max_decompressed_bytes)?;
-        } else if let Err(error) = batch::check_max_timestamp(batch, header, max_decompressed_bytes)
-        {
-            self.batch = batch::normalize(batch, &error).ok_or(error)?;
-            self.header = BatchHeader::parse(&self.batch)?;
+    pub(super) fn read(
+        &mut self,
+        limits: &batch::Limits,
+        max_decompressed_bytes: usize,
+    ) -> Result<(), batch::Error> {
+        let read = batch::check_readable(&self.batch, &self.header, limits, max_decompressed_bytes);
+        if let Some(records) = read? {
+            self.compressed_headers = records.header_count;
+            let (declared, greatest) = (self.header.max_timestamp_ms, records.max_timestamp_ms);
+            if self.normalizes && declared != greatest {
+                let error = batch::Error::MaxTimestamp { declared, greatest };
+                self.batch = batch::normalize(&self.batch, &error).ok_or(error)?;
+                self.header = BatchHeader::parse(&self.batch)?;
+            }
         }
         self.is_readable = true;
         Ok(())
     }
 
+    /// Refuses a batch that was read if compression has let it hold more headers than a plain batch
+    /// of its topic can. A header may take two bytes before compression, and a hundred in a reader.
+    pub(super) fn check_headers(&self, max_message_bytes: u64) -> Result<(), batch::Error> {
+        let most = (max_message_bytes / batch::MIN_HEADER_BYTES).max(HEADERS_IN_ANY_BATCH);
+        match self.compressed_headers {
+            found if found > most => Err(batch::Error::TooManyHeaders { found, most }),
+            _ => Ok(()),
+        }
+    }
+
     /// Reads the records unless that takes long.
-    fn read_if_small(mut self, max_decompressed_bytes: usize) -> Result<Self, ApiError> {
+    fn read_if_small(
+        mut self,
+        limits: &batch::Limits,
+        max_decompressed_bytes: usize,
+    ) -> Result<Self, ApiError> {
         if self.header.compression != Compression::None && self.batch.len() > AT_ONCE_BYTES {
             return Ok(self);
         }
-        match self.read(max_decompressed_bytes.min(AT_ONCE_DECOMPRESSED_BYTES)) {
+        match self.read(
+            limits,
+            max_decompressed_bytes.min(AT_ONCE_DECOMPRESSED_BYTES),
+        ) {
             Ok(()) | Err(batch::Error::DecompressedTooLarge { .. }) => Ok(self),
             Err(error) => Err(ApiError::from(&error)),
         }
@@ -74,7 +103,8 @@ pub(crate) fn limits(requests: &RequestsConfig, produce: &ProduceConfig) -> batc
         max_batch_bytes: requests.max_produce_bytes,
         max_batch_records: produce.max_batch_records,
         max_key_bytes: produce.max_key_bytes,
-        max_value_bytes: requests.max_produce_bytes,
+        // Only the size of the batch limits it, before and after decompression.
+        max_value_bytes: u32::MAX,
         max_headers: produce.max_headers,
         max_header_bytes: produce.max_header_bytes,
     }
@@ -98,7 +128,7 @@ pub(crate) fn check(
     max_decompressed_bytes: usize,
 ) -> Result<CheckedBatch, ApiError> {
     let header = batch::validate(&batch, limits).map_err(|error| ApiError::from(&error))?;
-    CheckedBatch::unread(batch, header).read_if_small(max_decompressed_bytes)
+    CheckedBatch::unread(batch, header).read_if_small(limits, max_decompressed_bytes)
 }
 
 /// Checks a batch as Kafka does, which [fills in](batch::normalize) some fields of the header.
@@ -131,7 +161,7 @@ pub(crate) fn check_and_normalize(
         normalizes: true,
         ..CheckedBatch::unread(batch, header)
     };
-    checked.read_if_small(max_decompressed_bytes)
+    checked.read_if_small(limits, max_decompressed_bytes)
 }
 
 fn has_linked_blocks(lz4_frame: &[u8]) -> bool {

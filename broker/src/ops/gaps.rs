@@ -1,4 +1,5 @@
-//! Compacted batches for clients that expect a record at each offset of a batch.
+//! Offsets without records: reading past them, and splitting compacted batches for clients that
+//! expect a record at each offset of a batch.
 
 use bytes::Bytes;
 use highwater_proto::ApiError;
@@ -8,8 +9,28 @@ use highwater_storage::Offset;
 use super::batch_intake::max_decompressed_bytes;
 use super::reader::{Reader, StoredBatches, stored_header};
 use crate::api_error;
+use crate::replica::HostedPartition;
 
 impl Reader {
+    /// Reads from `offset` until it has found a batch or reached `end`. One read of the log can
+    /// stop in a gap: before a batch that exceeds `max_bytes`, or that is not in memory.
+    pub(super) async fn read_past_gaps(
+        &self,
+        partition: &HostedPartition,
+        mut offset: Offset,
+        end: Offset,
+        max_bytes: u64,
+    ) -> Result<StoredBatches, ApiError> {
+        loop {
+            let stored = self.read_batches(partition, offset, end, max_bytes).await?;
+            let is_in_gap = stored.batches.is_empty() && offset < stored.next_offset;
+            if !is_in_gap || stored.next_offset >= end {
+                return Ok(stored);
+            }
+            offset = stored.next_offset;
+        }
+    }
+
     /// Splits sparse batches, and returns the others unchanged.
     pub(super) async fn without_gaps(
         &self,

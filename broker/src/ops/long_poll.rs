@@ -186,7 +186,8 @@ impl Answer {
             read.next_offset < from.end(read.marks) && !matches!(read.found, Found::Awaits(_));
         self.available_bytes += read.bytes.max(if is_full { from.max_bytes } else { 0 });
         // The client must learn that it has passed offsets without records.
-        self.is_urgent |= read.bytes == 0 && read.next_offset > from.offset();
+        self.is_urgent |=
+            read.bytes == 0 && read.next_offset > from.offset() && !from.waits_in_gaps;
         self.is_urgent |= matches!(read.found, Found::Nearer(_));
         self.partitions.push(Polled {
             marks: Some(read.marks),

@@ -31,6 +31,7 @@ mod recovery;
 mod screening;
 #[cfg(target_os = "linux")]
 mod sendfile;
+mod timestamps;
 mod topics;
 mod transactions;
 

@@ -157,6 +157,8 @@ impl ReplySink<GroupMachine> for OutcomeQueue {
 /// A batch whose outcome is not known yet.
 pub(crate) struct Pending {
     to: Writable,
+    /// Read again if it is refused for its timestamps.
+    batch: Bytes,
     answer: oneshot::Receiver<raft::Outcome<GroupMachine>>,
 }
 
@@ -261,7 +263,7 @@ impl Appender {
         };
         let sending = Sending {
             partition: Arc::clone(&to.partition),
-            needs_keys: to.config.cleanup.compact,
+            topic: Arc::clone(&to.config),
             checked,
             acks,
             reply,
@@ -280,8 +282,13 @@ impl Appender {
         charge: Option<Arc<Charge>>,
     ) -> Pending {
         let (reply, answer) = Reply::once();
-        self.send(lanes, &to, batch, acks, charge, reply);
-        Pending { to, answer }
+        let pending = Pending {
+            to,
+            batch: batch.batch.clone(),
+            answer,
+        };
+        self.send(lanes, &pending.to, batch, acks, charge, reply);
+        pending
     }
 
     /// Appends a batch whose outcome goes to `queue` under `tag`.
@@ -346,9 +353,18 @@ impl Appender {
 impl Pending {
     /// Waits for the result of the append.
     pub(crate) async fn outcome(self, appender: &Appender, by: Instant) -> Outcome {
-        match tokio::time::timeout_at(by, self.answer).await {
-            Ok(Ok(outcome)) => appender.conclude(Some(&self.to.downgrade()), ShardOutcome(outcome)),
-            Ok(Err(_)) | Err(_) => Err(not_in_time()),
+        let Self { to, batch, answer } = self;
+        let Ok(Ok(outcome)) = tokio::time::timeout_at(by, answer).await else {
+            return Err(not_in_time());
+        };
+        match appender.conclude(Some(&to.downgrade()), ShardOutcome(outcome)) {
+            Err(error) if error.reason == Reason::InvalidTimestamp => {
+                let (screening, now_ms) = (&appender.screening, appender.now_ms());
+                Err(screening
+                    .name_mistimed(error, to.config, batch, now_ms)
+                    .await)
+            }
+            outcome => outcome,
         }
     }
 }

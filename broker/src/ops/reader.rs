@@ -62,6 +62,8 @@ pub(crate) struct PartitionReader {
     pub(super) max_bytes: u64,
     /// Another broker whose replica is nearer to the client.
     nearer: Option<BrokerId>,
+    /// Whether a poll waits for records even if it has passed offsets without any.
+    pub(crate) waits_in_gaps: bool,
 }
 
 /// The format in which records are returned.
@@ -175,6 +177,7 @@ impl Reader {
             },
             max_bytes: u64::from(max_bytes),
             nearer: None,
+            waits_in_gaps: false,
             isolation: from.isolation,
             filtered_by: from.filtered_by,
         })
@@ -290,10 +293,10 @@ impl Reader {
                 },
             },
             Form::Records => {
-                let (offset, most) = (place.offset, self.config.fetch.max_decompressed_bytes);
+                let (offset, limits) = (place.offset, self.decoding_limits(max_bytes));
                 let decoding = self
                     .reads
-                    .run(move || records::decode(stored, offset, max_bytes, most as usize));
+                    .run(move || records::decode(stored, offset, limits));
                 let decoded = decoding.await??;
                 Read {
                     marks: Marks::of(&view),
@@ -326,7 +329,7 @@ impl Reader {
             return Ok((StoredBatches::of(Batches::default(), offset), Vec::new()));
         }
         let mut stored = self
-            .read_batches(&from.partition, offset, end, max_bytes)
+            .read_past_gaps(&from.partition, offset, end, max_bytes)
             .await?;
         let aborted = stored.isolate(offset, &known.aborted, from.isolation, from.filtered_by);
         Ok((stored, aborted))
@@ -334,7 +337,7 @@ impl Reader {
 
     /// Reads whole batches from `offset` on, below `high_watermark`: from memory where that is
     /// possible, otherwise on a thread that may wait for the disk.
-    async fn read_batches(
+    pub(super) async fn read_batches(
         &self,
         partition: &HostedPartition,
         offset: Offset,

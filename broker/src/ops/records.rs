@@ -1,15 +1,15 @@
 //! The records of stored batches, decompressed and decoded.
 
 use bytes::Bytes;
-use highwater_proto::ApiError;
 use highwater_proto::batch::{self, BadBatch};
+use highwater_proto::{ApiError, Reason};
 use highwater_storage::Offset;
 
-use super::reader::StoredBatches;
+use super::reader::{Reader, StoredBatches};
 use crate::api_error;
 
 /// Bytes of memory that a decoded record takes beside its key, value and headers, rounded up.
-const RECORD_BYTES: usize = 160;
+const RECORD_BYTES: u64 = 160;
 
 /// The records decoded from batches.
 #[derive(Debug, Default)]
@@ -21,46 +21,78 @@ pub(super) struct Decoded {
     pub(super) bytes: u64,
 }
 
-/// The records at `offset` and above. Stops when they take `max_bytes` of memory, but gives the
-/// rest of a batch at least. Blocks for as long as decompression takes.
+/// The memory that decoding may use.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// No further batch is begun at this size.
+    pub(super) wanted_bytes: u64,
+    /// No record is added beyond this size, even inside a batch.
+    pub(super) max_bytes: u64,
+    /// Bytes of the records of one batch.
+    pub(super) max_decompressed_bytes: usize,
+}
+
+impl Reader {
+    /// An answer leaves a quarter of the memory budget to others, so that it can be paid for.
+    pub(super) fn decoding_limits(&self, wanted_bytes: u64) -> Limits {
+        Limits {
+            wanted_bytes,
+            max_bytes: self.budget.total_bytes() / 4 * 3,
+            max_decompressed_bytes: self.config.fetch.max_decompressed_bytes as usize,
+        }
+    }
+}
+
+/// The records at `offset` and above. Blocks for as long as decompression takes.
 ///
 /// # Errors
-/// `DATA_LOSS` if the first batch does not match its header.
+/// `DATA_LOSS` if the first batch does not match its header; `LIMIT_EXCEEDED` if the first record
+/// alone takes too much memory.
 pub(super) fn decode(
     stored: StoredBatches,
     offset: Offset,
-    max_bytes: u64,
-    max_decompressed_bytes: usize,
+    limits: Limits,
 ) -> Result<Decoded, ApiError> {
     let mut all = Decoded {
         next_offset: offset,
         ..Decoded::default()
     };
     let mut batches = stored.batches.into_iter();
-    while all.bytes < max_bytes {
+    while all.bytes < limits.wanted_bytes {
         let Some(batch) = batches.next() else {
             // Skip following offsets that have no records, so that they are not read again.
             all.next_offset = all.next_offset.max(stored.next_offset);
             break;
         };
-        match decode_one(batch, all.next_offset, max_decompressed_bytes) {
-            Ok(decoded) => {
-                all.next_offset = decoded.next_offset;
-                all.bytes += decoded.bytes;
-                all.records.extend(decoded.records);
-            }
-            Err(bad) if all.records.is_empty() => return Err(api_error::of_bad_batch(&bad)),
-            Err(_) => break,
+        let room = limits.max_bytes.saturating_sub(all.bytes);
+        let (decoded, left_out) =
+            match decode_one(batch, all.next_offset, room, limits.max_decompressed_bytes) {
+                Ok(decoded) => decoded,
+                Err(bad) if all.records.is_empty() => return Err(api_error::of_bad_batch(&bad)),
+                Err(_) => break,
+            };
+        all.next_offset = decoded.next_offset;
+        if left_out.is_none() || !decoded.records.is_empty() {
+            all.bytes += decoded.bytes.min(room);
+        }
+        all.records.extend(decoded.records);
+        match left_out {
+            // The next read begins with it, and has all the room.
+            Some(_) if all.bytes > 0 => break,
+            Some(record) => return Err(too_large(&record)),
+            None => {}
         }
     }
     Ok(all)
 }
 
+/// The records from `from` on that fit into `room` bytes, and the first that does not.
 fn decode_one(
     batch: Bytes,
     from: Offset,
+    room: u64,
     max_decompressed_bytes: usize,
-) -> Result<Decoded, BadBatch> {
+) -> Result<(Decoded, Option<batch::Record>), BadBatch> {
     let reader = batch::Records::open(batch, max_decompressed_bytes)?;
     let mut decoded = Decoded {
         records: Vec::new(),
@@ -69,20 +101,53 @@ fn decode_one(
     };
     for record in reader {
         let record = record?;
-        if record.offset.0 >= from.0 {
-            decoded.bytes += (RECORD_BYTES * (1 + record.headers.len())) as u64;
-            decoded.records.push(record);
+        if record.offset.0 < from.0 {
+            continue;
         }
+        let bytes = decoded.bytes + RECORD_BYTES * (1 + record.headers.len() as u64);
+        if bytes > room {
+            decoded.next_offset = Offset(record.offset.0);
+            return Ok((decoded, Some(record)));
+        }
+        decoded.bytes = bytes;
+        decoded.records.push(record);
     }
-    Ok(decoded)
+    Ok((decoded, None))
+}
+
+fn too_large(record: &batch::Record) -> ApiError {
+    let (offset, headers) = (record.offset, record.headers.len());
+    ApiError::new(
+        Reason::LimitExceeded,
+        format!(
+            "the record at offset {offset} has {headers} headers, which take more memory as a \
+             plain record than requests.memory_bytes allows. Retrying does not help: fetch \
+             batches instead of records, or continue after it"
+        ),
+    )
+    .with("limit", "requests.memory_bytes")
+    .with("offset", offset)
 }
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::Reason;
-    use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, set_position};
+    use highwater_proto::batch::{BatchBuilder, Compression, Header, NewRecord, set_position};
 
     use super::*;
+
+    fn decode(
+        stored: StoredBatches,
+        offset: Offset,
+        wanted_bytes: u64,
+        max_decompressed_bytes: usize,
+    ) -> Result<Decoded, ApiError> {
+        let limits = Limits {
+            wanted_bytes,
+            max_bytes: 10_000,
+            max_decompressed_bytes,
+        };
+        super::decode(stored, offset, limits)
+    }
 
     fn batch(base_offset: u64, values: &[&str]) -> Bytes {
         let mut builder = BatchBuilder::new();
@@ -136,6 +201,29 @@ mod tests {
         let answered = decode(read, Offset(0), 1, 1 << 20).unwrap();
         assert_eq!(values(&answered).len(), 2);
         assert_eq!(answered.next_offset, Offset(2));
+    }
+
+    #[test]
+    fn a_batch_beyond_the_memory_comes_in_parts_and_a_record_beyond_it_is_refused_for_good() {
+        let mut builder = BatchBuilder::new();
+        for count in [25, 25, 25, 100, 0] {
+            let record = NewRecord {
+                headers: &vec![Header::new("", ""); count],
+                ..NewRecord::default()
+            };
+            builder.append(&record).unwrap();
+        }
+        let stored = read(vec![builder.finish(Compression::Gzip, None).unwrap()], 5);
+        let from = |offset| decode(stored.clone(), Offset(offset), 1, 1 << 20);
+        for (offset, count, next) in [(0, 2, 2), (2, 1, 3), (4, 1, 5)] {
+            let part = from(offset).unwrap();
+            assert_eq!((part.records.len(), part.next_offset.0), (count, next));
+            assert!(part.bytes <= 10_000);
+        }
+        let error = from(3).unwrap_err();
+        assert_eq!(error.reason, Reason::LimitExceeded);
+        assert_eq!(error.metadata["offset"], "3");
+        assert!(!error.is_retriable());
     }
 
     #[test]

@@ -15,12 +15,15 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use highwater_proto::batch::Records;
+use bytes::Bytes;
+use highwater_proto::batch::{self, Records};
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use super::batch_intake::{self, CheckedBatch};
+use super::timestamps;
+use crate::api_error;
 use crate::budget::Charge;
 use crate::cluster::TransactionSteps;
 use crate::config::Config;
@@ -30,6 +33,7 @@ use crate::mutex::lock;
 use crate::partition;
 use crate::raft::{Acks, GroupId, Reply, Request, SenderId};
 use crate::replica::{self, GroupMachine, HostedPartition};
+use crate::topic::TopicConfig;
 
 /// Pairs of partition and producer whose enlistment one stream remembers.
 const MAX_ENLISTED: usize = 16_384;
@@ -40,8 +44,7 @@ const MAX_LISTED_RECORDS: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Sending {
     pub(crate) partition: Arc<HostedPartition>,
-    /// Whether the topic is compacted.
-    pub(crate) needs_keys: bool,
+    pub(crate) topic: Arc<TopicConfig>,
     pub(crate) checked: CheckedBatch,
     pub(crate) acks: Acks,
     pub(crate) reply: Reply<GroupMachine>,
@@ -54,6 +57,7 @@ pub(crate) struct Screening {
     steps: TransactionSteps,
     /// Permits for the threads that decompress.
     threads: Arc<Semaphore>,
+    limits: batch::Limits,
     max_decompressed_bytes: usize,
     metrics: Arc<Metrics>,
     lanes: TaskTracker,
@@ -81,6 +85,7 @@ impl Screening {
     ) -> Arc<Self> {
         Arc::new(Self {
             threads: Arc::new(Semaphore::new(config.produce.check_threads)),
+            limits: batch_intake::limits(&config.requests, &config.produce),
             max_decompressed_bytes: batch_intake::max_decompressed_bytes(config),
             metrics,
             steps,
@@ -90,9 +95,9 @@ impl Screening {
 
     /// Hands a batch to its partition, after those that were sent to it before by the same `lanes`.
     /// It is refused if no consumer could read it.
-    pub(crate) fn send(self: &Arc<Self>, lanes: &Lanes, sending: Sending) {
+    pub(crate) fn send(self: &Arc<Self>, lanes: &Lanes, mut sending: Sending) {
         if sending.checked.is_readable
-            && let Err(error) = sending.check_keys(self.max_decompressed_bytes)
+            && let Err(error) = sending.check_for_topic(self.max_decompressed_bytes)
         {
             return sending.reply.answer(Err(error));
         }
@@ -113,6 +118,27 @@ impl Screening {
         }
     }
 
+    /// Adds the records at fault to the refusal of a batch for its timestamps.
+    pub(super) async fn name_mistimed(
+        &self,
+        error: ApiError,
+        topic: Arc<TopicConfig>,
+        batch: Bytes,
+        now_ms: i64,
+    ) -> ApiError {
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
+        let most = self.max_decompressed_bytes;
+        let listing = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let all = timestamps::out_of_bounds(&topic, batch, now_ms, most);
+            all.take(MAX_LISTED_RECORDS + 1).collect::<Vec<_>>()
+        });
+        match listing.await {
+            Ok(all) if all.len() <= MAX_LISTED_RECORDS => api_error::with_records(error, &all),
+            _ => error,
+        }
+    }
+
     /// Sends a partition's waiting batches, and releases the lane when it is empty.
     async fn empty(&self, lanes: &Lanes, group: GroupId) {
         while let Some(mut sending) = lanes.next(group) {
@@ -128,11 +154,12 @@ impl Screening {
             }
             // The semaphore is never closed.
             let permit = Arc::clone(&self.threads).acquire_owned().await;
-            let most = self.max_decompressed_bytes;
+            let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
             let checking = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                let read = sending.checked.read(most).map_err(replica::Error::Batch);
-                let checked = read.and_then(|()| sending.check_keys(most));
+                let read = sending.checked.read(&limits, most);
+                let read = read.map_err(replica::Error::Batch);
+                let checked = read.and_then(|()| sending.check_for_topic(most));
                 (sending, checked)
             });
             match checking.await {
@@ -230,9 +257,23 @@ impl Held {
 }
 
 impl Sending {
-    /// Refuses records without a key if the topic is compacted. The batch must be readable.
+    /// Checks the records against the configs of their topic, and finds the timestamp that the
+    /// partition needs for its own check. The batch must be readable.
+    fn check_for_topic(&mut self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {
+        let headers = self.checked.check_headers(self.topic.max_message_bytes);
+        headers.map_err(replica::Error::Batch)?;
+        let CheckedBatch { batch, header, .. } = &mut self.checked;
+        if let Some(least) =
+            timestamps::least_if_bounded(&self.topic, batch, max_decompressed_bytes)
+        {
+            header.base_timestamp_ms = least;
+        }
+        self.check_keys(max_decompressed_bytes)
+    }
+
+    /// Refuses records without a key if the topic is compacted.
     fn check_keys(&self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {
-        if !self.needs_keys {
+        if !self.topic.cleanup.compact {
             return Ok(());
         }
         let batch = &self.checked.batch;
@@ -280,7 +321,6 @@ impl Lanes {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
     use highwater_proto::v1::CreateTopicRequest;
     use highwater_proto::v1::admin_service_client::AdminServiceClient;
@@ -327,7 +367,7 @@ mod tests {
             let checked = CheckedBatch::unread(batch.clone(), BatchHeader::parse(&batch).unwrap());
             let sending = Sending {
                 partition: Arc::clone(&partition),
-                needs_keys: false,
+                topic: partition.shared.config(),
                 checked,
                 acks: Acks::default(),
                 reply,

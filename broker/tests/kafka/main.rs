@@ -9,6 +9,7 @@ mod connection;
 mod fetch;
 mod groups;
 mod metadata;
+mod old_logs;
 mod produce;
 mod records;
 mod replicas;

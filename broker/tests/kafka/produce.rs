@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
-use highwater_proto::batch::{BatchHeader, Compression};
+use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression, Header, NewRecord};
 use highwater_proto::v1;
 
 use crate::records::*;
@@ -134,6 +134,88 @@ async fn no_batch_overtakes_a_first_one_that_was_refused() {
 }
 
 #[tokio::test]
+async fn a_first_batch_that_was_refused_for_good_holds_up_nothing() {
+    let first = |bytes, time| batch_of(&vec![7; bytes], &[time], Compression::None, Some(0));
+    for (refused, code) in [
+        (first(5000, 1), ErrorCode::MessageTooLarge),
+        (first(5, i64::MAX / 2), ErrorCode::InvalidTimestamp),
+    ] {
+        let (_broker, mut client) = start(builder(), &[("max.message.bytes", "1000")]).await;
+        assert_eq!(client.append(refused).await, Err(code));
+        for sequence in 1..4 {
+            let offset = i64::from(sequence) - 1;
+            assert_eq!(client.append(idempotent(sequence, 1)).await, Ok(offset));
+        }
+    }
+}
+
+/// A batch of `records` records, each with such a key and so many headers of such a size.
+fn with_parts(records: usize, parts: (usize, usize, usize), codec: Compression) -> Bytes {
+    let (key_bytes, headers, header_bytes) = parts;
+    let record = NewRecord {
+        key: Some(&vec![7; key_bytes]),
+        headers: &vec![Header::new("", vec![7; header_bytes]); headers],
+        ..Default::default()
+    };
+    let mut builder = BatchBuilder::new();
+    for _ in 0..records {
+        builder.append(&record).unwrap();
+    }
+    builder.finish(codec, None).unwrap()
+}
+
+#[tokio::test]
+async fn by_default_keys_and_headers_may_fill_a_batch() {
+    let (_broker, mut client) = start(builder(), &[]).await;
+    let mut offsets = 0..;
+    for parts in [(1_048_000, 0, 0), (0, 100, 10_000), (0, 524_000, 0)] {
+        for codec in [Compression::None, Compression::Snappy] {
+            let stored = client.append(with_parts(1, parts, codec)).await;
+            assert_eq!(stored.ok(), offsets.next(), "{parts:?}, {codec}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn limits_on_keys_and_headers_hold_with_every_codec() {
+    let limited = builder().configure(|config| {
+        let produce = &mut config.produce;
+        (produce.max_key_bytes, produce.max_headers) = (70_000, 10);
+        produce.max_header_bytes = 100;
+    });
+    let (_broker, mut client) = start(limited, &[]).await;
+    for (offset, codec) in (0..).zip(CODECS) {
+        // The first is read on another thread if it is compressed.
+        for parts in [(70_001, 0, 0), (0, 11, 0), (0, 1, 100)] {
+            let refused = client.append(with_parts(1, parts, codec)).await;
+            assert_eq!(
+                refused,
+                Err(ErrorCode::MessageTooLarge),
+                "{parts:?}, {codec}"
+            );
+        }
+        let at_the_limits = with_parts(1, (70_000, 10, 8), codec);
+        assert_eq!(client.append(at_the_limits).await, Ok(offset));
+    }
+}
+
+#[tokio::test]
+async fn compression_gives_a_batch_no_more_headers_than_its_topic_takes_without() {
+    let batch = with_parts(3, (0, 350_000, 0), Compression::Snappy);
+    let (_broker, mut client) = start(builder(), &[]).await;
+    let response = client.ask(12, produce(batch.clone())).await;
+    assert_eq!(produced(&response), Err(ErrorCode::MessageTooLarge));
+    assert_eq!(
+        response.responses[0].partition_responses[0]
+            .error_message
+            .as_deref(),
+        Some("there are 1050000 headers, and one batch may have at most 1048576")
+    );
+    let (_broker, mut client) = start(builder(), &[("max.message.bytes", "2100000")]).await;
+    assert_eq!(client.append(batch).await, Ok(0));
+}
+
+#[tokio::test]
 async fn a_batch_that_a_deleted_topic_refused_does_not_hold_up_its_successor() {
     let (broker, mut client) = start(builder(), &[]).await;
     assert_eq!(client.append(idempotent(0, 1)).await, Ok(0));
@@ -203,6 +285,25 @@ async fn bad_batches_are_refused_with_kafkas_codes() {
         assert_eq!(client.append(batch.into()).await, Err(code));
     }
     assert_eq!(client.append(good).await, Ok(0));
+}
+
+#[tokio::test]
+async fn a_timestamp_out_of_bounds_is_refused_anywhere_in_a_batch_and_its_record_is_named() {
+    let day = [("message.timestamp.before.max.ms", "86400000")];
+    let (_broker, mut client) = start(builder(), &day).await;
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let now = i64::try_from(now).unwrap();
+    for (offset, codec) in [(0, Compression::None), (3, Compression::Snappy)] {
+        let dated = |time| batch_of(&[7; 50_000], &[now, time, now], codec, None);
+        for wrong in [0, now * 1_000_000] {
+            let response = client.ask(12, produce(dated(wrong))).await;
+            assert_eq!(produced(&response), Err(ErrorCode::InvalidTimestamp));
+            let named = &response.responses[0].partition_responses[0].record_errors;
+            let named: Vec<_> = named.iter().map(|record| record.batch_index).collect();
+            assert_eq!(named, [1], "{wrong}, {codec}");
+        }
+        assert_eq!(client.append(dated(-1)).await, Ok(offset));
+    }
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use highwater_proto::batch::{BatchBuilder, Header, Headers, NewRecord};
+use highwater_proto::batch::{self, BatchBuilder, Header, Headers, NewRecord};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -127,15 +127,19 @@ impl<'a> Record<'a> {
             timestamp_ms: 0,
             key: self.key,
             value: self.value,
-            headers: &self.all_headers(),
+            // A record with too many is refused when it is appended.
+            headers: &self.all_headers().unwrap_or_default(),
         })
     }
 
-    fn all_headers(&self) -> Cow<'a, [Header]> {
-        match self.copied_headers {
-            Some(copied) => copied.iter().chain(self.headers.iter().cloned()).collect(),
-            None => Cow::Borrowed(self.headers),
-        }
+    fn all_headers(&self) -> Result<Cow<'a, [Header]>, batch::Error> {
+        let Some(copied) = self.copied_headers else {
+            return Ok(Cow::Borrowed(self.headers));
+        };
+        let mut all = copied.try_to_vec()?;
+        all.reserve_exact(self.headers.len());
+        all.extend_from_slice(self.headers);
+        Ok(Cow::Owned(all))
     }
 }
 
@@ -393,7 +397,8 @@ impl Producer {
     }
 
     fn append(&self, record: &Record<'_>) -> Result<Delivery, NotAppended> {
-        let headers = record.all_headers();
+        let refused = |error| NotAppended::Failed(Box::new(Error::Record(Arc::new(error))));
+        let headers = record.all_headers().map_err(refused)?;
         let new_record = NewRecord {
             timestamp_ms: record.timestamp_ms.unwrap_or_else(now_ms),
             key: record.key,

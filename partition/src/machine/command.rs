@@ -16,7 +16,8 @@ pub enum Command {
     Produce {
         /// The batch, checked: its bytes and records are what its header says.
         batch: Bytes,
-        /// Its header.
+        /// Its header. Where the topic bounds how old a record may be, the least timestamp of the
+        /// records stands in place of the base timestamp.
         header: BatchHeader,
         /// Where its producer may begin if the partition does not know it.
         first_sequence: FirstSequence,

@@ -142,6 +142,14 @@ pub enum Error {
         /// The limit.
         most: u64,
     },
+    /// The records have more headers than readers can be expected to decode.
+    #[error("there are {found} headers, and one batch may have at most {most}")]
+    TooManyHeaders {
+        /// Headers found.
+        found: u64,
+        /// The limit.
+        most: u64,
+    },
     /// The bytes of a record make no sense.
     #[error("record {record} of the batch is malformed: {problem}")]
     Record {
@@ -213,6 +221,7 @@ impl Error {
             | Self::Checksum { .. } => Reason::CorruptMessage,
             Self::TooLarge { .. }
             | Self::RecordLimit { .. }
+            | Self::TooManyHeaders { .. }
             | Self::DecompressedTooLarge { .. } => Reason::MessageTooLarge,
             Self::TimestampType | Self::MaxTimestamp { .. } => Reason::InvalidTimestamp,
             Self::Magic { .. }

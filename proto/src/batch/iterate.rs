@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::compression::decompress;
 use super::record::{self, Header, Layout};
-use super::{BatchHeader, Error, HEADER_BYTES, MIN_RECORD_BYTES, TimestampType};
+use super::{BatchHeader, Error, HEADER_BYTES, MAX_HEADERS, MIN_RECORD_BYTES, TimestampType};
 use crate::Offset;
 
 /// A batch whose contents contradict its header or its checksum.
@@ -59,6 +59,21 @@ impl Headers {
     #[must_use]
     pub fn iter(&self) -> Self {
         self.clone()
+    }
+
+    /// Decodes them all, to copy them into another record. Unlike `collect`, this takes a bounded
+    /// amount of memory, whatever a stored record holds.
+    ///
+    /// # Errors
+    /// [`Error::TooManyHeaders`] if they are more than any broker takes.
+    pub fn try_to_vec(&self) -> Result<Vec<Header>, Error> {
+        if self.count > MAX_HEADERS {
+            return Err(Error::TooManyHeaders {
+                found: self.count.into(),
+                most: MAX_HEADERS.into(),
+            });
+        }
+        Ok(self.iter().collect())
     }
 
     /// The value of the last header with this key. `None` if there is none, or it has no value.
@@ -279,6 +294,17 @@ mod tests {
     };
 
     const PLENTY: usize = 1 << 20;
+
+    #[test]
+    fn more_headers_than_a_broker_takes_are_not_decoded() {
+        let empty = |count: u32| Headers {
+            bytes: vec![0; 2 * count as usize].into(),
+            count,
+        };
+        assert_eq!(empty(1).try_to_vec().unwrap(), [Header::new("", "")]);
+        let error = empty(MAX_HEADERS + 1).try_to_vec().unwrap_err();
+        assert!(matches!(error, Error::TooManyHeaders { .. }), "{error}");
+    }
 
     fn three_records(codec: Compression) -> BytesMut {
         let mut builder = BatchBuilder::new();

@@ -26,6 +26,7 @@ mod header;
 mod iterate;
 mod normalize;
 mod patch;
+mod placeholder;
 mod readable;
 mod record;
 mod sparse;
@@ -47,8 +48,11 @@ pub use header::{
 pub use iterate::{BadBatch, Headers, Record, Records};
 pub use normalize::normalize;
 pub use patch::{set_log_append_time, set_position, set_producer, set_transactional};
-pub use readable::{check_max_timestamp, check_readable};
-pub use record::{Header, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem};
+pub use placeholder::placeholder;
+pub use readable::{CompressedRecords, check_readable};
+pub use record::{
+    Header, MAX_HEADERS, MIN_HEADER_BYTES, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem,
+};
 pub use sparse::{KeyedRecord, Retained};
 pub use validate::{Limits, validate};
 

@@ -3,49 +3,40 @@
 
 use super::compression::Pieces;
 use super::record::{self, Problem};
-use super::{BatchHeader, Compression, Error, HEADER_BYTES, varint};
+use super::validate::check_limits;
+use super::{BatchHeader, Compression, Error, HEADER_BYTES, Limits, varint};
+
+/// What the header of a compressed batch does not prove about its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompressedRecords {
+    /// Their greatest timestamp, in milliseconds since 1970.
+    pub max_timestamp_ms: i64,
+    /// Their headers together.
+    pub header_count: u64,
+}
 
 /// Checks that the records of a batch that [`validate`](super::validate()) has passed can be read:
 /// that they can be decompressed to no more than `max_decompressed_bytes`, are as many as the
-/// header says, and are well-formed. Those of an uncompressed batch are.
+/// header says, are well-formed and keep to `limits`. `None` for an uncompressed batch, whose
+/// records are checked already.
 ///
 /// Holds some pieces of what is decompressed at a time, or the largest record where that is more.
 ///
 /// # Errors
-/// The first thing that a reader would stop at.
+/// The first thing that a reader would stop at, or that exceeds a limit.
 pub fn check_readable(
     batch: &[u8],
     header: &BatchHeader,
+    limits: &Limits,
     max_decompressed_bytes: usize,
-) -> Result<(), Error> {
-    greatest_timestamp(batch, header, max_decompressed_bytes).map(drop)
-}
-
-/// As [`check_readable`], and checks the header's max timestamp against the records.
-///
-/// # Errors
-/// Those of [`check_readable`]; [`Error::MaxTimestamp`] only for records that can be read.
-pub fn check_max_timestamp(
-    batch: &[u8],
-    header: &BatchHeader,
-    max_decompressed_bytes: usize,
-) -> Result<(), Error> {
-    let declared = header.max_timestamp_ms;
-    match greatest_timestamp(batch, header, max_decompressed_bytes)? {
-        greatest if greatest == declared => Ok(()),
-        greatest => Err(Error::MaxTimestamp { declared, greatest }),
-    }
-}
-
-fn greatest_timestamp(
-    batch: &[u8],
-    header: &BatchHeader,
-    max_decompressed_bytes: usize,
-) -> Result<i64, Error> {
+) -> Result<Option<CompressedRecords>, Error> {
     if header.compression == Compression::None {
-        return Ok(header.max_timestamp_ms);
+        return Ok(None);
     }
-    let mut greatest = i64::MIN;
+    let mut found = CompressedRecords {
+        max_timestamp_ms: i64::MIN,
+        header_count: 0,
+    };
     let compressed = batch.get(HEADER_BYTES..).unwrap_or_default();
     let mut pieces = Pieces::new(header.compression, compressed, max_decompressed_bytes)?;
     let (mut bytes, mut at) = (Vec::new(), 0);
@@ -67,17 +58,19 @@ fn greatest_timestamp(
             problem,
         };
         let layout = record::parse(&bytes, at, index).map_err(malformed)?;
+        check_limits(index, &layout, limits)?;
         let timestamp_ms = header
             .base_timestamp_ms
             .checked_add(layout.timestamp_delta_ms)
             .ok_or_else(|| malformed(Problem::Timestamp))?;
-        greatest = greatest.max(timestamp_ms);
+        found.max_timestamp_ms = found.max_timestamp_ms.max(timestamp_ms);
+        found.header_count += u64::from(layout.header_count);
         at = layout.end;
     }
     bytes.drain(..at);
     while bytes.is_empty() && pieces.append_next(&mut bytes)? {}
     if bytes.is_empty() {
-        return Ok(greatest);
+        return Ok(Some(found));
     }
     Err(Error::BytesAfterRecords {
         bytes: bytes.len() as u64,
@@ -132,7 +125,8 @@ mod tests {
     }
 
     fn check(batch: &[u8], most: usize) -> Result<(), Error> {
-        check_readable(batch, &BatchHeader::parse(batch).unwrap(), most)
+        let header = BatchHeader::parse(batch).unwrap();
+        check_readable(batch, &header, &Limits::default(), most).map(drop)
     }
 
     fn claim_records(batch: &mut BytesMut, count: u32) {

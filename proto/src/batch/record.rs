@@ -23,6 +23,11 @@ use super::varint;
 
 /// The fewest bytes a record takes: no key, no value, no header, small deltas.
 pub const MIN_RECORD_BYTES: usize = 7;
+/// The fewest bytes a header takes: the lengths of its key and its value.
+pub const MIN_HEADER_BYTES: u64 = 2;
+/// The most headers that a broker takes in one batch: as many as fit into 16 MiB, the largest
+/// `max.message.bytes`.
+pub const MAX_HEADERS: u32 = 1 << 23;
 
 /// A header of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]

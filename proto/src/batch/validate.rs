@@ -4,9 +4,7 @@ use super::header::{self, TimestampType};
 use super::record::{self, Layout};
 use super::{BatchHeader, Compression, Error, HEADER_BYTES, MIN_RECORD_BYTES, NO_LEADER_EPOCH};
 
-/// How large a batch of a client and the parts of its records may be.
-///
-/// The limits on parts of a record can be checked in uncompressed batches only.
+/// How large a batch of a client and the parts of its records may be, compressed or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of a batch as sent (`max.message.bytes` of the topic).
@@ -32,7 +30,7 @@ impl Default for Limits {
             max_batch_records: 1 << 20,
             max_key_bytes: KAFKA_MAX_MESSAGE_BYTES,
             max_value_bytes: KAFKA_MAX_MESSAGE_BYTES,
-            max_headers: 10_000,
+            max_headers: KAFKA_MAX_MESSAGE_BYTES / 2,
             max_header_bytes: KAFKA_MAX_MESSAGE_BYTES,
         }
     }
@@ -181,7 +179,7 @@ fn check_records(header: &BatchHeader, batch: &[u8], limits: &Limits) -> Result<
     Ok(())
 }
 
-fn check_limits(index: u32, layout: &Layout, limits: &Limits) -> Result<(), Error> {
+pub(super) fn check_limits(index: u32, layout: &Layout, limits: &Limits) -> Result<(), Error> {
     let key_bytes = layout.key.as_ref().map_or(0, ExactSizeIterator::len);
     let value_bytes = layout.value.as_ref().map_or(0, ExactSizeIterator::len);
     let checks = [
@@ -218,7 +216,7 @@ mod tests {
 
     use super::*;
     use crate::Reason;
-    use crate::batch::{BatchBuilder, Header, NewRecord};
+    use crate::batch::{BatchBuilder, Header, NewRecord, check_readable};
 
     fn batch(codec: Compression) -> Vec<u8> {
         let headers = [Header {
@@ -354,6 +352,10 @@ mod tests {
             max_header_bytes: 13,
         };
         validate(&whole, &exact).unwrap();
+        let compressed = batch(Compression::Gzip);
+        let header = BatchHeader::parse(&compressed).unwrap();
+        let read = |limits: &Limits| check_readable(&compressed, &header, limits, 1 << 20);
+        assert_eq!(read(&exact).unwrap().unwrap().header_count, 3);
         let shrink: [fn(&mut Limits); 6] = [
             |limits| limits.max_batch_bytes -= 1,
             |limits| limits.max_batch_records -= 1,
@@ -365,7 +367,12 @@ mod tests {
         for (which, shrink) in shrink.into_iter().enumerate() {
             let mut tight = exact.clone();
             shrink(&mut tight);
-            assert!(validate(&whole, &tight).is_err(), "limit {which}");
+            let plain = validate(&whole, &tight).unwrap_err();
+            if matches!(plain, Error::RecordLimit { .. }) {
+                assert_eq!(read(&tight).unwrap_err().to_string(), plain.to_string());
+            } else {
+                assert!(which < 2, "limit {which}: {plain}");
+            }
         }
     }
 

@@ -125,7 +125,9 @@ impl Effects {
                     record
                         .headers
                         .iter()
-                        .filter(|own| !own.key.starts_with(headers::PREFIX)),
+                        .filter(|own| !own.key.starts_with(headers::PREFIX))
+                        // With the notes that is too many already, so the rest need no memory.
+                        .take(super::outbox::MAX_HEADERS),
                 );
                 all.extend([
                     header(headers::TOPIC, topic),

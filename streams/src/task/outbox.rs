@@ -11,9 +11,9 @@ use crate::{BoxError, Time};
 /// A batch is closed at this size, unless one record is larger.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// Brokers refuse more by default, which would fail every commit.
+/// Brokers of version 0.1.1 refuse more by default, which would fail every commit.
 const MAX_KEY_BYTES: usize = (64 << 10) - 1;
-const MAX_HEADERS: usize = 1024;
+pub(super) const MAX_HEADERS: usize = 1024;
 const MAX_HEADER_BYTES: usize = 240 << 10;
 
 /// What the brokers accept in a topic.
