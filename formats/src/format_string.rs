@@ -107,6 +107,11 @@ impl FormatString {
         }
     }
 
+    pub(crate) fn shows_headers(&self) -> bool {
+        let is_headers = |part: &Part| matches!(part, Part::Headers | Part::JsonHeaders);
+        self.parts.iter().any(is_headers)
+    }
+
     /// The text of a format that names no field.
     pub fn constant(&self) -> Option<&[u8]> {
         match &self.parts[..] {

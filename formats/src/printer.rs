@@ -37,6 +37,14 @@ impl From<Format> for Form {
 }
 
 impl Form {
+    fn shows_headers(&self) -> bool {
+        match self {
+            Self::Text(format) => format.shows_headers(),
+            Self::Json | Self::Row(_) => true,
+            Self::Visible(form) => form.shows_headers(),
+        }
+    }
+
     /// Appends the record to `out`.
     pub(crate) fn write(&self, record: &Record<'_>, is_first: bool, out: &mut Vec<u8>) {
         match self {
@@ -87,6 +95,11 @@ impl<W: Write> Printer<W> {
             is_first: true,
             buffer: Vec::with_capacity(2 * BUFFER_BYTES),
         }
+    }
+
+    /// Whether it prints the headers of records.
+    pub fn shows_headers(&self) -> bool {
+        self.form.shows_headers()
     }
 
     /// Prints a record, now or at the next flush.

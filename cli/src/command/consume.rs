@@ -31,6 +31,8 @@ use crate::topic_names;
 
 /// At most this many buffered records are printed between two checks of signals and progress.
 const RECORDS_PER_TURN: u64 = 1024;
+/// The most headers of one record that are printed. Each takes up to 200 bytes of memory for that.
+const MAX_PRINTED_HEADERS: usize = 1 << 20;
 
 /// Options of `highwater consume`.
 #[derive(Debug, Args)]
@@ -363,6 +365,7 @@ pub(super) fn tell_of_skipped(error: &highwater_client::Error) {
 enum Error {
     Read(highwater_client::Error),
     Write(io::Error),
+    Unprintable(Failure),
     /// So many rows of a table were gone when their turn came.
     RowsRemoved(usize),
 }
@@ -372,6 +375,7 @@ impl Error {
         match self {
             Self::Read(error) => explain_reading(what, &error),
             Self::Write(error) => Failure::new("cannot write to stdout", error),
+            Self::Unprintable(failure) => failure,
             Self::RowsRemoved(rows) => {
                 let keys = counted(rows as u64, "key");
                 let why = format!("the table lacks {keys}, compacted away while it was printed");
@@ -419,6 +423,7 @@ async fn print(
         if !limits.take(received.partition, received.offset) {
             continue;
         }
+        check_printable(&received, printer).map_err(Error::Unprintable)?;
         let printed = print_record(&received, &mut headers, printer).map_err(Error::Write)?;
         if printed == Reader::Gone {
             return Ok(());
@@ -434,14 +439,31 @@ async fn print(
     }
 }
 
-/// Prints one record. `headers` is a reusable buffer.
+/// Refuses a record whose headers would take too much memory to print.
+pub(super) fn check_printable(
+    record: &ConsumedRecord,
+    printer: &Printer<impl io::Write>,
+) -> Result<(), Failure> {
+    let count = record.headers.len();
+    if count <= MAX_PRINTED_HEADERS || !printer.shows_headers() {
+        return Ok(());
+    }
+    let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
+    let what = format!("cannot print the record at offset {offset} of {topic}/{partition}");
+    let why = format!("it has {count} headers, and at most {MAX_PRINTED_HEADERS} can be printed");
+    Err(Failure::new(what, why).remedy(r"print records without their headers: -f '%k\t%v\n'"))
+}
+
+/// Prints one record that has passed [`check_printable`]. `headers` is a reusable buffer.
 pub(super) fn print_record(
     received: &ConsumedRecord,
     headers: &mut Vec<Header>,
     printer: &mut Printer<impl io::Write>,
 ) -> io::Result<Reader> {
     headers.clear();
-    headers.extend(received.headers.iter());
+    if printer.shows_headers() {
+        headers.extend(received.headers.iter());
+    }
     printer.print(&Record {
         topic: &received.topic,
         partition: received.partition,

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 use self::backlog::Backlog;
 use self::reader::Reader;
 use self::writer::Writer;
-use super::consume::{explain_reading, print_record, tell_of_skipped};
+use super::consume::{check_printable, explain_reading, print_record, tell_of_skipped};
 use crate::context::{CommandContext, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -74,6 +74,7 @@ enum End {
 enum Error {
     Read(Box<highwater_client::Error>),
     Write(io::Error),
+    Unprintable(Failure),
 }
 
 impl From<highwater_client::Error> for Error {
@@ -125,6 +126,7 @@ pub(super) async fn run(
         Ok(()) => Ok(()),
         Err(Error::Read(error)) => Err(explain_reading(what.to_owned(), &error)),
         Err(Error::Write(error)) => Err(cannot_write(error)),
+        Err(Error::Unprintable(failure)) => Err(failure),
     }
 }
 
@@ -314,10 +316,14 @@ async fn print(
         };
         let mut next = Ok(Some(received));
         while let Ok(Some(received)) = &next {
+            if let Err(failure) = check_printable(received, &output.printer) {
+                next = Err(Error::Unprintable(failure));
+                break;
+            }
             output.print(received).map_err(Error::Write)?;
             remaining -= 1;
             next = match remaining > 0 && output.gathered.len() < BATCH_BYTES {
-                true => consumer.try_recv(),
+                true => consumer.try_recv().map_err(Error::from),
                 false => Ok(None),
             };
         }
@@ -325,7 +331,7 @@ async fn print(
             return end_of_writing(error);
         }
         output.settle(consumer, false);
-        next.map_err(Error::from)?;
+        next?;
     }
     let give_up_at = Instant::now() + FETCH_TIME;
     while output.writer.unread_bytes().is_some_and(|bytes| bytes > 0) && Instant::now() < give_up_at
