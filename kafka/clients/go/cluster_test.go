@@ -1,4 +1,4 @@
-// Package clients tests Sarama and franz-go against the broker that -bootstrap names.
+// Package clients tests Sarama, franz-go and kafka-go against the broker that -bootstrap names.
 package clients
 
 import (

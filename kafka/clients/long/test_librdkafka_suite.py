@@ -78,9 +78,8 @@ def test_librdkafka(tmp_path: Path, number: str, scenario: str, subtests: str) -
     settings = {
         "server.kafka.auto_create_topics": str(scenario == "default").lower(),
         "topics.default_partitions": 4,
-        # The suite counts on Kafka's default delay, and sends a key of 99,000 bytes.
+        # The suite counts on Kafka's default delay.
         "groups.initial_rebalance_delay_ms": 3000,
-        "produce.max_key_bytes": 1 << 20,
     }
     write_topics_script(tmp_path)
     with Highwater(tmp_path, 3, settings) as cluster, socket.socket() as refusing:

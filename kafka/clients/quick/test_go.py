@@ -1,4 +1,4 @@
-"""Sarama and franz-go. The tests themselves are in go/."""
+"""Sarama, franz-go and kafka-go. The tests themselves are in go/."""
 
 import re
 
@@ -9,7 +9,7 @@ from harness.processes import INSTALLED, SOURCES, require, run
 TESTS = [
     name
     for file in sorted((SOURCES / "go").glob("*_test.go"))
-    for name in re.findall(r"func (Test\w+)", file.read_text())
+    for name in re.findall(r"func (Test\w+)\(t ", file.read_text())
 ]
 
 
