@@ -1,9 +1,9 @@
 //! The committed offsets of a group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::command::CommitItem;
 use super::size;
@@ -102,6 +102,13 @@ impl Offsets {
             }
             stays
         });
+    }
+
+    /// The topics with an offset that was committed after this time.
+    pub(super) fn topics_committed_after(&self, time_ms: i64) -> BTreeSet<TopicId> {
+        let offsets = self.iter();
+        let later = offsets.filter(|(_, offset)| offset.committed_at_ms > time_ms);
+        later.map(|(partition, _)| partition.topic).collect()
     }
 
     /// Whether any offset was committed at or before this time.

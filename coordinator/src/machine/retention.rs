@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_consensus::machine::{Decision, Timestamp};
+use highwater_proto::TopicId;
 
 use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::catalog::Catalog;
@@ -37,15 +38,22 @@ impl CoordinatorMachine {
         self.propose(events, response)
     }
 
-    /// Expires the old offsets of a group that has had no members since `until_ms`.
+    /// Expires the offsets of topics in which a group has not committed since `until_ms`, if it has
+    /// had no members since then.
     fn expire_unused_group(&self, id: &str, offsets: &Offsets, until_ms: i64) -> Option<Change> {
         let group = self.view(id)?;
         let is_over = group.empty_since_ms? <= until_ms
-            && group.classic.iter().all(|group| group.pending.is_empty())
-            && (offsets.is_empty() || offsets.has_any_until(until_ms));
-        is_over.then_some(Change::OffsetsExpired {
-            committed_until_ms: until_ms,
-        })
+            && group.classic.iter().all(|group| group.pending.is_empty());
+        if !is_over {
+            return None;
+        }
+        let kept = offsets.topics_committed_after(until_ms);
+        if kept.is_empty() {
+            return Some(Change::OffsetsExpired {
+                committed_until_ms: until_ms,
+            });
+        }
+        self.remove_other_topics(id, offsets, &kept)
     }
 
     /// Expires the offsets of topics that a stable classic group neither subscribes to nor has
@@ -61,22 +69,31 @@ impl CoordinatorMachine {
         let is_due = group.phase() == Phase::Stable
             && group.generation.active_since_ms <= until_ms
             && offsets.has_any_until(until_ms);
-        // A proposed commit is not in `offsets` yet, and must not be removed.
-        let mut proposed = self.proposals.iter().flat_map(|proposal| &proposal.events);
-        if !is_due || proposed.any(|event| *event.group == *id) {
+        if !is_due {
             return None;
         }
         let mut kept: BTreeSet<_> = consumer::subscribed(group, catalog)?;
-        for (partition, offset) in offsets.iter() {
-            // The catalog may be behind, so a topic that it lacks may be subscribed to.
-            if offset.committed_at_ms > until_ms || catalog.topic(partition.topic).is_none() {
-                kept.insert(partition.topic);
-            }
-        }
+        kept.extend(offsets.topics_committed_after(until_ms));
+        // The catalog may be behind, so a topic that it lacks may be subscribed to.
+        let topics = offsets.iter().map(|(partition, _)| partition.topic);
+        kept.extend(topics.filter(|topic| catalog.topic(*topic).is_none()));
+        self.remove_other_topics(id, offsets, &kept)
+    }
+
+    /// Removes a group's offsets of all topics but the `kept` ones.
+    fn remove_other_topics(
+        &self,
+        id: &str,
+        offsets: &Offsets,
+        kept: &BTreeSet<TopicId>,
+    ) -> Option<Change> {
         let partitions = offsets.iter().map(|(partition, _)| *partition);
         let expired: Vec<_> = partitions
             .filter(|one| !kept.contains(&one.topic))
             .collect();
-        (!expired.is_empty()).then_some(Change::OffsetsRemoved(expired))
+        // A proposed commit is not in `offsets` yet, and must not be removed.
+        let mut proposed = self.proposals.iter().flat_map(|proposal| &proposal.events);
+        let is_due = !expired.is_empty() && !proposed.any(|event| *event.group == *id);
+        is_due.then_some(Change::OffsetsRemoved(expired))
     }
 }
