@@ -4,6 +4,8 @@ use highwater_consensus::machine::Refusal;
 use highwater_proto::{ProducerEpoch, ProducerId, Reason, Sequence};
 use highwater_storage::Offset;
 
+use crate::evicted::MAX_EVICTED;
+
 /// Why a partition refused a command. All but [`Refusal::Indefinite`] and a
 /// [`Refusal::NotEnoughReplicas`] after the append are definite: the command wrote nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,9 +93,11 @@ pub enum Error {
         /// The batch's sequence.
         sequence: Sequence,
     },
-    /// The partition has reached its limit of producers.
+    /// The partition has reached its limit of producers, and none of them can make room.
     #[error(
-        "the partition remembers {limit} idempotent producers already (partition.max.producers)"
+        "the partition has {limit} idempotent producers (topics.max_producers) and none can make \
+         room: all are writing or in a transaction, or over {MAX_EVICTED} came within 15 minutes. \
+         Try again later, reuse producers, or raise the limit"
     )]
     TooManyProducers {
         /// The limit.

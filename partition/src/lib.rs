@@ -15,6 +15,7 @@
 mod aborted;
 pub mod compaction;
 mod error;
+mod evicted;
 mod leaderships;
 mod machine;
 mod marks;
@@ -33,6 +34,7 @@ mod watchers;
 
 pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
+pub use evicted::EvictedProducers;
 pub use leaderships::Leaderships;
 pub use machine::{
     Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,

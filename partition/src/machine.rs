@@ -1,5 +1,6 @@
 //! The partition's state machine.
 
+mod admission;
 mod command;
 mod topic_limits;
 mod transactions;
@@ -12,6 +13,7 @@ use highwater_proto::batch::{self, BatchHeader, ProducerStamp};
 use highwater_storage::{Offset, RaftIndex};
 use highwater_topic::{TimestampType, TopicConfig};
 
+use self::admission::check_first;
 use self::topic_limits::{check_size, check_timestamps};
 use super::error::Error;
 use super::pending::Pending;
@@ -25,7 +27,7 @@ pub use topic_limits::{NO_TIMESTAMP, check_timestamp};
 /// Limits on a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// `partition.max.producers`: idempotent producers remembered at once. Each takes some 300
+    /// `topics.max_producers`: idempotent producers in the table at once. Each takes some 300
     /// bytes of memory and of every snapshot.
     pub max_producers: usize,
     /// `producer.id.expiration.ms`: a producer that was silent for so long is forgotten. Longer
@@ -177,8 +179,11 @@ impl PartitionMachine {
             kind: EntryKind::Batch(facts),
             data,
         };
+        let room = header.producer.as_ref().map(|stamp| self.make_room(stamp));
+        let mut entries = room.transpose()?.unwrap_or_default();
+        entries.extend(control_batch.into_iter().chain([entry]));
         Ok(Decision::Propose {
-            entries: control_batch.into_iter().chain([entry]).collect(),
+            entries,
             response: Response::Produced {
                 base_offset,
                 log_append_time: by_leader.then_some(now),
@@ -195,8 +200,9 @@ impl PartitionMachine {
         first: FirstSequence,
     ) -> Result<Option<Decision<Response>>, Error> {
         self.check_fence(stamp)?;
-        let Some(progress) = self.progress(stamp) else {
-            return self.admit(stamp, first).map(|()| None);
+        let evicted = || self.evicted_progress(stamp.id);
+        let Some(progress) = self.progress(stamp).or_else(evicted) else {
+            return check_first(stamp, first).map(|()| None);
         };
         match progress.place(stamp, record_count) {
             SequenceCheck::Next => Ok(None),
@@ -223,28 +229,6 @@ impl PartitionMachine {
     fn progress(&self, stamp: &ProducerStamp) -> Option<Progress> {
         let applied = || self.state.producers.progress(stamp.id);
         self.pending.progress(stamp.id).unwrap_or_else(applied)
-    }
-
-    /// Checks whether an unknown producer may start writing.
-    fn admit(&self, stamp: &ProducerStamp, first: FirstSequence) -> Result<(), Error> {
-        if first == FirstSequence::Zero && stamp.sequence != highwater_proto::Sequence(0) {
-            return Err(Error::UnknownProducerId {
-                producer_id: stamp.id,
-                sequence: stamp.sequence,
-            });
-        }
-        let producers = &self.state.producers;
-        if producers.contains(stamp.id) {
-            // Its expiry is pending, so it reuses its own slot.
-            return Ok(());
-        }
-        let arriving = self.pending.new_producers(|id| producers.contains(id));
-        if producers.len() + arriving >= self.limits.max_producers {
-            return Err(Error::TooManyProducers {
-                limit: self.limits.max_producers,
-            });
-        }
-        Ok(())
     }
 
     /// The answer to a batch that was sent before.
@@ -367,8 +351,10 @@ impl PartitionMachine {
         let response = Response::ProducersExpired {
             count: expired.len(),
         };
-        let noted = (producers.wants_time() || self.state.transactions.wants_time())
-            .then(|| self.state.marks.not_before_last(now));
+        let wants_time = producers.wants_time()
+            || self.state.transactions.wants_time()
+            || self.state.evicted.wants_time(now);
+        let noted = wants_time.then(|| self.state.marks.not_before_last(now));
         if expired.is_empty() && noted.is_none() {
             return answer_now(response);
         }
@@ -403,8 +389,7 @@ impl PartitionMachine {
                 if let Some(marker) = &events.marker {
                     self.project_marker(index, marker);
                 }
-                self.pending
-                    .push_events(index, base_offset, events.log_start, events.expired);
+                self.pending.push_events(index, base_offset, events);
             }
         }
     }
@@ -465,13 +450,16 @@ fn answer_now(response: Response) -> Decision<Response> {
 }
 
 fn propose_events(events: &Events, response: Response) -> Decision<Response> {
-    let entry = NewEntry {
+    Decision::Propose {
+        entries: vec![events_entry(events)],
+        response,
+    }
+}
+
+fn events_entry(events: &Events) -> NewEntry {
+    NewEntry {
         kind: EntryKind::Events,
         data: events.encode(),
-    };
-    Decision::Propose {
-        entries: vec![entry],
-        response,
     }
 }
 

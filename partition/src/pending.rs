@@ -10,6 +10,7 @@ use highwater_proto::batch::ProducerStamp;
 use highwater_storage::{Offset, RaftIndex};
 
 use super::producers::{Progress, StoredBatch};
+use super::state::Events;
 
 /// This term's proposals, in log order.
 ///
@@ -38,6 +39,8 @@ struct Step {
     index: RaftIndex,
     /// `None`: it is forgotten.
     stored: Option<(Progress, StoredBatch)>,
+    /// Whether it is forgotten to make room for another.
+    is_eviction: bool,
 }
 
 impl Pending {
@@ -94,6 +97,12 @@ impl Pending {
         self.by_producer.contains_key(&id)
     }
 
+    /// Whether the last proposal that concerns the producer evicts it.
+    pub(super) fn is_evicted(&self, id: ProducerId) -> bool {
+        let last = self.by_producer.get(&id).and_then(VecDeque::back);
+        last.is_some_and(|step| step.is_eviction)
+    }
+
     /// A batch was proposed.
     pub(super) fn push_batch(
         &mut self,
@@ -104,11 +113,12 @@ impl Pending {
         let mut producers = Vec::new();
         if let Some((id, progress, batch)) = producer {
             producers.push(id);
-            let stored = Some((progress, batch));
-            self.by_producer
-                .entry(id)
-                .or_default()
-                .push_back(Step { index, stored });
+            let step = Step {
+                index,
+                stored: Some((progress, batch)),
+                is_eviction: false,
+            };
+            self.by_producer.entry(id).or_default().push_back(step);
         }
         self.push(Proposal {
             index,
@@ -119,25 +129,20 @@ impl Pending {
     }
 
     /// Events were proposed that set a log start and forget producers.
-    pub(super) fn push_events(
-        &mut self,
-        index: RaftIndex,
-        next_offset: Offset,
-        log_start: Option<Offset>,
-        forgotten: Vec<ProducerId>,
-    ) {
-        for id in &forgotten {
+    pub(super) fn push_events(&mut self, index: RaftIndex, next_offset: Offset, events: Events) {
+        for id in &events.expired {
             let step = Step {
                 index,
                 stored: None,
+                is_eviction: events.are_evicted,
             };
             self.by_producer.entry(*id).or_default().push_back(step);
         }
         self.push(Proposal {
             index,
             next_offset,
-            log_start,
-            producers: forgotten,
+            log_start: events.log_start,
+            producers: events.expired,
         });
     }
 

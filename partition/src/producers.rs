@@ -269,6 +269,21 @@ impl ProducerTable {
         ids
     }
 
+    /// The producer whose last batch is the oldest, among those that `is_eligible`.
+    pub(super) fn longest_silent(
+        &self,
+        is_eligible: impl Fn(ProducerId) -> bool,
+    ) -> Option<ProducerId> {
+        let mut oldest: Option<(Option<Offset>, ProducerId)> = None;
+        for (id, producer) in &self.producers {
+            let last = producer.batches.back().map(|batch| batch.base_offset);
+            if oldest.is_none_or(|oldest| (last, *id) < oldest) && is_eligible(*id) {
+                oldest = Some((last, *id));
+            }
+        }
+        oldest.map(|(_, id)| id)
+    }
+
     /// The table for a snapshot, by id.
     pub(super) fn encode(&self) -> Vec<wire::ProducerState> {
         let mut states: Vec<_> = self

@@ -13,6 +13,7 @@ use highwater_storage::Offset;
 use prost::Message;
 
 use super::compaction::{CleaningNote, DeleteHorizon};
+use super::evicted::EvictedProducers;
 use super::marks::TimeMarks;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
 use super::transactions::TransactionTable;
@@ -33,6 +34,8 @@ pub struct State {
     pub log_start: Offset,
     /// Idempotent producers.
     pub producers: ProducerTable,
+    /// Those that made room for others lately.
+    pub evicted: EvictedProducers,
     /// Their transactions.
     pub transactions: TransactionTable,
     /// When the records were in the log. Readers hold it, too.
@@ -80,6 +83,7 @@ impl State {
         if let Some(stamp) = facts.producer.as_ref().filter(|_| !facts.is_control) {
             self.producers
                 .store(stamp, stored_batch(facts, base_offset));
+            self.evicted.remove(stamp.id);
         }
         self.transactions.apply_batch(base_offset, facts);
         self.next_offset = base_offset.plus(facts.offset_count);
@@ -128,6 +132,11 @@ impl State {
         if let Some(marker) = &events.marker {
             self.transactions.apply_marker(marker, self.next_offset);
         }
+        for id in events.expired.iter().filter(|_| events.are_evicted) {
+            if let Some(progress) = self.producers.progress(*id) {
+                self.evicted.insert(*id, progress);
+            }
+        }
         self.transactions.forget(&events.expired);
         self.producers.forget(events.expired);
         if let Some(note) = events.cleaning {
@@ -136,6 +145,7 @@ impl State {
         }
         if let Some(now) = events.noted {
             self.producers.note_time(now);
+            self.evicted.note_time(now);
             self.transactions.note_time(now);
             Arc::make_mut(&mut self.marks).note(self.next_offset, now);
         }
@@ -156,6 +166,7 @@ impl State {
             next_offset: self.next_offset.0,
             log_start: self.log_start.0,
             producers: self.producers.encode(),
+            evicted_producers: self.evicted.encode(),
             time_marks: Some(self.marks.encode()),
             delete_horizon,
         };
@@ -188,6 +199,7 @@ impl State {
             log_start,
             transactions: TransactionTable::decode(transactions, log_start).map_err(bad)?,
             producers: ProducerTable::decode(snapshot.producers).map_err(bad)?,
+            evicted: EvictedProducers::decode(&snapshot.evicted_producers).map_err(bad)?,
             marks: Arc::new(marks),
             delete_horizon: Arc::new(DeleteHorizon::decode(snapshot.delete_horizon).map_err(bad)?),
         })
@@ -219,6 +231,8 @@ pub(super) struct Events {
     pub(super) marker: Option<Marker>,
     /// Producers to forget.
     pub(super) expired: Vec<ProducerId>,
+    /// Whether they make room for another.
+    pub(super) are_evicted: bool,
     /// The leader's clock.
     pub(super) noted: Option<Timestamp>,
     /// How far all replicas have compacted.
@@ -239,6 +253,7 @@ impl Events {
             let producer_ids = self.expired.iter().map(|id| id.0).collect();
             events.push(Event::ProducersExpired(wire::ProducersExpired {
                 producer_ids,
+                evicted: self.are_evicted,
             }));
         }
         if let Some(now) = self.noted {
@@ -274,6 +289,7 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
                 events.marker = Some(Marker::decode(Some(marker))?);
             }
             Some(Event::ProducersExpired(expired)) => {
+                events.are_evicted |= expired.evicted;
                 events
                     .expired
                     .extend(expired.producer_ids.into_iter().map(ProducerId));

@@ -2841,6 +2841,9 @@ pub struct ProducersExpired {
     /// Their ids.
     #[prost(int64, repeated, tag = "1")]
     pub producer_ids: ::prost::alloc::vec::Vec<i64>,
+    /// Whether they make room for another producer, and may still repeat a batch. A replica that does not know this field treats them as expired.
+    #[prost(bool, tag = "2")]
+    pub evicted: bool,
 }
 /// The leader's clock. Producers that wrote since the last note were last seen at this time, and all records before it were in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2868,12 +2871,34 @@ pub struct PartitionSnapshot {
     /// that.
     #[prost(message, optional, tag = "5")]
     pub time_marks: ::core::option::Option<TimeMarks>,
+    /// Producers that made room for others lately, by id. Only a leader's decisions use them, so a version that does not know them may drop them.
+    #[prost(message, repeated, tag = "6")]
+    pub evicted_producers: ::prost::alloc::vec::Vec<EvictedProducer>,
     /// Absent if nothing is remembered of transactions.
     #[prost(message, optional, tag = "10")]
     pub transactions: ::core::option::Option<PartitionTransactions>,
     /// Absent: the partition was never compacted. Needs version 2.
     #[prost(message, optional, tag = "16")]
     pub delete_horizon: ::core::option::Option<DeleteHorizon>,
+}
+/// How far a producer had got when it made room for another.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EvictedProducer {
+    /// Its id.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// Its newest epoch.
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+    /// The sequence that comes next.
+    #[prost(uint32, tag = "3")]
+    pub next_sequence: u32,
+    /// Records stored in this epoch, up to that sequence.
+    #[prost(uint64, tag = "4")]
+    pub records: u64,
+    /// The first time that was noted after its eviction, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "5")]
+    pub noted_ms: ::core::option::Option<i64>,
 }
 /// When the records of a partition were in the log, at the latest.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -20,7 +20,7 @@ settings! {
         /// Topics. Each takes memory in the metadata of every broker and client.
         pub max_topics: u32 = 50_000, in 1..=1 << 24;
         /// Idempotent producers that one partition remembers. Each takes some 300 bytes of memory
-        /// and of every snapshot.
+        /// and of every snapshot. At the limit, the one that was silent longest makes room.
         pub max_producers: usize = 10_000, in 1..=1 << 24;
         /// Idle time after which a partition forgets an idempotent producer. Longer than any client
         /// retries a batch.

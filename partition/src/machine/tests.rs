@@ -1,3 +1,4 @@
+mod eviction;
 mod transactions;
 
 use std::collections::HashMap;
@@ -292,16 +293,14 @@ fn gaps_stale_epochs_and_strangers_are_refused() {
 }
 
 #[test]
-fn producers_beyond_the_limit_are_refused_until_others_expire() {
+fn a_table_of_writing_producers_is_full_and_a_crowded_one_expires_sooner() {
     let mut leader = Leader::new();
     leader.offset_of(produce(stamp(1, 0, 0), 1));
     leader.offset_of(produce(stamp(2, 0, 0), 1));
-    leader.commit(1);
     leader.offset_of(produce(stamp(3, 0, 0), 1));
     let full = Error::TooManyProducers { limit: 3 };
     assert_eq!(leader.refusal_of(produce(stamp(4, 0, 0), 1)), full);
     leader.commit_all();
-    assert_eq!(leader.refusal_of(produce(stamp(4, 0, 0), 1)), full);
     assert_eq!(
         leader.offset_of(produce(stamp(3, 0, 1), 1)),
         (3, None),
@@ -584,6 +583,7 @@ fn events_and_snapshot_have_their_bytes() {
         cleaning: None,
         log_start: Some(Offset(5)),
         expired: vec![ProducerId(3)],
+        are_evicted: false,
         marker: None,
         noted: Some(Timestamp(9)),
     };

@@ -13,7 +13,7 @@ use crate::transactions::{OpenTransaction, Status};
 
 impl PartitionMachine {
     /// A producer's transactions as the next decision must see them.
-    fn status(&self, id: ProducerId) -> Status {
+    pub(super) fn status(&self, id: ProducerId) -> Status {
         let applied = || self.state.transactions.status(id);
         self.statuses.get(id).unwrap_or_else(applied)
     }

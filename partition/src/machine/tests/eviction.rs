@@ -1,0 +1,70 @@
+//! How a full table of producers makes room.
+
+use super::*;
+use crate::evicted::{MAX_EVICTED, REMEMBERED_MS};
+
+/// Producers 1, 2 and 3 have written, and 1 again.
+fn full() -> Leader {
+    let mut leader = Leader::new();
+    for (id, sequence) in [(1, 0), (2, 0), (3, 0), (1, 1)] {
+        leader.offset_of(produce(stamp(id, 0, sequence), 1));
+    }
+    leader.commit_all();
+    leader
+}
+
+fn in_table(leader: &Leader) -> Vec<i64> {
+    let producers = State::producers_in(&leader.machine.snapshot(), NOW).unwrap();
+    producers.iter().map(|producer| producer.id.0).collect()
+}
+
+#[test]
+fn the_producer_that_was_silent_longest_makes_room() {
+    let mut leader = full();
+    assert_eq!(leader.offset_of(produce(stamp(4, 0, 0), 1)), (4, None));
+    leader.commit_all();
+    assert_eq!(in_table(&leader), [1, 3, 4]);
+    for id in 5..100 {
+        leader.offset_of(produce(stamp(id, 0, 0), 1));
+        leader.commit(3);
+    }
+    leader.commit_all();
+    assert_eq!(in_table(&leader), [97, 98, 99]);
+}
+
+#[test]
+fn a_repeated_batch_of_an_evicted_producer_is_not_stored_again() {
+    let mut leader = full();
+    leader.offset_of(produce(stamp(4, 0, 0), 1));
+    let repeated = || produce(stamp(2, 0, 0), 1);
+    assert_eq!(leader.offset_of(repeated()), (1, Some(RaftIndex(0))));
+    leader.commit_all();
+    leader.machine = PartitionMachine::new(&leader.machine.snapshot(), LIMITS).unwrap();
+    let duplicate = Error::DuplicateSequence {
+        producer_id: ProducerId(2),
+        sequence: Sequence(0),
+    };
+    assert_eq!(leader.refusal_of(repeated()), duplicate);
+    assert_eq!(leader.offset_of(produce(stamp(2, 0, 1), 1)), (5, None));
+    leader.commit_all();
+    assert_eq!(in_table(&leader), [1, 2, 4]);
+}
+
+#[test]
+fn evicted_producers_are_bounded_and_forgotten_when_no_client_retries() {
+    let mut leader = full();
+    let progress = Progress::begin(&stamp(0, 0, 0).unwrap(), 1);
+    for id in (100..).take(MAX_EVICTED) {
+        let evicted = &mut leader.machine.state.evicted;
+        evicted.insert(ProducerId(id), progress);
+    }
+    let refusal = leader.refusal_of(produce(stamp(4, 0, 0), 1));
+    assert_eq!(refusal, Error::TooManyProducers { limit: 3 });
+    assert!(refusal.to_string().contains("(topics.max_producers)"));
+    for (after_ms, left) in [(0, MAX_EVICTED), (REMEMBERED_MS - 1, MAX_EVICTED), (1, 0)] {
+        leader.now.0 += after_ms.cast_signed();
+        leader.expire_producers();
+        leader.commit_all();
+        assert_eq!(leader.machine.state().evicted.count(), left);
+    }
+}
