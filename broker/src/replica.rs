@@ -244,6 +244,10 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.log_opened(log_start));
     }
 
+    fn stopped_short(&mut self) {
+        each!(self, machine => machine.stopped_short());
+    }
+
     fn snapshot_replaces_log(&self) -> bool {
         each!(self, machine => machine.snapshot_replaces_log())
     }

@@ -55,6 +55,28 @@ pub(super) fn from_proposal(new: &NewEntry) -> Entry {
     }
 }
 
+/// The lost entries that skip `offset_count` offsets; Raft gives them their indexes and term.
+pub(super) fn lost(mut offset_count: u64) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    while offset_count > 0 {
+        let count = u32::try_from(offset_count).unwrap_or(u32::MAX);
+        offset_count -= u64::from(count);
+        entries.push(Entry {
+            context: context(FrameKind::Lost),
+            data: lost_data(count, NO_TIMESTAMP),
+            ..Entry::default()
+        });
+    }
+    entries
+}
+
+fn lost_data(offset_count: u32, max_timestamp_ms: i64) -> Bytes {
+    let mut data = [0; LOST_BYTES];
+    data[..4].copy_from_slice(&offset_count.to_le_bytes());
+    data[4..].copy_from_slice(&max_timestamp_ms.to_le_bytes());
+    Bytes::copy_from_slice(&data)
+}
+
 /// The entry that a frame holds.
 pub(super) fn from_frame(frame: Frame) -> Entry {
     let mut entry = Entry {
@@ -73,11 +95,8 @@ pub(super) fn from_frame(frame: Frame) -> Entry {
             entry.data = frame.payload;
         }
         FrameKind::Lost => {
-            let mut data = [0; LOST_BYTES];
-            data[..4].copy_from_slice(&frame.offset_count.to_le_bytes());
-            data[4..].copy_from_slice(&frame.max_timestamp_ms.to_le_bytes());
             entry.context = context(frame.kind);
-            entry.data = Bytes::copy_from_slice(&data);
+            entry.data = lost_data(frame.offset_count, frame.max_timestamp_ms);
         }
         FrameKind::Filler => {
             entry.context = context(frame.kind);

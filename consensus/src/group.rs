@@ -26,6 +26,7 @@ mod check;
 mod in_sync;
 mod leadership;
 mod log_copy;
+mod lost_tail;
 mod propose;
 mod quiescence;
 mod ready;
@@ -88,6 +89,7 @@ pub(super) struct Group {
     /// A received snapshot that requires entries this replica lacks.
     offer: Option<Box<Message>>,
     log_copy: log_copy::LogCopy,
+    lost_tails: lost_tail::LostTails,
 }
 
 /// A write that is not known to be durable, and the messages that wait for it.
@@ -133,7 +135,7 @@ impl Group {
             .expect("the configuration and the log were checked");
         let mut members = Members::from_raft(&conf_state);
         members.voters.sort_unstable();
-        Ok(Self {
+        let mut opened = Self {
             replica,
             clock: ElectionClock::new(&config, seed),
             config,
@@ -156,7 +158,10 @@ impl Group {
             restoring: None,
             offer: None,
             log_copy: log_copy::LogCopy::default(),
-        })
+            lost_tails: lost_tail::LostTails::default(),
+        };
+        opened.leave_lost_term();
+        Ok(opened)
     }
 
     /// Handles an event. [`Group::poll`] returns its effects.
@@ -216,6 +221,7 @@ impl Group {
             self.check_reads()?;
             self.take(ready, &mut effects)?;
         }
+        self.tell_skipped(&mut effects.send);
         effects.write.hard_state = self.hard_state_to_write();
         Ok((!effects.is_empty()).then_some(effects))
     }
@@ -387,6 +393,8 @@ impl Group {
             self.ask_for_snapshot(&message);
             return Err(Ignored::NoMembers);
         }
+        self.check_committed(&message)?;
+        self.hear_skipped(&message);
         let agreed = self.hear(&mut message);
         if message.get_msg_type() == MessageType::MsgRequestPreVote {
             self.asked_before_vote(&message);
@@ -395,7 +403,7 @@ impl Group {
             self.take_offer(message);
             return Ok(());
         }
-        self.step_raft(message);
+        self.step_with_lost_tails(message);
         self.quiesce(agreed);
         Ok(())
     }
@@ -433,25 +441,6 @@ impl Group {
         }
     }
 
-    fn synced(&mut self, number: WriteNumber) {
-        if number < self.truncated_by {
-            return;
-        }
-        // Notify Raft before releasing the deferred messages.
-        self.node.on_persist_ready(number.0);
-        self.snapshot_synced(number);
-        while self
-            .unsynced
-            .front()
-            .is_some_and(|unsynced| unsynced.number <= number)
-        {
-            if let Some(unsynced) = self.unsynced.pop_front() {
-                self.durable_term = self.durable_term.max(unsynced.term);
-                self.outbox.extend(unsynced.messages);
-            }
-        }
-    }
-
     fn fetched(&mut self, contexts: Vec<GetEntriesContext>, frames: Vec<Frame>) {
         let entries = frames.into_iter().map(entry::from_frame).collect();
         self.node.mut_store().set_fetched(entries);
@@ -464,6 +453,7 @@ impl Group {
     /// Housekeeping that runs after every event.
     fn settle(&mut self) {
         self.clock.observe(&mut self.node.raft);
+        self.settle_lost_tails();
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader {
             self.log_copy.clear();

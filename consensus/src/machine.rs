@@ -305,6 +305,10 @@ pub trait Machine: Send + 'static {
     /// trim is applied. It must not enter the replicated state.
     fn log_opened(&mut self, _log_start: Offset) {}
 
+    /// Reports that the replica stops before entries that may be committed. Readers must not take
+    /// the end of its applied state for the end of the log.
+    fn stopped_short(&mut self) {}
+
     /// Entries of events that must follow the applied ones when the group is recovered from this
     /// replica alone, since acknowledged entries may be lost. They precede every new decision.
     fn events_after_recovery(&self) -> Vec<Bytes> {

@@ -374,9 +374,8 @@ impl<'a> Case<'a> {
         (offset > end).then(|| {
             let why = format!(
                 "the group committed {offset} and the partition ends at {end}: records that it had \
-                 read were lost, in a recovery or in a power failure with `write.caching` on; stop \
-                 the members and set the offset: highwater group seek {group} --to end --topics \
-                 {topic}"
+                 read were lost, as in a recovery; stop the members and set the offset: highwater \
+                 group seek {group} --to end --topics {topic}"
             );
             Verdict::new(Cause::CommittedBeyondEnd, why)
         })

@@ -27,7 +27,10 @@ struct Search {
 pub fn may_end_in_gap(shared: &PartitionShared, log: &LogReader, end: Offset) -> bool {
     let aborted = &shared.transactions().aborted;
     end.0.checked_sub(1).map(Offset).is_some_and(|last| {
-        last < log.cleaned().clean_offset || !aborted.overlapping(last..end).is_empty()
+        last < log.cleaned().clean_offset
+            || !aborted.overlapping(last..end).is_empty()
+            // Offsets are skipped after a power loss.
+            || shared.config().write_caching
     })
 }
 

@@ -92,7 +92,10 @@ impl Machine for PartitionReplica {
         base_offset: Offset,
         offset_count: u32,
     ) -> Result<(), InvalidEntry> {
-        self.machine.apply_lost(index, base_offset, offset_count)
+        self.machine.apply_lost(index, base_offset, offset_count)?;
+        let offsets = base_offset..base_offset.plus(offset_count);
+        self.shared.note_skipped(offsets);
+        Ok(())
     }
 
     fn snapshot(&self) -> Bytes {
@@ -109,6 +112,10 @@ impl Machine for PartitionReplica {
 
     fn log_opened(&mut self, log_start: Offset) {
         self.stored_from = log_start;
+    }
+
+    fn stopped_short(&mut self) {
+        self.shared.set_short();
     }
 
     fn role_changed(&mut self, role: Role) {

@@ -1,6 +1,7 @@
 //! What readers see of a partition without asking its shard.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -86,6 +87,8 @@ pub struct PartitionShared {
     transactions: ArcSwap<TransactionView>,
     log_start: AtomicU64,
     log_end: AtomicU64,
+    is_short: AtomicBool,
+    skipped: ArcSwapOption<Range<Offset>>,
     marks: ArcSwap<TimeMarks>,
     delete_horizon: ArcSwap<DeleteHorizon>,
     /// Written by the cleaner.
@@ -109,6 +112,8 @@ impl PartitionShared {
             transactions: ArcSwap::default(),
             log_start: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
+            is_short: AtomicBool::new(false),
+            skipped: ArcSwapOption::default(),
             marks: ArcSwap::default(),
             delete_horizon: ArcSwap::default(),
             compaction: ArcSwapOption::default(),
@@ -169,6 +174,28 @@ impl PartitionShared {
     pub fn log_end(&self) -> Offset {
         let log_end = Offset(self.log_end.load(Ordering::Relaxed));
         log_end.max(self.high_watermark())
+    }
+
+    /// Whether the replica has stopped before records that may be committed, so that its high
+    /// watermark is not the partition's end.
+    pub fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::SeqCst)
+    }
+
+    /// The last run of offsets that this replica skipped since its start, because their records
+    /// may be lost.
+    pub fn skipped(&self) -> Option<Range<Offset>> {
+        self.skipped.load().as_deref().cloned()
+    }
+
+    pub(super) fn set_short(&self) {
+        self.is_short.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn note_skipped(&self, offsets: Range<Offset>) {
+        let before = self.skipped().filter(|before| before.end == offsets.start);
+        let start = before.map_or(offsets.start, |before| before.start);
+        self.skipped.store(Some(Arc::new(start..offsets.end)));
     }
 
     /// When the records were in the log.

@@ -147,7 +147,15 @@ impl Report<'_> {
             let offset = entry.cleaned.clean_offset;
             self.line(2, format_args!("compacted up to offset {offset}"))?;
         }
-        if let Some(damage) = &entry.damage {
+        let mut damage = entry.damage.clone();
+        if let Some(lost) = crate::LostTail::take_from(&mut damage) {
+            let from = lost.from_offset;
+            self.line(
+                2,
+                format_args!("may have lost cached records from {from} on"),
+            )?;
+        }
+        if let Some(damage) = &damage {
             self.line(2, format_args!("damaged: {}", damage.reason))?;
         }
         for segment in &entry.segments {

@@ -43,8 +43,8 @@ pub use inspect::{Detail, inspect};
 pub use journal::{Ticket, Turn};
 pub use log::{
     AppliedState, Batches, Cleaned, Damage, FileOrder, HardState, Log, LogReader, LogSpec,
-    MissingFrames, Preparation, Rewrite, Rewritten, SegmentInfo, Staged, StagedFrom, Staging,
-    Unsynced,
+    LostTail, MissingFrames, Preparation, Rewrite, Rewritten, SegmentInfo, Staged, StagedFrom,
+    Staging, Unsynced,
 };
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;

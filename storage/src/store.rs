@@ -189,6 +189,7 @@ impl Store {
             sealed: vec![],
             heads: vec![],
             damage: None,
+            lost_tail: None,
         };
         Ok(Log::new(Arc::clone(&self.directory), shared, parts))
     }

@@ -25,6 +25,7 @@ pub mod group_diary;
 pub mod history;
 pub mod network;
 pub mod ordeal;
+pub mod page_cache;
 pub mod process;
 pub mod sim;
 mod skip;

@@ -18,6 +18,7 @@ const FINDERS: [(Bug, u64); Bug::ALL.len()] = [
     (Bug::VoteNotPersisted, 58),
     (Bug::IdentityReused, 0),
     (Bug::NamesNotSynced, 1),
+    (Bug::LostTailForgotten, 0),
     (Bug::ReadToLogEnd, 22),
     (Bug::ProducersNotInSnapshot, 16),
     (Bug::TransactionsNotInSnapshot, 1),
@@ -80,6 +81,21 @@ fn no_seed_breaks_a_promise() {
     assert!(compacted > 1_600, "{compacted} records were compacted");
     assert!(compacted_transactional > 0, "no transaction was compacted");
     assert!(leaders > 80, "{leaders} leaders were elected");
+}
+
+#[test]
+fn no_power_loss_breaks_a_promise_of_a_cached_partition() {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let options = Options {
+        caches: true,
+        ..Options::default()
+    };
+    let mut lost = 0;
+    for seed in if is_thorough { 0..30 } else { 0..5 } {
+        let summary = sim::run(seed, options).unwrap_or_else(|red| panic!("{red} --cached"));
+        lost += summary.lost_cached_batches;
+    }
+    assert!(lost > 0, "no batch went with a page cache");
 }
 
 #[test]

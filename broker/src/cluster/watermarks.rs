@@ -163,7 +163,7 @@ fn measure_lag(
     let partition = hosted.get(topic, PartitionIndex(question.partition))?;
     // A sole replica knows its log end even if it has held no election since startup.
     let leads = partition.shared.role().is_serving();
-    if !leads && !partition.is_sole_replica {
+    if (!leads && !partition.is_sole_replica) || partition.shared.is_short() {
         return None;
     }
     let from = Offset(question.offset).max(partition.shared.log_start());

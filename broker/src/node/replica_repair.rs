@@ -6,6 +6,7 @@
 //! and reports all of them to [`Health`]. The reassignment does the rest, and finally deletes the
 //! remains of the old replica.
 
+mod lost_cache;
 mod repair_plan;
 
 use std::collections::BTreeMap;
@@ -91,6 +92,13 @@ impl ReplicaRepair {
         self.health.set_failed_replicas(findings);
         let mut told = self.recoveries(&image);
         told.extend(controller);
+        for here in self.hosted.load().replicas() {
+            if here.reader.lost_tail().is_some() {
+                // A sole replica would settle its loss only when it is used.
+                here.elect_if_needed();
+            }
+            told.extend(lost_cache::finding_of(here));
+        }
         self.health.set_told(told);
     }
 

@@ -96,6 +96,13 @@ impl Reader {
                 Some((self.search(&partition, end).await?, None))
             }
         };
+        let is_stored = matches!(
+            at,
+            OffsetAt::Earliest | OffsetAt::Timestamp(_) | OffsetAt::Record(_)
+        );
+        if !is_stored || found.is_none() {
+            position::check_end_is_known(shared)?;
+        }
         Ok(FoundOffset {
             offset: found.map(|(offset, _)| offset),
             timestamp_ms: found.and_then(|(_, timestamp_ms)| timestamp_ms),

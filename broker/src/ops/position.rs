@@ -110,7 +110,8 @@ pub(super) struct ReadPosition {
 /// What a reader may do at its offset, given a snapshot of the partition.
 ///
 /// # Errors
-/// As [`leader_term`]; `OFFSET_OUT_OF_RANGE` below the log start or above the log end.
+/// As [`leader_term`] and [`check_end_is_known`]; `OFFSET_OUT_OF_RANGE` below the log start or
+/// above the log end.
 pub(super) fn position(
     partition: &HostedPartition,
     view: &View,
@@ -132,6 +133,9 @@ pub(super) fn position(
         high_watermark,
         ..
     } = *view;
+    if offset >= high_watermark {
+        check_end_is_known(&partition.shared)?;
+    }
     if offset < log_start || offset > partition.shared.log_end() {
         return Err(ApiError::new(
             Reason::OffsetOutOfRange,
@@ -143,6 +147,23 @@ pub(super) fn position(
         .with("high_watermark", high_watermark));
     }
     Ok(committed(offset, high_watermark))
+}
+
+/// Checks that nothing was committed beyond the high watermark.
+///
+/// # Errors
+/// `DATA_LOSS` if the replica stopped short of its log's end.
+pub(super) fn check_end_is_known(shared: &PartitionShared) -> Result<(), ApiError> {
+    if !shared.is_short() {
+        return Ok(());
+    }
+    let offset = shared.high_watermark();
+    let message = format!(
+        "the partition's only replica has failed: the records before offset {offset} can be read, \
+         but not where the partition ends. Retrying does not help; `highwater cluster health` says \
+         what does"
+    );
+    Err(ApiError::new(Reason::DataLoss, message).with("offset", offset))
 }
 
 fn committed(offset: Offset, high_watermark: Offset) -> Position {

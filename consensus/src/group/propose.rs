@@ -19,7 +19,7 @@ impl Group {
         Ok(())
     }
 
-    fn propose(&mut self, entries: Vec<Entry>) -> Result<(), Ignored> {
+    pub(super) fn propose(&mut self, entries: Vec<Entry>) -> Result<(), Ignored> {
         debug_assert!(!entries.is_empty(), "a proposal has at least one entry");
         if self.node.raft.state != StateRole::Leader {
             return Err(Ignored::NotLeader);

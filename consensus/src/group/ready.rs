@@ -77,6 +77,25 @@ impl Group {
         }
     }
 
+    pub(super) fn synced(&mut self, number: WriteNumber) {
+        if number < self.truncated_by {
+            return;
+        }
+        // Notify Raft before releasing the deferred messages.
+        self.node.on_persist_ready(number.0);
+        self.snapshot_synced(number);
+        while self
+            .unsynced
+            .front()
+            .is_some_and(|unsynced| unsynced.number <= number)
+        {
+            if let Some(unsynced) = self.unsynced.pop_front() {
+                self.durable_term = self.durable_term.max(unsynced.term);
+                self.outbox.extend(unsynced.messages);
+            }
+        }
+    }
+
     fn commit_entry(&mut self, entry: Entry) -> Result<Applicable, Error> {
         let index = RaftIndex(entry.index);
         let term = Term(entry.term);

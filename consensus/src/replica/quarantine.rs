@@ -51,7 +51,7 @@ impl<M: Machine> GroupReplica<M> {
                 reason: reason.clone(),
             });
         }
-        self.show_quarantine();
+        self.show_quarantine(matches!(error, Error::Machine { .. }));
         (released, step_down_notice)
     }
 
@@ -76,10 +76,13 @@ impl<M: Machine> GroupReplica<M> {
     }
 
     /// Notifies the machine. If the machine itself failed, readers see its last published state.
-    pub(super) fn show_quarantine(&mut self) {
+    pub(super) fn show_quarantine(&mut self, is_short: bool) {
         self.role = Role::Quarantined;
         let machine = &mut self.machine;
         let told = catch_unwind(AssertUnwindSafe(|| {
+            if is_short {
+                machine.stopped_short();
+            }
             machine.role_changed(Role::Quarantined);
             machine.publish();
         }));

@@ -105,8 +105,8 @@ impl<M: Machine> Start<M> {
         let mut replica =
             GroupReplica::begin(self.group, self.replica, machine, consensus, applied);
         if is_damaged {
-            replica.replay(damage.as_ref());
-            replica.show_quarantine();
+            let is_whole = replica.replay(damage.as_ref());
+            replica.show_quarantine(!is_whole);
         } else {
             replica.observe_role();
         }
@@ -179,13 +179,18 @@ impl<M: Machine> GroupReplica<M> {
     }
 
     /// Applies what a damaged log holds of the committed entries, up to its first hole, so that
-    /// readers see it.
-    fn replay(&mut self, damage: Option<&Damage>) {
+    /// readers see it. Returns whether that is known to be all that the log ever held.
+    fn replay(&mut self, damage: Option<&Damage>) -> bool {
         let Consensus::Quarantined { log: Some(log), .. } = &self.consensus else {
-            return;
+            return false;
         };
         let mut next = self.captured.index().next();
-        let mut end = log.hard_state().commit.min(log.last_index()).next();
+        let (commit, last) = (log.hard_state().commit, log.last_index());
+        // What a sole voter has on its disk is committed, whether or not it noted that.
+        let mut end = match self.captured.members().is_sole_voter(self.id) {
+            true => last.next(),
+            false => commit.min(last).next(),
+        };
         for hole in damage.iter().flat_map(|damage| &damage.missing) {
             if hole.to > next {
                 end = end.min(hole.from);
@@ -193,20 +198,27 @@ impl<M: Machine> GroupReplica<M> {
         }
         while next < end {
             let Ok(frames) = log.read(next, end, REPLAY_BYTES) else {
-                return;
+                return false;
             };
             for frame in frames {
-                next = frame.index.next();
+                let index = frame.index;
+                next = index.next();
                 let applied = match entry::frame_to_committed(frame) {
                     Ok(Committed::ForMachine(entry)) => self.machine.apply(&entry).is_ok(),
-                    Ok(Committed::NoOp | Committed::MembersChanged) => true,
-                    Ok(Committed::Lost { .. }) | Err(_) => false,
+                    Ok(Committed::NoOp) => true,
+                    Ok(Committed::MembersChanged) => end <= commit.next(),
+                    Ok(Committed::Lost {
+                        base_offset,
+                        offset_count,
+                    }) => (self.machine.apply_lost(index, base_offset, offset_count)).is_ok(),
+                    Err(_) => false,
                 };
                 if !applied {
-                    return;
+                    return false;
                 }
             }
         }
+        next > last && log.lost_tail().is_none() && damage.is_none_or(|found| !found.unknown_tail)
     }
 }
 

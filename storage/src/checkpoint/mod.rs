@@ -41,7 +41,7 @@ use crate::directory::{Directory, Registry};
 use crate::error::{Error, Result, Scope};
 use crate::fs;
 use crate::journal::Start;
-use crate::log::Sealed;
+use crate::log::{Frontier, Sealed};
 use crate::{LogId, SlowKind};
 
 /// A checkpoint in progress. Its steps: [`crate::Store::begin_checkpoint`],
@@ -76,6 +76,8 @@ pub struct CapturedLog {
     pub(crate) entry: LogEntry,
     pub(crate) snapshot: LazySnapshot,
     pub(crate) retired: Vec<Sealed>,
+    /// Segments whose last frames may be in the applied state, and in no journal.
+    pub(crate) cached: Vec<Arc<Frontier>>,
 }
 
 impl CapturedLog {
@@ -181,6 +183,7 @@ impl Checkpoint {
         };
         let (journal, covered_bytes) = (begun.journal, begun.covered_bytes);
         let number = self.progress.newest() + 1;
+        self.sync_cached(&captured)?;
         // Shards wait for the registry, so entries are encoded outside its lock.
         let encode = |log| self.place(log).map(|log| (log.entry.encode().into(), log));
         let captured: Result<Vec<_>> = captured.into_iter().map(encode).collect();
@@ -209,6 +212,21 @@ impl Checkpoint {
             tracing::warn!(%error, "files that are not needed any more could not be removed");
         }
         Ok(())
+    }
+
+    /// Syncs the cached frames that were appended since the segments were synced. A power loss
+    /// would otherwise leave an applied state that is ahead of its log.
+    fn sync_cached(&self, captured: &[CapturedLog]) -> Result<()> {
+        let cached = captured.iter().flat_map(|log| &log.cached);
+        let cached: Vec<_> = cached.map(Arc::clone).collect();
+        match self.directory.frontiers.sync(&cached) {
+            Err(error) if !error.is_retriable() => {
+                // Only that log is poisoned.
+                tracing::warn!(%error, "a segment could not be synced");
+                Ok(())
+            }
+            synced => synced,
+        }
     }
 
     /// Stores a log's snapshot inline or in a separate file.

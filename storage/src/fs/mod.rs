@@ -122,6 +122,11 @@ pub trait Fs: Debug + Send + Sync {
         true
     }
 
+    /// How many files and connections the process may have open; `None` if there is no limit.
+    fn handle_limit(&self) -> Option<u64> {
+        None
+    }
+
     /// Where slow operations on files are recorded, if they are.
     fn slow_log(&self) -> Option<SlowLog> {
         None

@@ -237,6 +237,10 @@ impl Fs for RealFs {
         !super::sendfile::may_be_marked(&self.full(path))
     }
 
+    fn handle_limit(&self) -> Option<u64> {
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current
+    }
+
     fn slow_log(&self) -> Option<SlowLog> {
         Some(self.slow_log.clone())
     }

@@ -13,7 +13,7 @@ use super::head::Head;
 use super::log::{Active, Log};
 use super::shared::Frontier;
 use crate::error::{Error, Result};
-use crate::frame::{self, EncodedFrame, FrameHeader, NewFrame};
+use crate::frame::{self, EncodedFrame, FrameHeader, FrameKind, NewFrame};
 use crate::journal::{Record, Turn};
 use crate::segment::{ActiveSegment, SegmentEnd, SegmentSpec, next_file_bytes};
 use crate::{Offset, RaftIndex};
@@ -46,6 +46,9 @@ impl Log {
         let headers = self.check_frames(frames)?;
         if frames.is_empty() {
             return Ok(());
+        }
+        if frames.iter().any(changes_members) {
+            self.directory.frontiers.sync(&self.cached_frontiers())?;
         }
         let bytes: u64 = headers.iter().map(FrameHeader::frame_bytes).sum();
         let fits_head = self.head_bytes() + bytes <= self.directory.config.head_bytes;
@@ -174,7 +177,19 @@ impl Log {
             self.cut_off(turn, &before);
             return Err(error);
         }
+        if self.is_beyond_reservation() {
+            // The next segment reserves offsets again.
+            self.seal_active();
+        }
         Ok(())
+    }
+
+    /// Whether the active segment of a cached log has more offsets than it reserves.
+    fn is_beyond_reservation(&self) -> bool {
+        let active = self.active.as_ref().filter(|_| self.spec.write_caching);
+        active.is_some_and(|Active { segment, .. }| {
+            segment.end().next_offset > segment.spec().reserved_until()
+        })
     }
 
     /// Truncates a partly written append.
@@ -298,10 +313,18 @@ impl Log {
             .segment
             .append(&encoded)
             .map_err(|error| self.shared.read_error(error))?;
-        if self.spec.write_caching {
-            turn.count_cached(active.segment.end().position - position);
+        let bytes = active.segment.end().position - position;
+        // A power loss must not take the frames of heads, which were durable already, nor a change
+        // of members, after which the old ones are deleted.
+        let is_cached = self.spec.write_caching
+            && self.heads.is_empty()
+            && !self.is_beyond_reservation()
+            && !frames.iter().any(changes_members);
+        if is_cached {
+            turn.count_cached(bytes);
         } else {
             turn.add_frames(log, spec.generation, position, &encoded);
+            self.wrote_journal = true;
         }
         Ok(())
     }
@@ -335,6 +358,10 @@ impl Log {
             file_bytes,
         }
     }
+}
+
+fn changes_members(frame: &NewFrame) -> bool {
+    frame.kind == FrameKind::ConfChange
 }
 
 pub(super) fn encode(frames: &[NewFrame], base_offset: Offset, salt: u64) -> Vec<EncodedFrame> {

@@ -47,6 +47,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
         entry,
         snapshot: applied.snapshot.into(),
         retired: std::mem::take(&mut log.retired),
+        cached: log.cached_frontiers(),
     }
 }
 
@@ -84,7 +85,10 @@ fn damage(log: &Log) -> Option<Damage> {
         });
         damage.unknown_tail = true;
     }
-    damage
+    match log.lost_tail {
+        Some(lost) => Some(lost.stored_with(damage)),
+        None => damage,
+    }
 }
 
 fn segments(log: &Log) -> Vec<SegmentEntry> {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::head::Head;
+use super::lost_tail::LostTail;
 use super::next_file::NextFile;
 use super::shared::{Frontier, LogShared, View};
 use super::{AppliedState, Cleaned, Damage, HardState, LogReader, LogSpec, SegmentInfo};
@@ -46,6 +47,7 @@ pub struct Log {
     /// Segments removed since the last capture.
     pub(super) retired: Vec<Sealed>,
     pub(super) damage: Option<Damage>,
+    pub(super) lost_tail: Option<LostTail>,
     /// Whether this turn wrote something that cached frames need, too.
     pub(super) wrote_journal: bool,
     /// The last ticket that cached frames wait for.
@@ -81,6 +83,7 @@ pub(crate) struct LogParts {
     pub(crate) sealed: Vec<Sealed>,
     pub(crate) heads: Vec<Head>,
     pub(crate) damage: Option<Damage>,
+    pub(crate) lost_tail: Option<LostTail>,
 }
 
 impl Log {
@@ -104,6 +107,7 @@ impl Log {
             next_file: None,
             retired: vec![],
             damage: parts.damage,
+            lost_tail: parts.lost_tail,
             wrote_journal: false,
             cached_after: Ticket::default(),
         };
@@ -371,6 +375,7 @@ impl Log {
         self.shared.show(View {
             segments,
             holes,
+            lost_tail: self.lost_tail,
             cleaned: self.cleaned,
             next_offset: self.next_offset,
         });

@@ -10,6 +10,7 @@ mod head;
 mod install;
 #[expect(clippy::module_inception, reason = "the noun of this folder")]
 mod log;
+mod lost_tail;
 mod next_file;
 mod reader;
 mod repair;
@@ -25,6 +26,7 @@ pub(crate) use frontiers::Frontiers;
 pub(crate) use head::{Head, take_frame};
 pub use log::Log;
 pub(crate) use log::{LogParts, Sealed};
+pub use lost_tail::LostTail;
 pub use next_file::{FileOrder, Preparation};
 pub(crate) use next_file::{NextFile, NextFiles};
 pub use reader::{Batches, LogReader};

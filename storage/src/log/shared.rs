@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use arc_swap::ArcSwap;
 
-use super::{Cleaned, MissingFrames};
+use super::{Cleaned, LostTail, MissingFrames};
 use crate::error::{Error, Result, Scope};
 use crate::mutex::lock;
 use crate::poison::Poison;
@@ -42,6 +42,7 @@ pub(crate) struct View {
     pub(crate) segments: Vec<Arc<Segment>>,
     /// What is missing between them.
     pub(crate) holes: Vec<MissingFrames>,
+    pub(crate) lost_tail: Option<LostTail>,
     /// The next offset where there is no segment.
     pub(crate) next_offset: Offset,
     pub(crate) cleaned: Cleaned,
@@ -275,6 +276,8 @@ impl Frontier {
         self.is_retired()
             || (self.segment.is_sealed()
                 && !self.segment.is_dirty()
+                // A segment that was synced to close its file has not told its frontier.
+                && self.durable().position == self.segment.end().position
                 && self.unsynced_directory().is_none())
     }
 

@@ -14,6 +14,8 @@ pub(super) struct Build {
     pub(super) log: LogId,
     pub(super) directory: PathBuf,
     pub(super) was_cached: bool,
+    /// The last index in the applied state.
+    pub(super) applied: RaftIndex,
     pub(super) known_terms: Vec<(RaftIndex, Term)>,
     pub(super) start: LogStart,
     pub(super) next_generation: Generation,
@@ -34,6 +36,7 @@ impl Build {
             log: replay.log,
             directory: PathBuf::from(&replay.spec.directory),
             was_cached: replay.was_cached,
+            applied: replay.applied.index,
             known_terms: replay.terms.clone(),
             start: replay.start,
             next_generation: replay.next_generation,

@@ -146,6 +146,7 @@ fn into_log(directory: &Arc<Directory>, rebuilt: Rebuilt) -> RecoveredLog {
         next_index,
         next_offset,
         damage,
+        lost_tail,
     } = rebuilt;
     let shared = Arc::new(LogShared::new(replay.log));
     let path = Path::new(&replay.spec.directory);
@@ -172,6 +173,7 @@ fn into_log(directory: &Arc<Directory>, rebuilt: Rebuilt) -> RecoveredLog {
         terms,
         heads,
         damage: damage.clone(),
+        lost_tail,
         spec: replay.spec.clone(),
     };
     let registered = Registered {

@@ -5,8 +5,9 @@
 //! state: the next append opens another, so that no position is ever written twice.
 //!
 //! If frames are missing, the state of the journal decides. If the missing groups had never been
-//! synced, their contents were never acknowledged: the log is **cut** there. Otherwise it is
-//! **damage**: the frames after the hole are kept, in a segment of their own.
+//! synced, their contents were never acknowledged: the log is **cut** there. So is a cached log
+//! whose frames went with the page cache; it gets a [`LostTail`]. Otherwise it is **damage**: the
+//! frames after the hole are kept, in a segment of their own.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::frame::FrameHeader;
 use crate::fs::Fs;
 use crate::journal::{FrameSource, Location};
-use crate::log::{Damage, Head, take_frame};
+use crate::log::{Damage, Head, LostTail, take_frame};
 use crate::parallel;
 use crate::run_mark::LastRun;
 use crate::segment::{
@@ -48,6 +49,7 @@ pub(crate) struct Rebuilt {
     pub(crate) next_index: RaftIndex,
     pub(crate) next_offset: Offset,
     pub(crate) damage: Option<Damage>,
+    pub(crate) lost_tail: Option<LostTail>,
 }
 
 /// The tools for putting logs together.
@@ -88,6 +90,7 @@ impl Rebuilder<'_> {
         // Not by generation: a segment that was moved from after a hole, or put into one, is
         // younger than the segments that follow it.
         segments.sort_by_key(|segment| segment.spec.first_index);
+        let reserved: Vec<_> = segments.iter().filter_map(reservation).collect();
         for segment in segments {
             let reach = if segment.spec.is_head() {
                 self.add_head(&mut build, segment)?
@@ -100,6 +103,12 @@ impl Rebuilder<'_> {
         }
         build.close_last_hole();
         replay.next_generation = build.next_generation;
+        let earlier = LostTail::take_from(&mut replay.damage);
+        let lost_now = self.lost_tail(&build, &reserved);
+        if lost_now.is_some() {
+            // Segments are synced in any order, so the commit index may be beyond a lost frame.
+            replay.hard_state.commit = replay.hard_state.commit.min(build.next_index.previous());
+        }
         replay.hard_state.commit = replay.hard_state.commit.max(replay.applied.index);
         let damage = self.damage(&replay, &build);
         Ok(Rebuilt {
@@ -110,6 +119,23 @@ impl Rebuilder<'_> {
             next_index: build.next_index,
             next_offset: build.next_offset,
             damage,
+            lost_tail: earlier.into_iter().chain(lost_now).reduce(LostTail::and),
+        })
+    }
+
+    fn has_lost_cache(&self, build: &Build) -> bool {
+        build.was_cached && self.evidence.last_run == LastRun::CacheLost
+    }
+
+    /// What the segments that may reach beyond the log's end had reserved.
+    fn lost_tail(&self, build: &Build, reserved: &[(RaftIndex, Offset)]) -> Option<LostTail> {
+        let beyond = reserved
+            .iter()
+            .filter(|(limit, _)| self.has_lost_cache(build) && *limit > build.next_index);
+        let until = beyond.map(|(_, until)| *until).max()?;
+        Some(LostTail {
+            from_offset: build.next_offset,
+            to_offset: until.max(build.next_offset),
         })
     }
 
@@ -370,7 +396,10 @@ impl Rebuilder<'_> {
         let is_lost = build
             .lost_until
             .is_some_and(|(until, _)| until > build.next_index);
-        if !is_lost && self.evidence.is_torn && self.evidence.damaged_group.is_none() {
+        // What a checkpoint has applied was synced.
+        let was_cached = self.has_lost_cache(build) && build.next_index > build.applied;
+        let was_unsynced = self.evidence.is_torn || was_cached;
+        if !is_lost && was_unsynced && self.evidence.damaged_group.is_none() {
             return Reach::Cut;
         }
         build.miss_until(index, offset);
@@ -407,10 +436,6 @@ impl Rebuilder<'_> {
             damage.unknown_tail = true;
             reasons.push(reason.clone());
         }
-        if build.was_cached && self.evidence.last_run == LastRun::CacheLost {
-            damage.unknown_tail = true;
-            reasons.push("frames were only in the page cache, which was lost".to_owned());
-        }
         let last = build.next_index.previous();
         if replay.hard_state.commit > last {
             damage.unknown_tail = true;
@@ -429,6 +454,13 @@ impl Rebuilder<'_> {
             !damage.missing.is_empty() || damage.unknown_tail || damage.hard_state_in_doubt;
         is_damaged.then_some(damage)
     }
+}
+
+/// The limit of a segment file, and the end of the offsets that it may hold.
+fn reservation(segment: &SegmentReplay) -> Option<(RaftIndex, Offset)> {
+    let journaled = segment.chains.iter().map(|chain| chain.end.next_offset);
+    let until = journaled.fold(segment.spec.reserved_until(), Offset::max);
+    (!segment.spec.is_head()).then_some((segment.limit, until))
 }
 
 /// The error for journal bytes that were whole a moment ago.

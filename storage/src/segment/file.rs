@@ -135,17 +135,37 @@ impl Segment {
         let _syncing = lock(&self.syncing);
         self.check_failed()?;
         let end = self.end();
-        // Cleared before the sync: what is written meanwhile makes it dirty again.
-        if self.is_dirty.swap(false, Ordering::AcqRel) {
-            let synced = self.open().and_then(|opened| Ok(opened.file.sync_data()?));
-            if synced.is_err() {
-                self.has_failed.store(true, Ordering::Release);
-                self.is_dirty.store(true, Ordering::Release);
-            }
-            synced?;
-        }
+        self.sync_with(|| self.open())?;
         self.check_failed()?;
         Ok(end)
+    }
+
+    /// Syncs the file so that it can be closed. It opens nothing and waits for no other sync, as
+    /// that one may be making room for a file. The next write or sync reports a failure.
+    pub(super) fn sync_if_open(&self) {
+        let Some(_syncing) = try_lock(&self.syncing) else {
+            return;
+        };
+        let opened = lock(&self.place).opened.clone();
+        if let Some(opened) = opened.filter(|_| self.check_failed().is_ok())
+            && let Err(error) = self.sync_with(|| Ok(opened))
+        {
+            tracing::warn!(log = %self.log, %error, "a segment could not be synced");
+        }
+    }
+
+    /// Syncs the file if it is dirty. The caller holds `syncing`.
+    fn sync_with(&self, open: impl FnOnce() -> Result<Arc<Opened>>) -> Result<()> {
+        // Cleared before the sync: what is written meanwhile makes it dirty again.
+        if !self.is_dirty.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
+        let synced = open().and_then(|opened| Ok(opened.file.sync_data()?));
+        if synced.is_err() {
+            self.has_failed.store(true, Ordering::Release);
+            self.is_dirty.store(true, Ordering::Release);
+        }
+        synced
     }
 
     /// Whether some of the file's space may have been given back. It is not used again then.

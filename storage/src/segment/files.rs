@@ -63,9 +63,9 @@ impl SegmentFiles {
     pub(crate) fn open(fs: Arc<dyn Fs>, limits: Limits) -> fs::Result<Arc<Self>> {
         fs.create_dir_all(Path::new(POOL_DIRECTORY))?;
         let files = Self {
+            open: OpenFiles::new(limits.open_files, fs.handle_limit()),
             fs,
             limits,
-            open: OpenFiles::new(limits.open_files),
             pool: Mutex::default(),
         };
         for entry in files.fs.list(Path::new(POOL_DIRECTORY))? {

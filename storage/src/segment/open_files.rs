@@ -1,22 +1,33 @@
 //! Which segment files are open, and which to close when there are too many.
 //!
 //! Files with unsynced bytes cannot be closed, so a broker that writes to many logs stays above the
-//! limit. The thread that opens a file makes room, and that may be a shard: it looks through the
-//! list only once in many openings, and closes a bounded number each time.
+//! limit. Only when segments would take more than half of the process's handles are they synced to
+//! be closed: connections need the rest. The thread that opens a file makes room, and that may be a
+//! shard: it looks through the list only once in many openings, and closes a bounded number each
+//! time.
 
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use super::file::Segment;
 use crate::mutex::lock;
+use crate::parallel;
 
 /// The most files that one opening closes.
 const MAX_CLOSED: usize = 1024;
+/// Segments may have the handles of the process divided by this.
+const HANDLES_PART: u64 = 2;
 
 /// The open segment files of a data directory.
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
+    /// How many files without unsynced bytes may be open.
     limit: usize,
+    /// How many may be open in all.
+    hard_limit: usize,
+    /// Held while files are synced to be closed, so that other threads open no more meanwhile.
+    syncing: Mutex<()>,
     ticks: AtomicU64,
     /// When [`OpenFiles::close_unused`] was last called.
     unused_since: AtomicU64,
@@ -32,9 +43,14 @@ struct List {
 }
 
 impl OpenFiles {
-    pub(super) fn new(limit: usize) -> Self {
+    pub(super) fn new(limit: usize, handle_limit: Option<u64>) -> Self {
+        let share = handle_limit.and_then(|handles| usize::try_from(handles / HANDLES_PART).ok());
+        let hard_limit = share.unwrap_or(usize::MAX);
+        let limit = limit.min(hard_limit);
         Self {
             limit,
+            hard_limit,
+            syncing: Mutex::default(),
             ticks: AtomicU64::new(0),
             unused_since: AtomicU64::new(0),
             list: Mutex::new(List {
@@ -86,8 +102,28 @@ impl OpenFiles {
         for other in open.iter().take(too_many.min(MAX_CLOSED)) {
             other.close_if_clean();
         }
-        let max_len = self.max_len(self.count());
-        lock(&self.list).max_len = max_len;
+        let mut count = self.count();
+        if count + self.slack() > self.hard_limit {
+            self.sync_and_close(segment);
+            count = self.count();
+        }
+        lock(&self.list).max_len = self.max_len(count);
+    }
+
+    /// Syncs and closes the least recently used files but `kept`, until the next openings stay
+    /// within the hard limit. Blocks.
+    fn sync_and_close(&self, kept: &Arc<Segment>) {
+        let _syncing = lock(&self.syncing);
+        let mut open = self.segments();
+        let too_many = (open.len() + self.slack()).saturating_sub(self.hard_limit);
+        open.retain(|other| !Arc::ptr_eq(other, kept));
+        open.sort_by_cached_key(|other| other.last_used());
+        open.truncate(too_many.min(MAX_CLOSED));
+        let Ok(()) = parallel::try_for_each(&open, |segment| {
+            segment.sync_if_open();
+            segment.close_if_clean();
+            Ok::<(), Infallible>(())
+        });
     }
 
     /// The openings between two looks through the list. Each look can close twice as many files.

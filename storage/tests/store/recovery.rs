@@ -148,8 +148,9 @@ fn check_log(
     let is_cached = model.is_cached(must, may);
     let may_lack_tail = is_cached && mode != CrashMode::Process;
     let states: Vec<Contents> = (must..=may).map(|count| model.contents(count)).collect();
-    if let Some(damage) = &recovered.damage {
+    if recovered.damage.is_some() || log.lost_tail().is_some() {
         // What was journaled is never in doubt.
+        let damage = (&recovered.damage, log.lost_tail());
         let was_said = is_cached && whole.poisoned.contains(&id);
         assert!(may_lack_tail || was_said, "log {id}: {damage:?}");
         check_ballot(&states, log.hard_state(), id);

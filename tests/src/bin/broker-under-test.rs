@@ -2,13 +2,14 @@
 //!
 //! Its clock can be set wrong: by as many milliseconds as the file says that `CLOCK_FILE` names.
 //! With `ENDS_WITH_PARENT` it is killed when its parent thread ends, however that happens.
+//! `OPEN_FILES` is its hard limit on open files.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use highwater_broker::Clock;
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 
 /// Between two looks at the file.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -18,6 +19,11 @@ fn main() -> ExitCode {
         && let Err(error) = set_parent_process_death_signal(Some(Signal::KILL))
     {
         eprintln!("it may outlive who started it: {error}");
+    }
+    if let Ok(limit) = std::env::var("OPEN_FILES") {
+        let limit = Some(limit.parse().expect("OPEN_FILES is a number"));
+        let (current, maximum) = (limit, limit);
+        setrlimit(Resource::Nofile, Rlimit { current, maximum }).expect("a limit can be lowered");
     }
     let clock = Clock::default();
     if let Some(path) = std::env::var_os("CLOCK_FILE") {

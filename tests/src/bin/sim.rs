@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use highwater_tests::sim::{self, Bug, Options};
 
-const USAGE: &str = "usage: sim --seed N | --seeds A..B [--verbose] [--bug NAME]";
+const USAGE: &str = "usage: sim --seed N | --seeds A..B [--verbose] [--cached] [--bug NAME]";
 
 /// What the command line asks for.
 struct Wanted {
@@ -52,6 +52,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
     while let Some(word) = words.next() {
         match word.as_str() {
             "--verbose" => options.prints = true,
+            "--cached" => options.caches = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

@@ -5,7 +5,7 @@ use std::fmt;
 use anyhow::Result;
 
 use super::stage::{Stage, Suffered};
-use super::{changes, copies, crashes, damages, disks_lost, newcomers, shortages};
+use super::{changes, copies, crashes, damages, disks_lost, newcomers, power_loss, shortages};
 
 /// Something that happens to the cluster, and its way back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +13,7 @@ pub(super) enum Fault {
     OneKilled,
     TwoKilled,
     AllKilled,
+    PowerLost,
     RestartInTurn,
     Frozen,
     CutOff,
@@ -41,10 +42,11 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 28] = [
+    pub(super) const ALL: [Self; 29] = [
         Self::OneKilled,
         Self::TwoKilled,
         Self::AllKilled,
+        Self::PowerLost,
         Self::RestartInTurn,
         Self::Frozen,
         Self::CutOff,
@@ -86,6 +88,7 @@ impl Fault {
             Self::OneKilled => crashes::one_killed(stage),
             Self::TwoKilled => crashes::two_killed(stage),
             Self::AllKilled => crashes::all_killed(stage),
+            Self::PowerLost => power_loss::of_all(stage),
             Self::RestartInTurn => crashes::restart_in_turn(stage),
             Self::Frozen => crashes::frozen(stage),
             Self::CutOff => crashes::cut_off(stage),
@@ -121,6 +124,7 @@ impl fmt::Display for Fault {
             Self::OneKilled => "kill -9 of one",
             Self::TwoKilled => "kill -9 of two",
             Self::AllKilled => "kill -9 of all",
+            Self::PowerLost => "power loss of all, with a cached topic",
             Self::RestartInTurn => "restart in turn",
             Self::Frozen => "frozen",
             Self::CutOff => "cut off",

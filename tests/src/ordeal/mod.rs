@@ -27,6 +27,7 @@ mod fault;
 mod members;
 mod newcomers;
 mod operator;
+mod power_loss;
 mod producers;
 mod report;
 mod shortages;

@@ -15,6 +15,8 @@ pub enum Bug {
     IdentityReused,
     /// No directory is synced, so that new files vanish with the power.
     NamesNotSynced,
+    /// A replica that lost its page cache goes on as if it had not.
+    LostTailForgotten,
     /// Fetches go up to the end of the log instead of the high watermark.
     ReadToLogEnd,
     /// A replica's snapshot lacks the producers.
@@ -31,12 +33,13 @@ pub enum Bug {
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
         Self::IdentityReused,
         Self::NamesNotSynced,
+        Self::LostTailForgotten,
         Self::ReadToLogEnd,
         Self::ProducersNotInSnapshot,
         Self::TransactionsNotInSnapshot,

@@ -5,6 +5,7 @@ use highwater_broker::raft::{GroupId, ReplicaStatus};
 use highwater_storage::fs::CrashMode;
 use highwater_storage::{LogReader, Offset};
 
+use super::caching::CACHED_GROUP;
 use super::durable;
 use super::ledger::{BatchNumber, Seen};
 use super::node::Placed;
@@ -64,6 +65,7 @@ impl World {
                 self.is_done = true;
                 self.note(format_args!("all is well again"));
                 self.check_transactions()?;
+                self.check_cached()?;
                 self.drain()
             }
             Some(missing) => {
@@ -108,6 +110,7 @@ impl World {
         let missing = groups.find_map(|group| self.missing_in(group));
         let missing = missing.or_else(|| self.find_damage());
         let missing = missing.or_else(|| self.transactions.missing());
+        let missing = missing.or_else(|| self.missing_in_cache());
         missing.or_else(|| self.committer.as_ref()?.missing())
     }
 
@@ -148,6 +151,7 @@ impl World {
         for placed in self.placed.clone() {
             if placed.is_removed
                 || placed.is_coordinator
+                || placed.group == CACHED_GROUP
                 || TRANSACTIONAL_GROUPS.contains(&placed.group)
             {
                 continue;

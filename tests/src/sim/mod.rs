@@ -15,19 +15,21 @@
 //! Some runs have a coordinator of consumer groups beside the partitions, to which a `committer`
 //! commits offsets. In some, records grow old and clocks are days off (`ageing`). Some have
 //! `transactions`, some `compaction`, and some both in the same partitions.
+//! [`Options::caches`] adds a partition with `write.caching` (`caching`).
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `replica_repair`
 //! and `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
 //! (disks) are the judges. `node`, `process`, `checkpointing`, `disk` and `threads` stand in for a
 //! broker's threads, `log_copy` for what copies logs from broker to broker.
 //!
-//! Left out: the services and the network code above the shard, the controller, write caching,
+//! Left out: the services and the network code above the shard, the controller,
 //! damage to a running broker's files, to the end of a journal, and to a replica that is being
 //! moved. Copies of brokers are refused above the shard, so they are left to `ordeal`.
 
 mod ageing;
 mod attempt;
 mod bug;
+mod caching;
 mod chance;
 mod checkpointing;
 mod committer;
@@ -79,6 +81,8 @@ pub struct Summary {
     pub compacted_records: u64,
     /// Those of them that transactions wrote.
     pub compacted_transactional_records: u64,
+    /// Acknowledged batches that went with a page cache.
+    pub lost_cached_batches: u64,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -94,6 +98,8 @@ pub struct Options {
     pub bug: Option<Bug>,
     /// Leaves out transactions and compaction, for a seed that was red without them.
     pub is_plain: bool,
+    /// Adds a cached partition and power losses, and leaves out failing and damaged disks.
+    pub caches: bool,
 }
 
 /// Runs one seed.
@@ -113,6 +119,7 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             transactions: world.transactions.acknowledged(),
             compacted_records: world.compaction.removed,
             compacted_transactional_records: world.compaction.removed_transactional,
+            lost_cached_batches: world.caching.lost,
             leaders: world.witness.leaders() as u64,
             time,
         }),

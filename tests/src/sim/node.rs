@@ -238,6 +238,11 @@ impl Node {
 
     /// Bugs of a restart.
     fn plant_in_logs(&self, store: &Store, logs: &mut [RecoveredLog]) -> Checked {
+        if self.bug == Some(Bug::LostTailForgotten) {
+            for found in &mut *logs {
+                found.log.forget_lost_tail();
+            }
+        }
         if self.bug != Some(Bug::VoteNotPersisted) {
             return Ok(());
         }

@@ -124,6 +124,7 @@ impl World {
     /// The first turn of a process: its replicas start, in no term before one that they spoke of.
     fn start_replicas(&mut self, id: NodeId) -> Checked {
         self.turn(id)?;
+        self.note_cached_start(id)?;
         let Some(process) = &self.nodes[id.0].process else {
             return Ok(());
         };

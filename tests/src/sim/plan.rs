@@ -6,6 +6,7 @@ use std::time::Duration;
 use highwater_broker::raft::{self, GroupId, ReplicaId};
 use highwater_storage as storage;
 
+use super::caching::CACHED_GROUP;
 use super::chance::Chance;
 use super::schedule::{MS, SECOND};
 
@@ -101,6 +102,8 @@ pub(super) struct Plan {
     pub(super) coordinator: Option<GroupPlan>,
     /// The partitions of transactions, in some runs with a coordinator.
     pub(super) transactional: Vec<GroupPlan>,
+    /// A partition with `write.caching`, in the runs that ask for it.
+    pub(super) cached: Option<GroupPlan>,
     pub(super) producers_per_group: usize,
     pub(super) readers: usize,
     /// Longest pause between two batches of a producer in microseconds.
@@ -132,6 +135,7 @@ impl Plan {
             groups: Vec::new(),
             coordinator: None,
             transactional: Vec::new(),
+            cached: None,
             producers_per_group: chance.place(3) + 1,
             readers: chance.place(3) + 1,
             think_time: chance.within(10..=400) * MS,
@@ -191,12 +195,24 @@ impl Plan {
         }
     }
 
+    /// Adds the cached partition. A cached log that meets a failing disk must be rebuilt, so only
+    /// power fails.
+    pub(super) fn add_cached(&mut self, chance: &mut Chance) {
+        self.cached = Some(Self::draw_group(chance, self.nodes, CACHED_GROUP.0));
+        let spares_disks = |peril: &Peril| Peril::ALL.contains(peril) && *peril != Peril::DiskError;
+        self.perils.retain(spares_disks);
+        self.perils
+            .extend([Peril::PowerLoss, Peril::PowerLossOfAll]);
+        (self.compacts, self.retention_ms) = (false, None);
+    }
+
     /// Every group: the partitions, and the coordinator where there is one.
     pub(super) fn all_groups(&self) -> impl Iterator<Item = &GroupPlan> {
         self.groups
             .iter()
             .chain(&self.coordinator)
             .chain(&self.transactional)
+            .chain(&self.cached)
     }
 
     fn draw_group(chance: &mut Chance, nodes: usize, group: u64) -> GroupPlan {

@@ -21,6 +21,7 @@ use tokio::sync::oneshot;
 
 use super::ageing::Timekeeping;
 use super::bug::Bug;
+use super::caching::CACHED_GROUP;
 use super::chance::Chance;
 use super::checkpointing::Checkpointing;
 use super::disk::SyncInFlight;
@@ -146,7 +147,7 @@ impl Process {
                 spec: LogSpec {
                     directory: placed.directory(),
                     max_segment_bytes: placed.segment_bytes,
-                    write_caching: false,
+                    write_caching: placed.group == CACHED_GROUP,
                 },
                 members: placed.first_members.clone(),
                 snapshot: Bytes::new(),

@@ -31,6 +31,10 @@ pub enum Check {
     NoPhantom,
     /// A batch is stored once, however often it was sent.
     StoredOnce,
+    /// No offset of a cached partition is given to a second batch, whatever is lost.
+    OffsetGivenOnce,
+    /// An acknowledged batch of a cached partition stays while a voter holds it.
+    MostCompleteWins,
     /// What was definitely refused is not found.
     FailedMeansFailed,
     /// A transaction is visible in all of its partitions or in none, as reported to its producer.
@@ -66,6 +70,8 @@ impl fmt::Display for Check {
             Self::ProducerOrder => "producer order",
             Self::NoPhantom => "no phantom",
             Self::StoredOnce => "stored once",
+            Self::OffsetGivenOnce => "an offset is given once",
+            Self::MostCompleteWins => "the most complete replica wins",
             Self::FailedMeansFailed => "failed means failed",
             Self::Atomicity => "transactions are atomic",
             Self::NoHangingTransaction => "no hanging transaction",

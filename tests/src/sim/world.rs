@@ -9,6 +9,7 @@ use highwater_broker::raft::{DiskRead, Members, NewFile, PeerMessage, ReplicaId}
 use super::ageing::Ageing;
 use super::attempt::Attempt;
 use super::bug::Bug;
+use super::caching::{CACHED_GROUP, Caching};
 use super::chance::Chance;
 use super::committer::Committer;
 use super::compaction::{Cleaning, Compaction};
@@ -58,6 +59,7 @@ pub(super) enum Event {
     Timeout(AttemptId),
     Commit,
     Transact,
+    ProduceCached,
     Read,
     Trim,
     Move,
@@ -101,6 +103,7 @@ pub(super) struct World {
     pub(super) rot: Chance,
     pub(super) ageing: Ageing,
     pub(super) compaction: Compaction,
+    pub(super) caching: Caching,
     /// When the trouble was over, once it is.
     pub(super) calm_since: Option<Time>,
     pub(super) is_done: bool,
@@ -112,12 +115,16 @@ impl World {
             prints,
             bug,
             is_plain,
+            caches,
         } = options;
         let mut chance = Chance::new(seed);
         let mut plan = Plan::draw(&mut chance);
         if is_plain {
             plan.transactional.clear();
             plan.compacts = false;
+        }
+        if caches || bug == Some(Bug::LostTailForgotten) {
+            plan.add_cached(&mut chance);
         }
         let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
         let mut world = Self {
@@ -142,6 +149,7 @@ impl World {
             // Runs without retention stay what they were before there was any.
             ageing: Ageing::new(chance.clone().split().split()),
             compaction: Compaction::new(Chance::new(!seed)),
+            caching: Caching::new(Chance::new(!seed)),
             schedule: Schedule::new(),
             trace: Trace::new(prints),
             calm_since: None,
@@ -160,6 +168,7 @@ impl World {
         world.begin_ageing();
         world.begin_transactions();
         world.look_for_dirt();
+        world.produce_cached();
         world
     }
 
@@ -241,6 +250,10 @@ impl World {
             }
             Event::Transact => {
                 self.transact();
+                Ok(())
+            }
+            Event::ProduceCached => {
+                self.produce_cached();
                 Ok(())
             }
             Event::Read => self.read(),
@@ -423,6 +436,7 @@ impl World {
             self.begin_pull(id, pull);
         }
         for (tag, outcome) in answers {
+            self.caching.answered(tag, &outcome)?;
             self.answered(id, tag, outcome)?;
         }
         if report.needs_sync && !is_syncing {
@@ -481,6 +495,9 @@ impl World {
                 "{id} group {} replica {} leads term {term}",
                 group.0, replica.0
             ));
+            if group == CACHED_GROUP {
+                self.check_cached_leader(id, term)?;
+            }
         }
         Ok(())
     }

@@ -11,6 +11,8 @@ mod damage;
 mod disk_full;
 mod freeze;
 mod kill;
+mod open_files;
+mod power_loss;
 mod scene;
 mod stop;
 mod topics;

@@ -46,7 +46,7 @@ pub(crate) struct PartitionDescription {
     pub(crate) log_start: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) log_bytes: u64,
-    /// Why the log that is here cannot be used.
+    /// Why the log that is here cannot be used, or its offsets are not those of the partition.
     pub(crate) error: Option<ApiError>,
     /// The replica that this broker has, or should.
     pub(crate) replica: Option<LocalReplica>,
@@ -171,6 +171,7 @@ impl Topics {
         let image = self.partitions.cluster.image();
         let topic = image.any_topic_named(name);
         let topic = Arc::clone(topic.ok_or_else(|| unknown_topic(name))?);
+        self.open_sole_replicas(&topic).await;
         let partitions = with_sources(&self.partitions, |sources| {
             let partitions = topic.numbered();
             partitions
@@ -195,6 +196,29 @@ impl Topics {
             partitions,
         })
     }
+
+    /// A sole replica that nobody has used since a crash shows its last records only once it leads.
+    async fn open_sole_replicas(&self, topic: &Topic) {
+        let hosted = self.partitions.hosted.load();
+        let behind: Vec<_> = (topic.numbered())
+            .filter_map(|(index, _)| hosted.replica(topic.id, index).cloned())
+            .filter(|here| awaits_first_use(here))
+            .collect();
+        for here in &behind {
+            here.elect_if_needed();
+        }
+        let by = Instant::now() + self.config.fetch.leader_wait();
+        for here in behind {
+            here.await_leader(by).await;
+        }
+    }
+}
+
+fn awaits_first_use(here: &HostedPartition) -> bool {
+    let end = || here.reader.segments().last().map(|last| last.next_offset);
+    here.is_sole_replica
+        && here.shared.role().is_opening()
+        && end() > Some(here.shared.high_watermark())
 }
 
 /// The producers in the applied state of a replica, which need not lead.
@@ -226,7 +250,7 @@ fn describe(
         log_start: offset(|here| here.shared.log_start()),
         high_watermark: offset(|here| here.shared.high_watermark()),
         log_bytes: segments.iter().map(|segment| segment.bytes).sum(),
-        error: has_failed.then(quarantined),
+        error: (has_failed.then(quarantined)).or_else(|| leader.is_none().then(leaderless)),
         replica: None,
     }
 }
@@ -266,6 +290,13 @@ fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> Lo
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),
         leaderless_for: here.shared.leaderless_for(),
     }
+}
+
+fn leaderless() -> ApiError {
+    ApiError::new(
+        Reason::LeaderNotAvailable,
+        "the partition has no leader, so its offsets are not known; see `highwater topic explain`",
+    )
 }
 
 fn quarantined() -> ApiError {

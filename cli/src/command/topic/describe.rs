@@ -152,13 +152,17 @@ fn text(described: &[Described]) -> String {
 
 impl Described {
     fn text(&self) -> String {
+        let records = match self.partitions.iter().any(|one| one.error.is_some()) {
+            true => format!("{} or more: see PROBLEM", self.records),
+            false => self.records.to_string(),
+        };
         let mut summary = Summary::default();
         summary
             .line("TOPIC", &self.topic)
             .line("ID", &self.topic_id)
             .line("PARTITIONS", self.partitions.len())
             .line("REPLICAS", self.replicas)
-            .line("RECORDS", self.records)
+            .line("RECORDS", records)
             .line(
                 "SIZE",
                 human_bytes(self.partitions.iter().map(|each| each.log_bytes).sum()),

@@ -148,22 +148,28 @@ async fn replicas_that_do_not_hear_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_were_committed_and_lost_with_the_power() {
+async fn records_that_were_committed_and_lost() {
     let disk = SimFs::new(1);
     let builder = Broker::builder().file_system(Arc::new(disk.clone()));
     let stage = Stage::start(builder).await;
     let topic = NewTopic::new("t").config("write.caching", "true");
     stage.admin.create_topic(topic).await.unwrap();
-    stage.produce(&["a", "b", "c"]).await;
+    stage.produce(&["a"]).await;
+    let before = disk.files();
+    stage.produce(&["b", "c"]).await;
     let offsets = [("t".to_owned(), 0, Offset(3))];
     stage.admin.set_group_offsets("g", &offsets).await.unwrap();
-    let disk = disk.crash(CrashMode::PowerDropped, 1);
+    // After a power loss the offsets would be skipped. This loss is one that nothing notices.
+    let disk = disk.crash(CrashMode::Process, 1);
     drop(stage);
+    for (path, earlier) in before.iter().filter(|(path, _)| path.starts_with("topics")) {
+        disk.corrupt(path, |bytes| bytes.copy_from_slice(earlier));
+    }
     let stage = Stage::start(Broker::builder().file_system(Arc::new(disk))).await;
     let _member = Member::join(&stage, "m", topics(&["t"])).await;
     let said = of_group(&stage.address(), "g", 0, "committed_beyond_end").await;
     assert!(
-        said.contains("the group committed 3 and the partition ends at 0"),
+        said.contains("the group committed 3 and the partition ends at 1"),
         "{said}"
     );
     assert!(said.contains("highwater group seek g --to end"), "{said}");

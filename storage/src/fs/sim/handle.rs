@@ -222,3 +222,11 @@ impl Drop for Slice {
 fn slices_of(fs: &SimFs) -> MutexGuard<'_, Slices> {
     lock(&fs.slices)
 }
+
+#[cfg(test)]
+impl SimFs {
+    /// Sets the limit on handles that it reports. The limit is not enforced.
+    pub(crate) fn set_handle_limit(&self, limit: u64) {
+        self.machine().handle_limit = Some(limit);
+    }
+}

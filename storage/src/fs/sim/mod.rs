@@ -82,6 +82,7 @@ struct Machine {
     disk: Disk,
     locks: BTreeSet<Name>,
     handles: HashMap<FileId, usize>,
+    handle_limit: Option<u64>,
     steps: u64,
     dies_at: Option<u64>,
     images: Option<Vec<Image>>,
@@ -116,6 +117,7 @@ impl SimFs {
             disk,
             locks: BTreeSet::new(),
             handles: HashMap::new(),
+            handle_limit: None,
             steps: 0,
             dies_at: None,
             images: None,
@@ -454,6 +456,10 @@ impl Fs for SimFs {
 
     fn boot_id(&self) -> Option<String> {
         Some(format!("boot {}", self.machine().disk.boot))
+    }
+
+    fn handle_limit(&self) -> Option<u64> {
+        self.machine().handle_limit
     }
 
     fn filesystem_id(&self) -> Result<u64> {

@@ -462,3 +462,27 @@ fn shortages_are_told_apart() {
     );
     assert!(!of(rustix::io::Errno::IO).is_retriable());
 }
+
+#[test]
+fn segments_are_synced_and_closed_to_leave_half_of_the_handles() {
+    let fs = SimFs::new(1);
+    fs.set_handle_limit(32);
+    let opened = open(&fs);
+    let store = &opened.store;
+    let mut logs: Vec<_> = (1..=60).map(|id| create(store, id)).collect();
+    for index in 1..=2 {
+        for log in &mut logs {
+            append_synced(store, log, &[batch(index, 1, 100)]);
+            assert!(store.open_segments() <= 16, "{}", store.open_segments());
+        }
+    }
+    // The checkpoint must know that closed segments are durable, as it drops their journal.
+    logs.iter_mut().for_each(Log::roll);
+    checkpoint(store, &mut logs.iter_mut().collect::<Vec<_>>(), 0);
+    let reopened = open(&crash(&fs, CrashMode::PowerDropped));
+    assert_eq!(reopened.logs.len(), 60);
+    for found in &reopened.logs {
+        assert_eq!(found.damage, None);
+        assert_eq!(entries(&found.log), [(1, 1, 0), (2, 1, 2)]);
+    }
+}

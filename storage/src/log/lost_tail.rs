@@ -1,0 +1,139 @@
+//! What a `write.caching` log may have lost with the page cache.
+//!
+//! The log continues with its intact frames. Which offsets it may have given out is known without
+//! a sync for each append: the opening of a segment is journaled, and the segment *reserves* one
+//! offset for each byte of its file. Frames that go beyond the reservation are journaled.
+//!
+//! A checkpoint holds a lost tail as damage: an unknown tail, and a hole at index 0 with the
+//! offsets. A version that knows no lost tails drops that hole and refuses to write to the log.
+
+use std::sync::Arc;
+
+use super::log::Log;
+use super::shared::Frontier;
+use super::{Damage, LogReader, MissingFrames};
+use crate::segment::SegmentSpec;
+use crate::{Offset, RaftIndex};
+
+/// The reason of the damage that stands for a lost tail alone.
+const REASON: &str = "frames were only in the page cache, which was lost";
+/// No frame has this index.
+const NO_INDEX: RaftIndex = RaftIndex(0);
+
+/// The end of a log that was only in the page cache when the machine stopped. Frames that were
+/// acknowledged may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LostTail {
+    /// The offset after the last intact record.
+    pub from_offset: Offset,
+    /// No offset from here on was given out.
+    pub to_offset: Offset,
+}
+
+impl LostTail {
+    /// What may be lost after both losses.
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self {
+            from_offset: self.from_offset.min(other.from_offset),
+            to_offset: self.to_offset.max(other.to_offset),
+        }
+    }
+
+    /// The damage with which a checkpoint holds both.
+    pub(super) fn stored_with(self, damage: Option<Damage>) -> Damage {
+        let mut damage = damage.unwrap_or_else(|| Damage {
+            missing: vec![],
+            unknown_tail: true,
+            hard_state_in_doubt: false,
+            reason: REASON.to_owned(),
+        });
+        let hole = MissingFrames {
+            from: NO_INDEX,
+            to: NO_INDEX,
+            from_offset: self.from_offset,
+            to_offset: self.to_offset,
+        };
+        damage.missing.insert(0, hole);
+        damage
+    }
+
+    /// Takes the lost tail out of the damage of a checkpoint.
+    pub(crate) fn take_from(stored: &mut Option<Damage>) -> Option<Self> {
+        let damage = stored.as_mut()?;
+        damage.missing.first().filter(|hole| hole.to == NO_INDEX)?;
+        let hole = damage.missing.remove(0);
+        stored.take_if(|damage| damage.reason == REASON);
+        Some(Self {
+            from_offset: hole.from_offset,
+            to_offset: hole.to_offset,
+        })
+    }
+}
+
+impl SegmentSpec {
+    /// The end of the offsets that the segment's cached frames may have.
+    pub(crate) fn reserved_until(&self) -> Offset {
+        Offset(self.base_offset.0.saturating_add(self.file_bytes))
+    }
+}
+
+impl Log {
+    /// What the log may have lost with the page cache. It stays, also over restarts, until
+    /// [`Log::forget_lost_tail`]. The log takes frames meanwhile.
+    pub fn lost_tail(&self) -> Option<LostTail> {
+        self.lost_tail
+    }
+
+    /// Notes that the lost frames are back, or that their offsets were skipped. The next checkpoint
+    /// makes that durable.
+    pub fn forget_lost_tail(&mut self) {
+        self.lost_tail = None;
+        self.shared.note_change();
+        self.show();
+    }
+
+    /// The segments that may have frames which are only in the page cache.
+    pub(super) fn cached_frontiers(&self) -> Vec<Arc<Frontier>> {
+        if !self.spec.write_caching {
+            return vec![];
+        }
+        let sealed = self.sealed.iter().map(|sealed| &sealed.frontier);
+        let all = sealed.chain(self.active.iter().map(|active| &active.frontier));
+        all.filter(|frontier| !frontier.is_done())
+            .map(Arc::clone)
+            .collect()
+    }
+}
+
+impl LogReader {
+    /// See [`Log::lost_tail`].
+    pub fn lost_tail(&self) -> Option<LostTail> {
+        self.shared.view().lost_tail
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_tail_and_damage_come_out_of_a_checkpoint_as_they_went_in() {
+        let lost = LostTail {
+            from_offset: Offset(5),
+            to_offset: Offset(9),
+        };
+        let damage = Damage {
+            missing: vec![],
+            unknown_tail: false,
+            hard_state_in_doubt: true,
+            reason: "a group of the journal is damaged".to_owned(),
+        };
+        for damage in [None, Some(damage)] {
+            let mut stored = Some(lost.stored_with(damage.clone()));
+            assert_eq!(LostTail::take_from(&mut stored), Some(lost));
+            assert_eq!(stored, damage);
+            assert_eq!(LostTail::take_from(&mut stored), None);
+        }
+        assert!(lost.stored_with(None).unknown_tail, "for older versions");
+    }
+}
