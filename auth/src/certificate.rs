@@ -1,4 +1,4 @@
-//! Which user a client certificate names. TLS has verified the certificate before it comes here.
+//! Which user a client certificate names. Whether it is to be trusted is for TLS to verify.
 //!
 //! Distinguished names are written as Java writes them (RFC 2253), so that ACLs and mapping rules
 //! from a Kafka cluster keep their meaning.
@@ -8,8 +8,8 @@ use std::str::FromStr;
 use regex::Regex;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
-use yasna::models::TaggedDerValue;
-use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING, TAG_TELETEXSTRING, TAG_UTF8STRING};
+use x509_parser::asn1_rs::{Class, Tag, ToDer as _};
+use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
 use crate::Malformed;
 
@@ -30,11 +30,17 @@ const KEYWORDS: &[(&str, &str)] = &[
 const RULE_SYNTAX: &str =
     r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)";
 
-/// The names in a certificate.
+/// The names in a certificate, and the end of its validity.
 #[derive(Debug)]
 pub struct Names {
     /// The subject, such as `CN=ada,OU=ops`.
     pub distinguished: String,
+    /// The issuer, in the same form.
+    pub issuer: String,
+    /// The serial number in hexadecimal, as OpenSSL writes it.
+    pub serial: String,
+    /// The last second in which it is valid, since the Unix epoch.
+    pub not_after: i64,
     common: Option<String>,
     uri: Option<String>,
 }
@@ -60,23 +66,21 @@ pub struct Rule {
     change_case: fn(&str) -> String,
 }
 
-struct Attribute {
-    oid: String,
-    value: TaggedDerValue,
-}
-
 impl Names {
     /// `None` if the certificate cannot be parsed.
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let certificate = EndEntityCert::try_from(certificate).ok()?;
-        let mut parts = parse_subject(certificate.subject()).ok()?;
-        parts.reverse();
-        let write = |part: &Vec<_>| Vec::from_iter(part.iter().map(Attribute::write)).join("+");
-        let common = parts.iter().flatten().find(|one| one.oid == COMMON_NAME);
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+        let parts = Vec::from_iter(parsed.subject().iter());
+        let mut attributes = parts.iter().rev().flat_map(|part| part.iter());
+        let common = attributes.find(|one| one.attr_type().to_id_string() == COMMON_NAME);
+        let checked = EndEntityCert::try_from(certificate).ok();
         Some(Self {
-            distinguished: Vec::from_iter(parts.iter().map(write)).join(","),
-            common: common.and_then(Attribute::text).map(str::to_owned),
-            uri: certificate.valid_uri_names().next().map(str::to_owned),
+            distinguished: write_name(parsed.subject()),
+            issuer: write_name(parsed.issuer()),
+            serial: hex(&parsed.serial.to_bytes_be()).to_uppercase(),
+            not_after: parsed.validity().not_after.timestamp(),
+            common: common.and_then(text).map(str::to_owned),
+            uri: checked.and_then(|checked| checked.valid_uri_names().next().map(str::to_owned)),
         })
     }
 }
@@ -146,47 +150,41 @@ impl Rule {
     }
 }
 
-/// `content` is the subject without the header of its sequence.
-fn parse_subject(content: &[u8]) -> yasna::ASN1Result<Vec<Vec<Attribute>>> {
-    let subject = yasna::construct_der(|writer| {
-        writer.write_sequence(|inner| inner.next().write_der(content));
-    });
-    let attribute = |reader: yasna::BERReader<'_, '_>| {
-        reader.read_sequence(|pair| {
-            let oid = pair.next().read_oid()?.to_string();
-            let value = pair.next().read_tagged_der()?;
-            Ok(Attribute { oid, value })
-        })
+/// A subject or an issuer, with its most specific part first.
+pub(crate) fn write_name(name: &X509Name<'_>) -> String {
+    let write = |part: &RelativeDistinguishedName<'_>| {
+        Vec::from_iter(part.iter().map(write_attribute)).join("+")
     };
-    yasna::parse_ber(&subject, |all| {
-        all.collect_sequence_of(|part| part.collect_set_of(attribute))
-    })
+    let mut parts = Vec::from_iter(name.iter().map(write));
+    parts.reverse();
+    parts.join(",")
 }
 
-impl Attribute {
-    fn text(&self) -> Option<&str> {
-        let strings = [
-            TAG_UTF8STRING,
-            TAG_PRINTABLESTRING,
-            TAG_IA5STRING,
-            TAG_TELETEXSTRING,
-        ];
-        let text = str::from_utf8(self.value.value()).ok();
-        text.filter(|_| strings.contains(&self.value.tag()))
+fn write_attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
+    let oid = attribute.attr_type().to_id_string();
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid);
+    let keyword = keyword.map(|(_, word)| *word);
+    if let (Some(keyword), Some(text)) = (keyword, text(attribute)) {
+        return format!("{keyword}={}", escape(text));
     }
+    let der = attribute.attr_value().to_der_vec().unwrap_or_default();
+    format!("{}=#{}", keyword.unwrap_or(&oid), hex(&der))
+}
 
-    fn write(&self) -> String {
-        let keyword = KEYWORDS
-            .iter()
-            .find(|(oid, _)| *oid == self.oid)
-            .map(|(_, word)| *word);
-        if let (Some(keyword), Some(text)) = (keyword, self.text()) {
-            return format!("{keyword}={}", escape(text));
-        }
-        let der = yasna::construct_der(|writer| writer.write_tagged_der(&self.value));
-        let hex = String::from_iter(der.iter().map(|byte| format!("{byte:02x}")));
-        format!("{}=#{hex}", keyword.unwrap_or(&self.oid))
-    }
+fn text<'a>(attribute: &AttributeTypeAndValue<'a>) -> Option<&'a str> {
+    const STRINGS: [Tag; 4] = [
+        Tag::Utf8String,
+        Tag::PrintableString,
+        Tag::Ia5String,
+        Tag::TeletexString,
+    ];
+    let value = attribute.attr_value();
+    let is_string = value.class() == Class::Universal && STRINGS.contains(&value.tag());
+    str::from_utf8(value.data).ok().filter(|_| is_string)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")))
 }
 
 fn escape(value: &str) -> String {
@@ -227,6 +225,13 @@ mod tests {
             .lines()
             .filter_map(|line| line.strip_prefix("subject: "));
         assert_eq!(Vec::from_iter(ours), Vec::from_iter(java));
+    }
+
+    #[test]
+    fn a_certificate_that_tls_refuses_can_still_be_named() {
+        let names = Names::of(&crate::tls::tests::der("leaf-version-1").into()).unwrap();
+        let told = [names.distinguished, names.issuer, names.serial];
+        assert_eq!(told, ["CN=ada", "CN=intermediate", "03"]);
     }
 
     #[test]

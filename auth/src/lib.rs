@@ -1,17 +1,22 @@
 //! How a client proves who it is: the SASL mechanisms, tokens, and names from certificates.
 //!
-//! Brokers and clients share this code. Times, nonces and keys are arguments; only [`Secret`] reads
-//! files and draws random numbers.
+//! Brokers and clients share this code. Times, nonces and keys are arguments; only
+//! [`mod@file`] reads files, and only [`Secret`] draws random numbers.
 //!
 //! Left out: channel binding, which Kafka's clients do not offer, and Kerberos.
 
 #[cfg(feature = "server")]
 pub mod certificate;
+pub mod file;
 #[cfg(feature = "server")]
 pub mod jwt;
+#[cfg(feature = "server")]
+pub mod revocation;
 pub mod sasl;
 pub mod scram;
 mod secret;
+#[cfg(feature = "tls")]
+pub mod tls;
 
 pub use sasl::{Malformed, Mechanism};
 pub use secret::Secret;

@@ -1,14 +1,15 @@
 //! Passwords and tokens in memory.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ring::digest;
 use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
+
+use crate::file;
 
 const MAX_FILE_BYTES: usize = 64 << 10;
 const RANDOM_BYTES: usize = 24;
@@ -28,19 +29,14 @@ impl Secret {
     /// The content of a file, without a byte-order mark and the line breaks at its end.
     ///
     /// # Errors
-    /// The file cannot be read, is empty, is larger than 64 KiB or is not UTF-8.
+    /// The file cannot be read, is empty, is larger than 64 KiB or is neither UTF-8 nor UTF-16.
     pub fn read(path: impl AsRef<Path>) -> io::Result<Self> {
-        let invalid = |problem| Err(io::Error::new(io::ErrorKind::InvalidData, problem));
-        let mut text = Zeroizing::new(String::new());
-        let mut file = File::open(path)?.take(MAX_FILE_BYTES as u64 + 1);
-        if file.read_to_string(&mut text)? > MAX_FILE_BYTES {
-            return invalid("the file is larger than 64 KiB");
-        }
-        match text
-            .trim_start_matches('\u{feff}')
-            .trim_end_matches(['\r', '\n'])
-        {
-            "" => invalid("the file is empty"),
+        let text = file::read_text(path.as_ref(), MAX_FILE_BYTES)?;
+        match text.trim_end_matches(['\r', '\n']) {
+            "" => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the file is empty",
+            )),
             secret => Ok(secret.into()),
         }
     }
@@ -51,8 +47,7 @@ impl Secret {
     /// Also when users outside of the file's group have access to it.
     #[cfg(unix)]
     pub fn read_private(path: &Path) -> io::Result<Self> {
-        use std::os::unix::fs::PermissionsExt as _;
-        if path.metadata()?.permissions().mode() & 0o006 != 0 {
+        if file::is_open_to_others(path) {
             let problem = "all users of this machine have access to it: set its mode to 600 or 640";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, problem));
         }

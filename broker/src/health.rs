@@ -4,6 +4,7 @@ mod certificate;
 mod first_found;
 mod log_finding;
 mod repair;
+mod secret_files;
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -20,6 +21,7 @@ use crate::tls::Tls;
 
 pub(crate) use log_finding::{Help, LogFinding, Trouble};
 pub(crate) use repair::repair_command;
+pub(crate) use secret_files::{SecretFiles, close_if_empty};
 
 /// Shorter waits are the normal back-pressure on producers that are faster than the disk.
 const LONG_WAIT_FOR_CHECKPOINT: Duration = Duration::from_secs(3);
@@ -87,6 +89,8 @@ pub(crate) struct Health {
     first_found: Mutex<FirstFound>,
     /// This broker's certificate, if it has one.
     tls: OnceLock<Tls>,
+    /// Secrets that other users can read, as of the last check.
+    secret_files: Mutex<Vec<HealthFinding>>,
 }
 
 impl Health {
@@ -114,6 +118,7 @@ impl Health {
             failed_starts: Mutex::default(),
             first_found: Mutex::default(),
             tls: OnceLock::new(),
+            secret_files: Mutex::default(),
         }
     }
 
@@ -292,9 +297,11 @@ impl Health {
         findings.extend(lock(&self.clock).clone());
         findings.extend(self.look_at_store());
         findings.extend(lock(&self.told).iter().cloned());
-        let certificate_end = self.tls.get().and_then(Tls::certificate_end);
         let now = u64::try_from(now_ms() / 1000).unwrap_or_default();
-        findings.extend(certificate_end.and_then(|end| certificate::expiry(end, now)));
+        if let Some(tls) = self.tls.get() {
+            findings.extend(certificate::findings(tls, now));
+        }
+        findings.extend(lock(&self.secret_files).iter().cloned());
         findings.extend(lock(&self.token_keys).clone());
         findings.extend(lock(&self.auth_differs).clone());
         findings.extend(lock(&self.strangers).iter().cloned());

@@ -197,7 +197,7 @@ impl Cluster {
             .map_err(|error| Error::config("address", format!("{address:?}: {error}")))?;
         if let Some(tls) = tls {
             endpoint = endpoint
-                .tls_config(tls.config())
+                .tls_config(tls.config()?)
                 .map_err(|error| Error::config("tls", root_cause(&error)))?;
         }
         Ok(endpoint

@@ -3,8 +3,9 @@
 use std::error::Error as StdError;
 use std::fmt;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use highwater_auth::tls::{self, Flaw, Form};
 use highwater_proto::TLS_ONLY;
 use rustls::{AlertDescription, CertificateError};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
@@ -18,6 +19,9 @@ const SETTING: &str = "tls";
 ///
 /// The certificate of a broker must name the host at which the client reaches it.
 ///
+/// Certificates and keys are PEM, with or without a byte-order mark and also in UTF-16, or DER. A
+/// chain may be in any order. Encrypted keys and key stores must be converted first.
+///
 /// ```no_run
 /// # async fn connect() -> Result<(), highwater_client::Error> {
 /// use highwater_client::{Client, Tls};
@@ -30,8 +34,15 @@ const SETTING: &str = "tls";
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Tls {
-    authorities: Vec<Vec<u8>>,
-    identity: Option<(Vec<u8>, Vec<u8>)>,
+    authorities: Vec<Input>,
+    identity: Option<(Input, Input)>,
+}
+
+/// The content of a file, and its path if the client has read it.
+#[derive(Clone)]
+struct Input {
+    content: Vec<u8>,
+    path: Option<PathBuf>,
 }
 
 impl fmt::Debug for Tls {
@@ -49,7 +60,7 @@ impl Tls {
     /// Trusts the authorities with these certificates, as PEM text, instead of those that the
     /// machine trusts.
     pub fn ca_pem(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.authorities.push(pem.into());
+        self.authorities.push(Input::given(pem));
         self
     }
 
@@ -57,8 +68,9 @@ impl Tls {
     ///
     /// # Errors
     /// [`Error::Config`] when the file cannot be read.
-    pub fn ca_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
-        Ok(self.ca_pem(read(path.as_ref())?))
+    pub fn ca_file(mut self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        self.authorities.push(Input::read(path.as_ref())?);
+        Ok(self)
     }
 
     /// Sets the client's own certificate, followed by any intermediate ones, and its private key,
@@ -68,7 +80,7 @@ impl Tls {
         certificate: impl Into<Vec<u8>>,
         key: impl Into<Vec<u8>>,
     ) -> Self {
-        self.identity = Some((certificate.into(), key.into()));
+        self.identity = Some((Input::given(certificate), Input::given(key)));
         self
     }
 
@@ -77,51 +89,72 @@ impl Tls {
     /// # Errors
     /// [`Error::Config`] when a file cannot be read.
     pub fn identity_files(
-        self,
+        mut self,
         certificate: impl AsRef<Path>,
         key: impl AsRef<Path>,
     ) -> Result<Self, Error> {
-        Ok(self.identity_pem(read(certificate.as_ref())?, read(key.as_ref())?))
+        self.identity = Some((
+            Input::read(certificate.as_ref())?,
+            Input::read(key.as_ref())?,
+        ));
+        Ok(self)
     }
 
     /// Converts the settings to tonic's type.
-    pub(crate) fn config(&self) -> ClientTlsConfig {
+    pub(crate) fn config(&self) -> Result<ClientTlsConfig, Error> {
         let mut config = ClientTlsConfig::new();
         if self.authorities.is_empty() {
             config = config.with_native_roots();
         }
-        for authority in &self.authorities {
-            config = config.ca_certificate(Certificate::from_pem(authority));
+        for input in &self.authorities {
+            let found = tls::certificates(&input.content);
+            let found = found.map_err(|error| input.unusable("CA", error))?;
+            config = config.ca_certificate(Certificate::from_pem(tls::encode_certificates(&found)));
         }
-        match &self.identity {
-            Some((certificate, key)) => config.identity(Identity::from_pem(certificate, key)),
-            None => config,
-        }
+        let Some((certificate, key)) = &self.identity else {
+            return Ok(config);
+        };
+        let identity = tls::Identity::parse(&certificate.content, &key.content);
+        let identity = identity.map_err(|(form, error)| match form {
+            Form::PrivateKey => key.unusable("key", error),
+            _ => certificate.unusable("certificate", error),
+        })?;
+        let chain = tls::encode_certificates(&identity.chain);
+        Ok(config.identity(Identity::from_pem(chain, tls::encode_key(&identity.key))))
     }
 
     /// Validates the settings as far as possible without connecting.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        use rustls::pki_types::pem::PemObject as _;
-        use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-        let is_certificate = |pem: &Vec<u8>| CertificateDer::from_pem_slice(pem).is_ok();
-        if !self.authorities.iter().all(is_certificate) {
-            return Err(wrong("the CA file contains no PEM certificate"));
-        }
-        let Some((certificate, key)) = &self.identity else {
-            return Ok(());
-        };
-        if !is_certificate(certificate) {
-            return Err(wrong("the certificate file contains no PEM certificate"));
-        }
-        match PrivateKeyDer::from_pem_slice(key) {
-            Ok(_) => Ok(()),
-            Err(_) => Err(wrong("the key file contains no PEM private key")),
-        }
+        self.config().map(drop)
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))
+impl Input {
+    fn given(content: impl Into<Vec<u8>>) -> Self {
+        Self {
+            content: content.into(),
+            path: None,
+        }
+    }
+
+    fn read(path: &Path) -> Result<Self, Error> {
+        let content = tls::read(path);
+        let content =
+            content.map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
+        Ok(Self {
+            content: content.to_vec(),
+            path: Some(path.to_owned()),
+        })
+    }
+
+    fn unusable(&self, role: &str, error: tls::Error) -> Error {
+        let path = self
+            .path
+            .as_ref()
+            .map(|path| format!(" {}", path.display()));
+        let path = path.unwrap_or_default();
+        wrong(format!("cannot use the {role} file{path}: {error}"))
+    }
 }
 
 fn wrong(problem: impl Into<String>) -> Error {
@@ -161,6 +194,9 @@ pub enum TlsProblem {
     /// The broker's certificate is not valid for the host that the client connected to.
     #[error("the broker's certificate is for another host: {0}")]
     OtherHost(String),
+    /// The broker's certificate is of a kind that the client cannot use, whoever issued it.
+    #[error("the broker's certificate cannot be used: {0}")]
+    Unsupported(String),
     /// The broker requires a client certificate.
     #[error("the broker requires a client certificate, and none is configured")]
     CertificateWanted,
@@ -226,7 +262,10 @@ impl TlsProblem {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 Self::OtherHost(problem.to_string())
             }
-            problem => Self::Other(problem.to_string()),
+            problem => match Flaw::of(problem) {
+                Some(flaw) => Self::Unsupported(flaw.to_string()),
+                None => Self::Other(problem.to_string()),
+            },
         }
     }
 }

@@ -4,14 +4,25 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 
+use super::Error;
 use crate::Malformed;
 
+/// The values of `alg` that are accepted. `Ed25519` is RFC 9864's name for `EdDSA` with that curve.
+pub(super) const ALGORITHMS: [&str; 10] = [
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA", "Ed25519",
+];
+/// The lengths of an RSA modulus that are accepted.
+const RSA_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 /// Keys that are tried for one token: bounds the work for a token without a key id.
 const MAX_TRIED: usize = 8;
 
 /// Keys that sign tokens.
 #[derive(Debug)]
-pub struct KeySet(Vec<Key>);
+pub struct KeySet {
+    keys: Vec<Key>,
+    /// The ids of the keys that cannot be used.
+    skipped: Vec<String>,
+}
 
 #[derive(Debug)]
 struct Key {
@@ -30,25 +41,46 @@ enum Material {
 }
 
 impl KeySet {
-    /// Reads a key set, and skips keys for encryption and those of unsupported types.
+    /// Reads a key set, and skips keys for encryption and those of unsupported types. A set without
+    /// keys is valid: its issuer has withdrawn them all.
     ///
     /// # Errors
-    /// When no key is left.
+    /// It is not a key set.
     pub fn parse(json: &[u8]) -> Result<Self, Malformed> {
         let invalid = Malformed("it is not a JSON Web Key Set, an object with an array `keys`");
+        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let set: Value = serde_json::from_slice(json).map_err(|_| invalid)?;
-        let keys = set["keys"].as_array().ok_or(invalid)?;
-        let keys: Vec<_> = keys.iter().filter_map(Key::parse).collect();
-        if keys.is_empty() {
+        let (mut keys, mut skipped) = (Vec::new(), Vec::new());
+        for key in set["keys"].as_array().ok_or(invalid)? {
+            match Key::parse(key) {
+                Some(key) => keys.push(key),
+                None => skipped.extend(key["kid"].as_str().map(str::to_owned)),
+            }
+        }
+        Ok(Self { keys, skipped })
+    }
+
+    /// Checks that some token could be accepted.
+    ///
+    /// # Errors
+    /// The set has no key that can be used.
+    pub fn check_usable(&self) -> Result<(), Malformed> {
+        if self.keys.is_empty() {
             return Err(Malformed(
                 "it has no RSA, P-256, P-384 or Ed25519 key for signatures",
             ));
         }
-        Ok(Self(keys))
+        Ok(())
     }
 
-    pub(super) fn has(&self, id: &str) -> bool {
-        self.0.iter().any(|key| key.id.as_deref() == Some(id))
+    pub(super) fn check_id(&self, id: &str) -> Result<(), Error> {
+        if self.keys.iter().any(|key| key.id.as_deref() == Some(id)) {
+            Ok(())
+        } else if self.skipped.iter().any(|skipped| skipped == id) {
+            Err(Error::UnsupportedKey)
+        } else {
+            Err(Error::UnknownKey)
+        }
     }
 
     pub(super) fn verify(
@@ -58,7 +90,7 @@ impl KeySet {
         text: &[u8],
         proof: &[u8],
     ) -> bool {
-        self.0
+        self.keys
             .iter()
             .filter(|key| id.is_none() || key.id.as_deref() == id)
             .filter(|key| key.algorithm.as_ref().is_none_or(|only| only == algorithm))
@@ -78,7 +110,7 @@ impl Key {
                 .ok()
         };
         // Some issuers write a sign byte, which ring refuses.
-        let number = |name| {
+        let number = |name| -> Option<Vec<u8>> {
             Some(
                 bytes(name)?
                     .into_iter()
@@ -89,7 +121,7 @@ impl Key {
         let uncompressed_point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
         let material = match (key["kty"].as_str()?, key["crv"].as_str()) {
             ("RSA", _) => Material::Rsa(RsaPublicKeyComponents {
-                n: number("n")?,
+                n: number("n").filter(|n| RSA_BYTES.contains(&n.len()))?,
                 e: number("e")?,
             }),
             ("EC", Some("P-256")) => Material::P256(uncompressed_point()?),
@@ -118,9 +150,11 @@ impl Material {
             (Self::Rsa(key), "RS384") => rsa(key, &signature::RSA_PKCS1_2048_8192_SHA384),
             (Self::Rsa(key), "RS512") => rsa(key, &signature::RSA_PKCS1_2048_8192_SHA512),
             (Self::Rsa(key), "PS256") => rsa(key, &signature::RSA_PSS_2048_8192_SHA256),
+            (Self::Rsa(key), "PS384") => rsa(key, &signature::RSA_PSS_2048_8192_SHA384),
+            (Self::Rsa(key), "PS512") => rsa(key, &signature::RSA_PSS_2048_8192_SHA512),
             (Self::P256(key), "ES256") => curve(key, &signature::ECDSA_P256_SHA256_FIXED),
             (Self::P384(key), "ES384") => curve(key, &signature::ECDSA_P384_SHA384_FIXED),
-            (Self::Ed25519(key), "EdDSA") => curve(key, &signature::ED25519),
+            (Self::Ed25519(key), "EdDSA" | "Ed25519") => curve(key, &signature::ED25519),
             _ => false,
         }
     }

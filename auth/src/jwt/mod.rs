@@ -4,23 +4,36 @@
 //! read before the signature is verified, and keys or URLs inside a token are never used.
 
 mod keys;
+mod kind;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use ring::digest;
 use serde_json::Value;
 
+use self::keys::ALGORITHMS;
+use self::kind::{Kind, media_type};
 use crate::Secret;
 
 pub use keys::KeySet;
 
+/// The claims that hold scopes: RFC 8693's, and that of Entra ID and Okta.
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+
 /// What a token must say.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// The value of `iss`.
-    pub issuer: String,
-    /// One of the values of `aud`.
-    pub audience: String,
+    /// `iss` must be one of these.
+    pub issuers: Vec<String>,
+    /// `aud` must have one of these; `None`: it is not checked.
+    pub audiences: Option<Vec<String>>,
+    /// The value of `typ` in the header; empty: any that does not name another kind of token.
+    pub required_type: String,
+    /// Scopes that it must have, all of them.
+    pub required_scopes: Vec<String>,
+    /// Whether the ID tokens of OpenID Connect are accepted too.
+    pub accepts_id_tokens: bool,
     /// The claim with the user's name; with dots, the path to a nested one.
     pub user_claim: String,
     /// Likewise for the user's groups; empty: none.
@@ -49,6 +62,18 @@ pub enum Error {
     /// No key has the token's key id. Fetching the keys again may help.
     #[error("the token's key is not in auth.token.keys")]
     UnknownKey,
+    /// It names an algorithm that is not accepted.
+    #[error(
+        "the token is signed with `{0}`, which is not supported: have the issuer use one of {all}",
+        all = ALGORITHMS.join(", ")
+    )]
+    Algorithm(String),
+    /// Its key is in the set, and cannot be used.
+    #[error(
+        "the token's key in auth.token.keys is not supported: have the issuer sign with RSA of \
+         2048 to 8192 bits, P-256, P-384 or Ed25519"
+    )]
+    UnsupportedKey,
     /// No key verifies the signature.
     #[error("the token is not signed by a key in auth.token.keys")]
     Signature,
@@ -65,19 +90,128 @@ pub enum Error {
     /// `nbf` is so many seconds ahead.
     #[error("the token becomes valid in {0} s by the broker's clock: wait, or check the clocks")]
     NotYetValid(i64),
+    /// It is an ID token.
+    #[error(
+        "the token is an ID token: log in with an access token, or have the operator set \
+         auth.token.accept_id_tokens"
+    )]
+    IdToken,
+    /// It is neither an access token nor an ID token.
+    #[error("the token is not an access token, by its `typ` or `events`: log in with one")]
+    OtherKind,
+    /// Its header lacks this type.
+    #[error("the token's header lacks `typ: {0}`, which auth.token.required_type asks for")]
+    Type(String),
+    /// It lacks this scope.
+    #[error("the token lacks the scope `{0}`: ask the issuer for a token with it")]
+    Scope(String),
+    /// It is valid only with proof of a key, and the client has given none.
+    #[error(
+        "the token is bound to a key (`cnf`): connect with the client certificate that it was \
+         issued for, or get a bearer token. DPoP is not supported"
+    )]
+    Bound,
+    /// The issuer has left the groups out of it.
+    #[error(
+        "the token's groups are unknown: its issuer left out the claim `{0}`, as Entra ID does \
+         above 200 groups. Have the issuer send only the groups that are assigned to the \
+         application, or use roles"
+    )]
+    GroupsLeftOut(String),
+}
+
+impl Error {
+    /// The check that failed: the name of a claim or of a header field, or `format` or `signature`.
+    pub fn check(&self) -> &str {
+        match self {
+            Self::Malformed => "format",
+            Self::Algorithm(_) => "alg",
+            Self::UnknownKey | Self::UnsupportedKey => "kid",
+            Self::Signature => "signature",
+            Self::Claim(name) | Self::GroupsLeftOut(name) => name,
+            Self::Expired(_) => "exp",
+            Self::NotYetValid(_) => "nbf",
+            Self::IdToken | Self::OtherKind | Self::Type(_) => "typ",
+            Self::Scope(_) => "scope",
+            Self::Bound => "cnf",
+        }
+    }
+}
+
+/// A token that is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// Why.
+    pub error: Error,
+    /// Whose it is, if its signature is right and it names a user.
+    pub user: Option<String>,
 }
 
 impl Policy {
-    /// Checks a token at `now_ms` since the Unix epoch.
-    pub fn verify(&self, token: &Secret, keys: &KeySet, now_ms: i64) -> Result<Claims, Error> {
-        let claims = signed_claims(token.expose(), keys)?;
-        let wrong = |name: &str| Error::Claim(name.to_owned());
-        if claims["iss"] != *self.issuer {
+    /// Checks a token at `now_ms` since the Unix epoch. `certificate` is the one that the client
+    /// has proven to hold, as DER.
+    pub fn verify(
+        &self,
+        token: &Secret,
+        certificate: Option<&[u8]>,
+        keys: &KeySet,
+        now_ms: i64,
+    ) -> Result<Claims, Refusal> {
+        let signed = signed_parts(token.expose(), keys);
+        let (header, claims) = signed.map_err(|error| Refusal { error, user: None })?;
+        let user = find(&claims, &self.user_claim).as_str().map(str::to_owned);
+        let check = || {
+            self.check_parties(&claims)?;
+            self.check_purpose(&header, &claims)?;
+            check_binding(&claims["cnf"], certificate)?;
+            Ok(Claims {
+                valid_until_ms: self.valid_until_ms(&claims, now_ms)?,
+                groups: self.groups(&claims)?,
+                user: user.clone().ok_or_else(|| wrong(&self.user_claim))?,
+            })
+        };
+        check().map_err(|error| Refusal { error, user })
+    }
+
+    fn check_parties(&self, claims: &Value) -> Result<(), Error> {
+        if !self.issuers.iter().any(|issuer| claims["iss"] == **issuer) {
             return Err(wrong("iss"));
         }
-        if !strings(&claims["aud"]).is_some_and(|all| all.contains(&self.audience)) {
-            return Err(wrong("aud"));
+        let named = strings(&claims["aud"]).unwrap_or_default();
+        match &self.audiences {
+            Some(ours) if !ours.iter().any(|one| named.contains(one)) => Err(wrong("aud")),
+            _ => Ok(()),
         }
+    }
+
+    fn check_purpose(&self, header: &Value, claims: &Value) -> Result<(), Error> {
+        let required = &self.required_type;
+        if !required.is_empty()
+            && header["typ"].as_str().map(media_type) != Some(media_type(required))
+        {
+            return Err(Error::Type(required.clone()));
+        }
+        // A type that the operator asks for is that of access tokens, whatever its name.
+        let header = if required.is_empty() {
+            header
+        } else {
+            &Value::Null
+        };
+        match Kind::of(header, claims) {
+            Kind::Id if !self.accepts_id_tokens => return Err(Error::IdToken),
+            Kind::Other => return Err(Error::OtherKind),
+            Kind::Access | Kind::Id => {}
+        }
+        let granted = SCOPE_CLAIMS.map(|name| words(&claims[name]).unwrap_or_default());
+        let granted = granted.concat();
+        let mut scopes = self.required_scopes.iter();
+        match scopes.find(|scope| !granted.contains(scope)) {
+            Some(scope) => Err(Error::Scope(scope.clone())),
+            None => Ok(()),
+        }
+    }
+
+    fn valid_until_ms(&self, claims: &Value, now_ms: i64) -> Result<i64, Error> {
         let expiry_ms = time_ms(&claims["exp"]).ok_or_else(|| wrong("exp"))?;
         let valid_until_ms = expiry_ms.saturating_add(self.clock_skew_ms);
         if now_ms >= valid_until_ms {
@@ -91,20 +225,39 @@ impl Policy {
                 return Err(Error::NotYetValid(wait_ms / 1000));
             }
         }
-        let user = find(&claims, &self.user_claim).as_str();
-        let groups = match self.groups_claim.as_str() {
-            "" => Vec::new(),
-            name => strings(find(&claims, name)).ok_or_else(|| wrong(name))?,
+        Ok(valid_until_ms)
+    }
+
+    /// Groups that are left out are unknown, not empty: a rule may deny something to one of them.
+    fn groups(&self, claims: &Value) -> Result<Vec<String>, Error> {
+        let name = self.groups_claim.as_str();
+        if name.is_empty() {
+            return Ok(Vec::new());
+        }
+        // OpenID Connect Core, section 5.6.2; `hasgroups` is the short form of Entra ID.
+        let outermost = name.split('.').next().unwrap_or(name);
+        let is_elsewhere = |name: &str| !claims["_claim_names"][name].is_null();
+        let is_hinted =
+            name == "groups" && claims[name].is_null() && !claims["hasgroups"].is_null();
+        if is_elsewhere(name) || is_elsewhere(outermost) || is_hinted {
+            return Err(Error::GroupsLeftOut(name.to_owned()));
+        }
+        // The name of a group may have spaces, and that of a scope may not.
+        let split = if SCOPE_CLAIMS.contains(&name) {
+            words
+        } else {
+            strings
         };
-        Ok(Claims {
-            user: user.ok_or_else(|| wrong(&self.user_claim))?.to_owned(),
-            groups,
-            valid_until_ms,
-        })
+        split(find(claims, name)).ok_or_else(|| wrong(name))
     }
 }
 
-fn signed_claims(token: &str, keys: &KeySet) -> Result<Value, Error> {
+fn wrong(claim: &str) -> Error {
+    Error::Claim(claim.to_owned())
+}
+
+/// The header and the claims of a token whose signature is right.
+fn signed_parts(token: &str, keys: &KeySet) -> Result<(Value, Value), Error> {
     let decode = |part| BASE64.decode(part).map_err(|_| Error::Malformed);
     let parse =
         |part| serde_json::from_slice::<Value>(&decode(part)?).map_err(|_| Error::Malformed);
@@ -114,18 +267,26 @@ fn signed_claims(token: &str, keys: &KeySet) -> Result<Value, Error> {
     let (Some(algorithm), None) = (header["alg"].as_str(), header.get("crit")) else {
         return Err(Error::Malformed);
     };
-    if header["kid"].as_str().is_some_and(|id| !keys.has(id)) {
-        return Err(Error::UnknownKey);
+    if !ALGORITHMS.contains(&algorithm) {
+        let name = algorithm.chars().filter(char::is_ascii_graphic).take(16);
+        return Err(Error::Algorithm(name.collect()));
     }
-    if !keys.verify(
-        header["kid"].as_str(),
-        algorithm,
-        signed.as_bytes(),
-        &decode(signature)?,
-    ) {
+    let id = header["kid"].as_str();
+    id.map_or(Ok(()), |id| keys.check_id(id))?;
+    if !keys.verify(id, algorithm, signed.as_bytes(), &decode(signature)?) {
         return Err(Error::Signature);
     }
-    parse(claims)
+    Ok((header, parse(claims)?))
+}
+
+/// The only proof of a key that a client can give here is its certificate (RFC 8705, section 3).
+fn check_binding(confirmation: &Value, certificate: Option<&[u8]>) -> Result<(), Error> {
+    let is_named =
+        |der| confirmation["x5t#S256"] == BASE64.encode(digest::digest(&digest::SHA256, der));
+    if confirmation.is_null() || certificate.is_some_and(is_named) {
+        return Ok(());
+    }
+    Err(Error::Bound)
 }
 
 /// Names of claims may have dots themselves, so the whole name is tried first.
@@ -145,6 +306,13 @@ fn strings(claim: &Value) -> Option<Vec<String>> {
         .iter()
         .map(|value| value.as_str().map(str::to_owned))
         .collect()
+}
+
+/// Likewise, with each string taken as a list that spaces separate.
+fn words(claim: &Value) -> Option<Vec<String>> {
+    let lists = strings(claim)?;
+    let words = lists.iter().flat_map(|list| list.split_ascii_whitespace());
+    Some(words.map(str::to_owned).collect())
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]

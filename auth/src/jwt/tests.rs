@@ -8,15 +8,39 @@ use crate::scram::Hash;
 const OURS: Issuer = Issuer("ours");
 const NOW_MS: i64 = 1_000_000;
 
-fn verify_with(key_set: &str, token: &Secret) -> Result<Claims, Error> {
-    let policy = Policy {
-        issuer: ISSUER.into(),
-        audience: AUDIENCE.into(),
+fn policy() -> Policy {
+    Policy {
+        issuers: vec![ISSUER.into()],
+        audiences: Some(vec![AUDIENCE.into()]),
+        required_type: String::new(),
+        required_scopes: Vec::new(),
+        accepts_id_tokens: false,
         user_claim: "sub".into(),
         groups_claim: "realm.roles".into(),
         clock_skew_ms: 30_000,
-    };
-    policy.verify(token, &KeySet::parse(key_set.as_bytes()).unwrap(), NOW_MS)
+    }
+}
+
+fn verify_with(key_set: &str, token: &Secret) -> Result<Claims, Error> {
+    let keys = KeySet::parse(key_set.as_bytes()).unwrap();
+    let outcome = policy().verify(token, None, &keys, NOW_MS);
+    outcome.map_err(|refusal| refusal.error)
+}
+
+/// What `policy` says of a token with this `typ` and these further claims, from a client whose
+/// certificate is the bytes `abc`.
+fn judge(policy: &Policy, media_type: Option<&str>, further: Value) -> Result<Vec<String>, Error> {
+    let mut claims = claims();
+    for (name, value) in further.as_object().unwrap() {
+        claims[name] = value.clone();
+    }
+    let token = OURS.sign(&json!({"alg": "EdDSA", "typ": media_type}), &claims);
+    let keys = KeySet::parse(OURS.key_set().as_bytes()).unwrap();
+    let outcome = policy.verify(&token, Some(b"abc"), &keys, NOW_MS);
+    outcome.map(|claims| claims.groups).map_err(|refusal| {
+        assert_eq!(refusal.user.as_deref(), Some("ada"));
+        refusal.error
+    })
 }
 
 fn verify(token: &Secret) -> Result<Claims, Error> {
@@ -38,7 +62,7 @@ fn tokens_that_openssl_signed_are_accepted_with_each_algorithm() {
     let vectors = include_str!("openssl_vectors.json");
     let parsed: Value = serde_json::from_str(vectors).unwrap();
     for algorithm in [
-        "RS256", "RS384", "RS512", "PS256", "ES256", "ES384", "EdDSA",
+        "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA",
     ] {
         let token = parsed["tokens"][algorithm].as_str().unwrap().into();
         assert_eq!(verify_with(vectors, &token).expect(algorithm).user, "ada");
@@ -87,7 +111,11 @@ fn a_token_cannot_choose_a_weaker_algorithm() {
     let public_key = BASE64
         .decode(set["keys"][0]["x"].as_str().unwrap())
         .unwrap();
-    for algorithm in ["none", "HS256", "RS256"] {
+    for (algorithm, error) in [
+        ("none", Error::Algorithm("none".into())),
+        ("HS256", Error::Algorithm("HS256".into())),
+        ("RS256", Error::Signature),
+    ] {
         let token = OURS.sign(&json!({"alg": algorithm}), &claims());
         let (signed, real) = token.expose().rsplit_once('.').unwrap();
         for signature in [
@@ -97,7 +125,7 @@ fn a_token_cannot_choose_a_weaker_algorithm() {
         ] {
             assert_eq!(
                 verify(&format!("{signed}.{signature}").into()),
-                Err(Error::Signature)
+                Err(error.clone())
             );
         }
     }
@@ -109,8 +137,164 @@ fn a_token_cannot_choose_a_weaker_algorithm() {
 fn a_key_set_needs_a_public_key_for_signatures() {
     let for_encryption = OURS.key_set().replace("\"kty\"", "\"use\":\"enc\",\"kty\"");
     let symmetric = r#"{"keys":[{"kty":"oct","k":"AA"}]}"#;
-    for json in ["", "[]", r#"{"keys":[]}"#, symmetric, &for_encryption] {
+    for json in ["", "[]", "{}"] {
         assert!(KeySet::parse(json.as_bytes()).is_err(), "{json}");
+    }
+    for json in [r#"{"keys":[]}"#, symmetric, &for_encryption] {
+        let set = KeySet::parse(json.as_bytes()).unwrap();
+        assert!(set.check_usable().is_err(), "{json}");
+    }
+    let marked = format!("\u{feff}{}", OURS.key_set());
+    verify_with(&marked, &OURS.token("ada", 2 * NOW_MS)).unwrap();
+}
+
+#[test]
+fn an_unsupported_algorithm_or_key_is_named() {
+    let token = OURS.sign(&json!({"alg": "ES512", "kid": "other"}), &claims());
+    assert_eq!(verify(&token), Err(Error::Algorithm("ES512".into())));
+    let short_rsa = r#"{"keys":[{"kty":"RSA","kid":"ours","n":"AQAB","e":"AQAB"}]}"#;
+    for key_set in [short_rsa, &OURS.key_set().replace("Ed25519", "Ed448")] {
+        let outcome = verify_with(key_set, &OURS.token("ada", 2 * NOW_MS));
+        assert_eq!(outcome, Err(Error::UnsupportedKey));
+    }
+}
+
+#[test]
+fn a_token_with_a_wrong_signature_names_no_user() {
+    let forged = Issuer("theirs").sign(&json!({"alg": "EdDSA"}), &claims());
+    let keys = KeySet::parse(OURS.key_set().as_bytes()).unwrap();
+    let refusal = policy().verify(&forged, None, &keys, NOW_MS).unwrap_err();
+    assert_eq!(
+        (refusal.error.check(), refusal.user.clone()),
+        ("signature", None)
+    );
+}
+
+#[test]
+fn groups_that_the_issuer_left_out_are_unknown_and_not_empty() {
+    let groups = |name: &str, further| {
+        let groups_claim = name.to_owned();
+        judge(
+            &Policy {
+                groups_claim,
+                ..policy()
+            },
+            None,
+            further,
+        )
+    };
+    let overage = || json!({"_claim_names": {"groups": "src1"}});
+    for (name, further) in [
+        ("groups", overage()),
+        ("groups", json!({"hasgroups": true})),
+        ("realm.roles", json!({"_claim_names": {"realm": "src1"}})),
+    ] {
+        assert_eq!(
+            groups(name, further),
+            Err(Error::GroupsLeftOut(name.into()))
+        );
+    }
+    for (name, further) in [("groups", json!({})), ("roles", overage()), ("", overage())] {
+        assert_eq!(groups(name, further), Ok(Vec::new()));
+    }
+}
+
+#[test]
+fn scopes_are_split_at_spaces_and_names_of_groups_are_not() {
+    for (name, expected) in [
+        ("scope", &["a", "b"][..]),
+        ("scp", &["a", "b"]),
+        ("groups", &["a b"]),
+    ] {
+        let groups_claim = name.to_owned();
+        let groups = judge(
+            &Policy {
+                groups_claim,
+                ..policy()
+            },
+            None,
+            json!({name: "a b"}),
+        );
+        assert_eq!(groups.unwrap(), expected);
+    }
+}
+
+#[test]
+fn access_tokens_pass_in_the_forms_that_issuers_give_them() {
+    let thumbprint = "ungWv48Bz-pBQUDeXa4iI7ADYaOWF3qctBD_YfIAFa0";
+    for (media_type, further) in [
+        (
+            Some("JWT"),
+            json!({"typ": "Bearer", "nonce": "n", "azp": "app"}),
+        ),
+        (
+            Some("JWT"),
+            json!({"typ": "Bearer", "cnf": {"x5t#S256": thumbprint}}),
+        ),
+        (
+            Some("JWT"),
+            json!({"ver": "2.0", "roles": ["r"], "idtyp": "app"}),
+        ),
+        (Some("JWT"), json!({"scp": "read", "nonce": "n"})),
+        (Some("JWT"), json!({"gty": "client-credentials"})),
+        (Some("at+jwt"), json!({"nonce": "n"})),
+        (Some("application/AT+JWT"), json!({})),
+        (Some("JOSE"), json!({})),
+        (None, json!({"kubernetes.io": {"namespace": "default"}})),
+    ] {
+        assert_eq!(
+            judge(&policy(), media_type, further.clone()),
+            Ok(Vec::new()),
+            "{further}"
+        );
+    }
+}
+
+#[test]
+fn tokens_of_other_kinds_are_refused() {
+    let lenient = Policy {
+        accepts_id_tokens: true,
+        ..policy()
+    };
+    for (media_type, further, error) in [
+        ("JWT", json!({"typ": "ID"}), Error::IdToken),
+        ("JWT", json!({"token_use": "id"}), Error::IdToken),
+        ("JWT", json!({"nonce": "n"}), Error::IdToken),
+        (
+            "JWT",
+            json!({"typ": "Refresh", "scope": "a"}),
+            Error::OtherKind,
+        ),
+        ("JWT", json!({"events": {"logout": {}}}), Error::OtherKind),
+        ("logout+jwt", json!({}), Error::OtherKind),
+        ("at+jwt", json!({"cnf": {"jkt": "k"}}), Error::Bound),
+        (
+            "at+jwt",
+            json!({"cnf": {"x5t#S256": "other"}}),
+            Error::Bound,
+        ),
+    ] {
+        let passes = judge(&lenient, Some(media_type), further.clone()).is_ok();
+        assert_eq!(passes, error == Error::IdToken, "{further}");
+        assert_eq!(judge(&policy(), Some(media_type), further), Err(error));
+    }
+}
+
+#[test]
+fn a_type_and_scopes_can_be_required() {
+    let strict = Policy {
+        required_type: "at+jwt".into(),
+        required_scopes: vec!["a".into(), "b".into()],
+        ..policy()
+    };
+    let typed = Some("application/at+jwt");
+    judge(&strict, typed, json!({"scope": "b c a"})).unwrap();
+    judge(&strict, typed, json!({"scp": ["a", "b"]})).unwrap();
+    let lacking = judge(&strict, typed, json!({"scope": "a bb"}));
+    assert_eq!(lacking, Err(Error::Scope("b".into())));
+    for media_type in [None, Some("JWT")] {
+        let untyped = judge(&strict, media_type, json!({"scope": "a b"}));
+        assert_eq!(untyped, Err(Error::Type("at+jwt".into())));
     }
 }
 

@@ -1,10 +1,11 @@
 //! Logins, access control and the audit log.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use highwater_access::Principal;
 use highwater_auth::certificate::Mapping;
+use highwater_auth::jwt;
 use http::Uri;
 
 use super::check::Check;
@@ -46,17 +47,26 @@ settings! {
 settings! {
     /// The tokens (JWT) that the method `token` accepts.
     pub struct TokenConfig {
-        /// The value that the claim `iss` must have.
+        /// The value that the claim `iss` must have; several are separated by commas, and share
+        /// their keys.
         pub issuer: String = String::new();
-        /// A value that the claim `aud` must have.
+        /// A value that the claim `aud` must have; with commas, any of several. `*`: every token of
+        /// the issuer is accepted, whichever service it was issued for.
         pub audience: String = String::new();
-        /// Where the issuer's JSON Web Key Set is. It is read every 5 minutes, and when a token has
-        /// an unknown key.
+        /// Where the issuer's JSON Web Key Set is; empty: where the OpenID configuration of the
+        /// first issuer says. It is read every 5 minutes, and when a token has an unknown key.
         pub keys: String = String::new();
         /// PEM file with the authorities to trust for that URL; empty: those of the machine.
         pub keys_ca: PathBuf = PathBuf::new();
         /// File with a bearer token to send to that URL.
         pub keys_token_file: PathBuf = PathBuf::new();
+        /// The `typ` that the header must have, such as `at+jwt`; empty: any that does not name
+        /// another kind of token.
+        pub required_type: String = String::new();
+        /// Scopes that the claim `scope` or `scp` must have, separated by spaces or commas.
+        pub required_scopes: String = String::new();
+        /// Accepts the ID tokens of OpenID Connect too, and not only access tokens.
+        pub accept_id_tokens: bool = false;
         /// The claim with the user's name.
         pub user_claim: String = "sub".to_owned();
         /// The claim with the user's groups, such as `groups` or `realm_access.roles`; empty: none.
@@ -155,24 +165,36 @@ impl AuthConfig {
 }
 
 impl TokenConfig {
-    /// `keys`, if it is a URL whose response cannot be forged on the network.
-    pub(crate) fn keys_url(&self) -> Option<Uri> {
-        let url: Uri = self.keys.parse().ok()?;
-        let host = url.host()?.trim_matches(['[', ']']);
-        let is_loopback =
-            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let is_safe = matches!(
-            (url.scheme_str()?, is_loopback),
-            ("https", _) | ("http", true)
-        );
-        (is_safe && !url.authority()?.as_str().contains('@')).then_some(url)
+    /// What a token must say.
+    pub(crate) fn policy(&self) -> jwt::Policy {
+        // One value may have commas itself.
+        let values = |list: &str| Vec::from_iter(items(list, ',').chain([list]).map(str::to_owned));
+        let scopes = items(&self.required_scopes, ',').flat_map(str::split_whitespace);
+        jwt::Policy {
+            issuers: values(&self.issuer),
+            audiences: (self.audience != "*").then(|| values(&self.audience)),
+            required_type: self.required_type.clone(),
+            required_scopes: scopes.map(str::to_owned).collect(),
+            accepts_id_tokens: self.accept_id_tokens,
+            user_claim: self.user_claim.clone(),
+            groups_claim: self.groups_claim.clone(),
+            clock_skew_ms: self.clock_skew_ms.into(),
+        }
+    }
+
+    pub(crate) fn first_issuer(&self) -> &str {
+        items(&self.issuer, ',').next().unwrap_or_default()
+    }
+
+    /// `keys`, if it names a file.
+    pub(crate) fn keys_file(&self) -> Option<&Path> {
+        (!self.keys.is_empty() && !self.keys.contains("://")).then(|| Path::new(&self.keys))
     }
 
     fn check(&self, check: &mut Check, is_used: bool) {
         for (key, value) in [
             ("auth.token.issuer", &self.issuer),
             ("auth.token.audience", &self.audience),
-            ("auth.token.keys", &self.keys),
             ("auth.token.user_claim", &self.user_claim),
         ] {
             check.that(
@@ -184,11 +206,32 @@ impl TokenConfig {
         }
         check.that(
             "auth.token.keys",
+            "empty",
+            !is_used || !self.keys.is_empty() || safe_url(self.first_issuer()).is_some(),
+            "set if `auth.methods` has token and `auth.token.issuer` is not an https URL",
+        );
+        check.that(
+            "auth.token.keys",
             "an unsupported URL",
-            !self.keys.contains("://") || self.keys_url().is_some(),
+            !self.keys.contains("://") || safe_url(&self.keys).is_some(),
             "a file, or an https URL without a password (http on loopback only)",
         );
     }
+}
+
+/// `text`, if it is a URL whose response cannot be forged on the network.
+pub(crate) fn safe_url(text: &str) -> Option<Uri> {
+    let url: Uri = text.parse().ok()?;
+    let is_safe = matches!(
+        (url.scheme_str()?, is_loopback_url(&url)),
+        ("https", _) | ("http", true)
+    );
+    (is_safe && !url.authority()?.as_str().contains('@')).then_some(url)
+}
+
+pub(crate) fn is_loopback_url(url: &Uri) -> bool {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn items(list: &str, separator: char) -> impl Iterator<Item = &str> {

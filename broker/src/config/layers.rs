@@ -138,7 +138,7 @@ impl Default for Loading {
 
 impl Loading {
     fn file(&mut self, path: &Path) {
-        let text = match read_utf8(path) {
+        let text = match read_text(path) {
             Ok(text) => text,
             Err(reason) => {
                 self.problems.push(Problem::Unreadable {
@@ -319,13 +319,9 @@ impl Loading {
     }
 }
 
-fn read_utf8(path: &Path) -> io::Result<String> {
-    String::from_utf8(std::fs::read(path)?).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = valid.split(|byte| *byte == b'\n').count();
-        let why = format!("line {line} is not UTF-8, which TOML requires: save the file as UTF-8");
-        io::Error::new(io::ErrorKind::InvalidData, why)
-    })
+fn read_text(path: &Path) -> io::Result<String> {
+    const MAX_BYTES: usize = 1 << 20;
+    highwater_auth::file::read_text(path, MAX_BYTES).map(|text| text.to_string())
 }
 
 /// Where in the text each key stands.

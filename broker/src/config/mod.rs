@@ -32,8 +32,8 @@ mod upkeep;
 
 use std::path::PathBuf;
 
-pub(crate) use auth::AuthMethod;
 pub use auth::{AuditConfig, AuthConfig, TokenConfig};
+pub(crate) use auth::{AuthMethod, is_loopback_url, safe_url};
 pub use cluster::{ClusterConfig, Seed};
 pub use compaction::CompactionConfig;
 pub use effective::Effective;

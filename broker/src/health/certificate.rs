@@ -1,16 +1,52 @@
-//! Health findings about this broker's certificate.
+//! Health findings about this broker's certificate and its other TLS files.
 
 use std::time::Duration;
 
 use super::{HealthFinding, HealthState, finding};
-use crate::tls::Age;
+use crate::tls::{Age, Part, Tls};
 
 /// How long before its expiry a certificate is reported: enough time to renew it manually.
 const NOTICE: Duration = Duration::from_secs(14 * 86_400);
 
+/// The findings at `now`, in seconds since the Unix epoch.
+pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
+    let mut findings = Vec::from_iter(tls.certificate_end().and_then(|end| expiry(end, now)));
+    for (part, problem) in tls.unused() {
+        let (state, effect) = match part {
+            Part::Revocations => (
+                HealthState::Critical,
+                "The previous lists stay in use, so a certificate that was revoked since is \
+                 accepted",
+            ),
+            Part::ClientAuthorities | Part::Own => (
+                HealthState::Warning,
+                "The previous files stay in use, and a restart may fail",
+            ),
+        };
+        let message = format!("{problem}. {effect}");
+        findings.push(finding(state, "TLS_FILE_NOT_USED", message));
+    }
+    for list in tls.overdue_lists(now) {
+        let late = now.saturating_sub(list.next_update.try_into().unwrap_or_default());
+        let message = format!(
+            "the revocation list of {} expired {} ago. It stays in use, so a certificate that was \
+             revoked since is accepted. Put a new list into the file that \
+             server.tls.client_revoked names",
+            list.issuer,
+            Age(Duration::from_secs(late))
+        );
+        findings.push(finding(
+            HealthState::Warning,
+            "REVOCATION_LIST_EXPIRED",
+            message,
+        ));
+    }
+    findings
+}
+
 /// The finding, if any, that a certificate valid until `end` expires soon or has expired. Both
 /// times are seconds since the Unix epoch.
-pub(super) fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
+fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
     const REMEDY: &str = "Replace the file that server.tls.certificate names, and the key with it: \
         the broker reads them without a restart";
     if now > end {

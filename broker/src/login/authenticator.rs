@@ -20,8 +20,8 @@ use crate::audit::{Audit, Event};
 use crate::config::{AuthMethod, Config};
 use crate::controller::ClusterView;
 use crate::health::Health;
+use crate::metrics;
 use crate::mutex::lock;
-use crate::{metrics, tls};
 
 /// How often open sessions are checked: the longest that a stream outlives its login.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -195,7 +195,7 @@ impl Authenticator {
     }
 
     fn check_certificate(&self, certificate: &CertificateDer<'_>) -> Result<Identity, Failure> {
-        let (Some(names), Some(end)) = (Names::of(certificate), tls::end_of(certificate)) else {
+        let Some(names) = Names::of(certificate) else {
             return Err(Failure::new(
                 "malformed",
                 "the broker cannot parse the certificate",
@@ -207,7 +207,7 @@ impl Authenticator {
                 format!("auth.certificate_name finds no user in the certificate {subject}");
             return Err(Failure::new("invalid_name", message));
         };
-        let expiry_ms = (end.as_secs().cast_signed() + 1) * 1000;
+        let expiry_ms = (names.not_after + 1) * 1000;
         if self.now_ms() >= expiry_ms {
             let message = "the certificate has expired: connect again with a new one";
             return Err(Failure::new("expired", message).of_user(&user));
@@ -261,7 +261,8 @@ impl Authenticator {
             .inc();
         let principal = failure.user.map(|name| format!("User:{name}"));
         let event = event("login_failed", method, origin).with_some("principal", principal);
-        audit.record_repeated(event.with("cause", failure.cause));
+        let event = event.with("cause", failure.cause);
+        audit.record_repeated(event.with_some("check", failure.check));
         *failure.error
     }
 

@@ -74,7 +74,7 @@ impl Authenticator {
             (Mechanism::Plain, _) => (Method::Plain, self.check_plain(message).await.map(silently)),
             (Mechanism::OAuthBearer, _) => (
                 Method::Token,
-                self.check_bearer(message).await.map(silently),
+                self.check_bearer(origin, message).await.map(silently),
             ),
         };
         let (outcome, last_message) = match outcome {
@@ -135,9 +135,9 @@ impl Authenticator {
             .await
     }
 
-    async fn check_bearer(&self, message: &[u8]) -> Result<Identity, Failure> {
+    async fn check_bearer(&self, origin: &Origin, message: &[u8]) -> Result<Identity, Failure> {
         let (acting_as, token) = sasl::decode_bearer(message)?;
-        let identity = self.tokens.check(&token).await?;
+        let identity = self.tokens.check(origin, &token).await?;
         sasl::check_authorization_id(&acting_as, identity.principal.name())?;
         Ok(identity)
     }

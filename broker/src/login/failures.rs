@@ -23,6 +23,8 @@ const MAX_ADDRESSES: usize = 10_000;
 pub(super) struct Failure {
     /// For metrics and the audit log. It may reveal more than the client's error does.
     pub(super) cause: &'static str,
+    /// Which check failed, where the cause leaves that open.
+    pub(super) check: Option<String>,
     pub(super) user: Option<String>,
     pub(super) error: Box<ApiError>,
 }
@@ -32,6 +34,7 @@ impl Failure {
         let error = ApiError::new(Reason::AuthenticationFailed, message.to_string());
         Self {
             cause,
+            check: None,
             user: None,
             error: Box::new(error),
         }
@@ -42,6 +45,7 @@ impl Failure {
         let error = ApiError::new(reason, message);
         Self {
             cause,
+            check: None,
             user: None,
             error: Box::new(error),
         }

@@ -95,7 +95,7 @@ impl Authenticator {
         let session = match &header {
             None => self.by_connection(origin).await?,
             Some(header) => {
-                let (method, outcome) = self.check_header(header.expose()).await;
+                let (method, outcome) = self.check_header(origin, header.expose()).await;
                 Some(self.conclude(origin, method, outcome).await?)
             }
         };
@@ -106,7 +106,11 @@ impl Authenticator {
         Ok(session)
     }
 
-    async fn check_header(&self, header: &str) -> (Method, Result<Identity, Failure>) {
+    async fn check_header(
+        &self,
+        origin: &Origin,
+        header: &str,
+    ) -> (Method, Result<Identity, Failure>) {
         match (
             strip_scheme(header, "Basic"),
             strip_scheme(header, "Bearer"),
@@ -114,9 +118,10 @@ impl Authenticator {
             (Some(encoded), _) if self.allows(Mechanism::Plain) => {
                 (Method::Plain, self.check_basic(encoded).await)
             }
-            (_, Some(token)) if self.allows(Mechanism::OAuthBearer) => {
-                (Method::Token, self.tokens.check(&token.into()).await)
-            }
+            (_, Some(token)) if self.allows(Mechanism::OAuthBearer) => (
+                Method::Token,
+                self.tokens.check(origin, &token.into()).await,
+            ),
             _ => (Method::None, Err(self.unsupported())),
         }
     }

@@ -1,114 +1,283 @@
-//! Reads the key set of a token issuer from a file or a URL. Redirects are not followed.
+//! Reads the key set of a token issuer: from a file, from a URL, or from the URL that the issuer's
+//! OpenID configuration names. Redirects are not followed.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use bytes::Bytes;
-use highwater_auth::Secret;
 use highwater_auth::jwt::KeySet;
-use http::header::{AUTHORIZATION, HOST, HeaderValue, USER_AGENT};
-use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::spawn_blocking;
-use tokio_rustls::TlsConnector;
-use tokio_util::task::AbortOnDropHandle;
+use highwater_auth::{Secret, file, tls};
+use http::header::{AUTHORIZATION, HeaderValue};
+use http::{StatusCode, Uri};
+use serde_json::Value;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::{Agent, Proxy};
 
-use crate::config::TokenConfig;
+use crate::config::{TokenConfig, is_loopback_url, safe_url};
 
 const MAX_BYTES: usize = 256 << 10;
 /// Logins wait for a fetch, so it is shorter than `auth.login_timeout_ms` by default.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// OpenID Connect Discovery, section 4.
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 pub(super) async fn fetch(config: &TokenConfig) -> Result<KeySet> {
-    let reading = async {
-        match config.keys_url() {
-            Some(url) => download(config, &url).await,
-            None => read_file(&config.keys).await,
-        }
+    // A file system may hang. A download makes up to four requests, each with its own timeout.
+    let limit = TIMEOUT * if config.keys_file().is_some() { 1 } else { 5 };
+    let config = config.clone();
+    let loading = tokio::task::spawn_blocking(move || load(&config, Proxy::try_from_env()));
+    let loaded = tokio::time::timeout(limit, loading).await;
+    loaded.with_context(|| format!("no answer in {} s", limit.as_secs()))??
+}
+
+/// Checks the files that `config` names, without the network.
+///
+/// # Errors
+/// Why all tokens would be refused. The cause is an `io::Error` if a file cannot be read.
+pub(crate) fn check_key_files(config: &TokenConfig) -> Result<()> {
+    let Some(path) = config.keys_file() else {
+        return Downloader::new(config, None).map(drop);
     };
-    let json = tokio::time::timeout(TIMEOUT, reading)
-        .await
-        .context("no answer in 5 s")??;
-    Ok(KeySet::parse(&json)?)
+    let check = || anyhow::Ok(load(config, None)?.check_usable()?);
+    check().with_context(|| format!("auth.token.keys names {}", path.display()))
 }
 
-async fn read_file(path: &str) -> Result<Bytes> {
-    let mut json = Vec::new();
-    let file = tokio::fs::File::open(path).await?;
-    file.take(MAX_BYTES as u64 + 1)
-        .read_to_end(&mut json)
-        .await?;
-    ensure!(json.len() <= MAX_BYTES, "the file is larger than 256 KiB");
-    Ok(json.into())
-}
-
-async fn download(config: &TokenConfig, url: &Uri) -> Result<Bytes> {
-    let authority = url.authority().context("the URL has no host")?;
-    let mut request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))
-        .header(HOST, authority.as_str())
-        .header(USER_AGENT, "highwater-broker");
-    let (token_file, ca_file) = (config.keys_token_file.clone(), config.keys_ca.clone());
-    if !token_file.as_os_str().is_empty() {
-        let token = spawn_blocking(|| Secret::read(token_file)).await?;
-        let token = token.context("auth.token.keys_token_file")?;
-        let mut value = HeaderValue::try_from(format!("Bearer {}", token.expose()))?;
-        value.set_sensitive(true);
-        request = request.header(AUTHORIZATION, value);
+fn load(config: &TokenConfig, proxy: Option<Proxy>) -> Result<KeySet> {
+    if let Some(path) = config.keys_file() {
+        return Ok(KeySet::parse(file::read_text(path, MAX_BYTES)?.as_bytes())?);
     }
-    let request = request.body(Empty::new())?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let connect = |default_port| TcpStream::connect((host, url.port_u16().unwrap_or(default_port)));
-    if url.scheme_str() == Some("http") {
-        return send(connect(80).await?, request).await;
-    }
-    let tls = spawn_blocking(move || connector(&ca_file))
-        .await?
-        .context("auth.token.keys_ca")?;
-    let stream = tls
-        .connect(host.to_owned().try_into()?, connect(443).await?)
-        .await?;
-    send(stream, request).await
+    let mut downloader = Downloader::new(config, proxy)?;
+    let url = match safe_url(&config.keys) {
+        Some(url) => url,
+        None => downloader.discover(config.first_issuer())?,
+    };
+    Ok(KeySet::parse(&downloader.get(&url)?)?)
 }
 
-fn connector(ca_file: &Path) -> Result<TlsConnector> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(if ca_file.as_os_str().is_empty() {
+struct Downloader {
+    tls: TlsConfig,
+    proxy: Option<Proxy>,
+    authorization: Option<HeaderValue>,
+}
+
+impl Downloader {
+    fn new(config: &TokenConfig, proxy: Option<Proxy>) -> Result<Self> {
+        let named = |key, path: &Path| format!("auth.token.{key} names {}", path.display());
+        let (ca_file, token_file) = (&config.keys_ca, &config.keys_token_file);
+        let authorities = authorities(ca_file).with_context(|| named("keys_ca", ca_file))?;
+        let tls = TlsConfig::builder()
+            .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into())
+            .root_certs(authorities);
+        Ok(Self {
+            tls: tls.build(),
+            proxy,
+            authorization: authorization(token_file)
+                .with_context(|| named("keys_token_file", token_file))?,
+        })
+    }
+
+    /// The URL of the issuer's keys.
+    fn discover(&mut self, issuer: &str) -> Result<Uri> {
+        let address = format!("{}{DISCOVERY_PATH}", issuer.trim_end_matches('/'));
+        let url = safe_url(&address).context("auth.token.issuer is not an https URL")?;
+        let find = || {
+            let found: Value =
+                serde_json::from_slice(&self.get(&url)?).context("it is not JSON")?;
+            let named = &found["issuer"];
+            ensure!(named == issuer, "it is that of the issuer {named}");
+            let keys = found["jwks_uri"].as_str().and_then(safe_url);
+            let keys = keys.filter(|keys| !is_loopback_url(keys) || is_loopback_url(&url));
+            keys.context("its jwks_uri is missing or not an https URL of another machine")
+        };
+        let keys = find().with_context(|| format!("it is empty, and {address} does not help"))?;
+        // The token goes only to a server that the operator has named.
+        if keys.authority() != url.authority() {
+            self.authorization = None;
+        }
+        Ok(keys)
+    }
+
+    /// The environment's proxy may be meant for other programs, and not reach the issuer. TLS
+    /// protects the answer either way, so a direct connection is tried after it.
+    fn get(&self, url: &Uri) -> Result<Vec<u8>> {
+        let is_for_url = |proxy: &&Proxy| !is_loopback_url(url) && !proxy.is_no_proxy(url);
+        let Some(proxy) = self.proxy.as_ref().filter(is_for_url) else {
+            return self.get_through(None, url);
+        };
+        self.get_through(Some(proxy.clone()), url)
+            .or_else(|failed| {
+                let host = proxy.host();
+                self.get_through(None, url)
+                    .with_context(|| format!("through the proxy {host}: {failed:#}; without it"))
+            })
+    }
+
+    fn get_through(&self, proxy: Option<Proxy>, url: &Uri) -> Result<Vec<u8>> {
+        let agent = Agent::config_builder()
+            .tls_config(self.tls.clone())
+            .proxy(proxy)
+            .timeout_global(Some(TIMEOUT))
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .user_agent("highwater-broker");
+        let mut request = agent.build().new_agent().get(url);
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let mut response = request.call().map_err(explain)?;
+        let status = response.status();
+        ensure!(status == StatusCode::OK, "the server answered {status}");
+        let body = response.body_mut().with_config().limit(MAX_BYTES as u64);
+        body.read_to_vec().map_err(explain)
+    }
+}
+
+fn authorities(ca_file: &Path) -> Result<RootCerts> {
+    let found = if ca_file.as_os_str().is_empty() {
         rustls_native_certs::load_native_certs().certs
     } else {
-        CertificateDer::pem_file_iter(ca_file)?.collect::<Result<_, _>>()?
-    });
-    let config =
-        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-    Ok(Arc::new(config).into())
+        tls::certificates(&tls::read(ca_file)?)?
+    };
+    let found = found
+        .iter()
+        .map(|der| Certificate::from_der(der).to_owned());
+    Ok(RootCerts::new_with_certs(&Vec::from_iter(found)))
 }
 
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Empty<Bytes>>,
-) -> Result<Bytes> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-    let response = sender.send_request(request).await?;
-    ensure!(
-        response.status() == StatusCode::OK,
-        "the server answered {}",
-        response.status()
-    );
-    let body = Limited::new(response.into_body(), MAX_BYTES)
-        .collect()
-        .await;
-    let body = body.map_err(|error| anyhow!("the answer is cut off or above 256 KiB: {error}"))?;
-    Ok(body.to_bytes())
+fn authorization(token_file: &Path) -> Result<Option<HeaderValue>> {
+    if token_file.as_os_str().is_empty() {
+        return Ok(None);
+    }
+    let token = Secret::read(token_file)?;
+    let mut value = HeaderValue::try_from(format!("Bearer {}", token.expose()))?;
+    value.set_sensitive(true);
+    Ok(Some(value))
+}
+
+fn explain(error: ureq::Error) -> anyhow::Error {
+    match error {
+        ureq::Error::Timeout(_) => anyhow!("no answer in {} s", TIMEOUT.as_secs()),
+        ureq::Error::BodyExceedsLimit(_) => anyhow!("the answer is above {} KiB", MAX_BYTES >> 10),
+        ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+            anyhow!("the connection closed before the answer was complete")
+        }
+        ureq::Error::Io(error) => anyhow!("{error}"),
+        error => anyhow!("{error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Read, Write};
+    use std::net::TcpListener;
+
+    use highwater_auth::jwt::testing::Issuer;
+    use rustls::{ServerConfig, ServerConnection, StreamOwned};
+    use serde_json::json;
+
+    use super::*;
+    use crate::tls::testing::Authority;
+
+    /// Reads a request, answers it, and returns its lines.
+    fn answer(stream: &mut (impl Read + Write), body: &str) -> String {
+        let lines = BufReader::new(&mut *stream).lines().map(Result::unwrap);
+        let request = Vec::from_iter(lines.take_while(|line| !line.is_empty())).join("\n");
+        let length = body.len();
+        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).unwrap();
+        stream.flush().unwrap();
+        request
+    }
+
+    fn discovery(issuer: &str, keys: &str) -> String {
+        json!({"issuer": issuer, "jwks_uri": keys}).to_string()
+    }
+
+    #[test]
+    fn keys_are_discovered_through_a_proxy_and_the_token_stays_with_the_issuer() {
+        let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
+        let config = TokenConfig {
+            issuer: "https://issuer.test/a/, https://older.test".into(),
+            keys_ca: directory.path().join("ca.pem"),
+            keys_token_file: directory.path().join("token"),
+            ..TokenConfig::default()
+        };
+        std::fs::write(&config.keys_ca, format!("\u{feff}{}", authority.0.pem())).unwrap();
+        std::fs::write(&config.keys_token_file, "secret\n").unwrap();
+        let (chain, key) = authority.issue(&["issuer.test", "keys.test"], |_| {});
+        let identity = tls::Identity::parse(chain.as_bytes(), key.as_bytes()).unwrap();
+        let provider = rustls::crypto::ring::default_provider().into();
+        let server = ServerConfig::builder_with_provider(provider);
+        let server = server.with_safe_default_protocol_versions().unwrap();
+        let server = server.with_no_client_auth();
+        let server = server.with_single_cert(identity.chain, identity.key);
+        let server = std::sync::Arc::new(server.unwrap());
+
+        // The proxy is itself the other end of its tunnels.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy = Proxy::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let found = discovery("https://issuer.test/a/", "https://keys.test/jwks");
+        let serving = std::thread::spawn(move || {
+            [found, Issuer("a").key_set()].map(|body| {
+                let (mut stream, _) = listener.accept().unwrap();
+                let tunnel = answer(&mut stream, "");
+                let connection = ServerConnection::new(server.clone()).unwrap();
+                tunnel + &answer(&mut StreamOwned::new(connection, stream), &body)
+            })
+        });
+        load(&config, Some(proxy)).unwrap().check_usable().unwrap();
+        let [first, second] = serving.join().unwrap();
+        assert!(first.starts_with("CONNECT issuer.test:443"), "{first}");
+        assert!(
+            first.contains("GET /a/.well-known/openid-configuration "),
+            "{first}"
+        );
+        assert!(first.contains("Bearer secret"), "{first}");
+        assert!(second.starts_with("CONNECT keys.test:443"), "{second}");
+        assert!(
+            second.contains("GET /jwks ") && !second.contains("secret"),
+            "{second}"
+        );
+    }
+
+    #[test]
+    fn a_configuration_of_another_issuer_or_with_an_unsafe_url_is_refused() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
+        let config = TokenConfig {
+            issuer: issuer.clone(),
+            ..TokenConfig::default()
+        };
+        for (body, told) in [
+            (discovery("other", &issuer), "that of the issuer \"other\""),
+            (
+                discovery(&issuer, "file:///keys"),
+                "its jwks_uri is missing or not",
+            ),
+        ] {
+            let error = std::thread::scope(|scope| {
+                scope.spawn(|| answer(&mut listener.accept().unwrap().0, &body));
+                format!("{:#}", load(&config, None).unwrap_err())
+            });
+            assert!(error.contains(told), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_file_of_keys_is_checked_as_it_will_be_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys.json");
+        let config = TokenConfig {
+            keys: path.display().to_string(),
+            ..TokenConfig::default()
+        };
+        assert!(check_key_files(&config).unwrap_err().is::<std::io::Error>());
+        std::fs::write(&path, r#"{"keys":[]}"#).unwrap();
+        let error = format!("{:#}", check_key_files(&config).unwrap_err());
+        assert!(error.contains("keys.json: it has no RSA"), "{error}");
+        let marked = format!("\u{feff}{}", Issuer("a").key_set());
+        let units = marked.encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(&path, Vec::from_iter(units)).unwrap();
+        check_key_files(&config).unwrap();
+    }
 }

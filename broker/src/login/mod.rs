@@ -19,6 +19,7 @@ use crate::budget::Budget;
 pub(crate) use authenticator::{Authenticator, Sources};
 pub(crate) use exchange::{Exchange, Step};
 pub(crate) use header::SessionToken;
+pub(crate) use key_source::check_key_files;
 pub(crate) use origin::Origin;
 pub(crate) use sessions::{Session, session_expired};
 

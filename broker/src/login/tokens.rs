@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_access::Principal;
 use highwater_auth::Secret;
 use highwater_auth::jwt::Error::{Expired, Signature, UnknownKey};
-use highwater_auth::jwt::{self, Claims, KeySet};
+use highwater_auth::jwt::{self, Claims, KeySet, Refusal};
 use highwater_consensus::Clock;
 use highwater_proto::Reason;
 use prometheus::IntGauge;
@@ -15,6 +15,7 @@ use tracing::warn;
 
 use super::failures::Failure;
 use super::key_source;
+use super::origin::Origin;
 use super::sessions::Identity;
 use crate::config::TokenConfig;
 use crate::health::{Health, HealthFinding, HealthState, finding};
@@ -51,13 +52,7 @@ struct Keys {
 impl Tokens {
     pub(super) fn new(config: &TokenConfig, clock: Clock) -> Self {
         Self {
-            policy: jwt::Policy {
-                issuer: config.issuer.clone(),
-                audience: config.audience.clone(),
-                user_claim: config.user_claim.clone(),
-                groups_claim: config.groups_claim.clone(),
-                clock_skew_ms: config.clock_skew_ms.into(),
-            },
+            policy: config.policy(),
             config: config.clone(),
             clock,
             keys: watch::Sender::default(),
@@ -65,30 +60,41 @@ impl Tokens {
         }
     }
 
-    pub(super) async fn check(&self, token: &Secret) -> Result<Identity, Failure> {
+    pub(super) async fn check(&self, origin: &Origin, token: &Secret) -> Result<Identity, Failure> {
         let mut fetches = self.keys.subscribe();
         let may_fetch = fetches
             .borrow_and_update()
             .has_waited(PAUSE_MS, self.now_ms());
-        let (mut outcome, mut has_fresh_keys) = (self.verify(token), false);
-        if may_fetch && matches!(outcome, None | Some(Err(UnknownKey | Signature))) {
+        let (mut outcome, mut has_fresh_keys) = (self.verify(origin, token), false);
+        let error = outcome
+            .as_ref()
+            .map(|outcome| outcome.as_ref().map_err(|refusal| &refusal.error));
+        if may_fetch && matches!(error, None | Some(Err(UnknownKey | Signature))) {
             self.wanted.notify_one();
             has_fresh_keys = fetches.changed().await.is_ok() && fetches.borrow().problem.is_none();
-            outcome = self.verify(token);
+            outcome = self.verify(origin, token);
         }
         let outcome = outcome.ok_or_else(|| {
             let message = "the broker cannot read the keys of the token's issuer, and its log says \
                 why: try again later";
             Failure::temporary("no_keys", Reason::BrokerNotAvailable, message)
         })?;
-        let mut claims = outcome.map_err(|error| match error {
-            // The issuer may have rotated its keys, and clients give up after a refusal.
-            UnknownKey if !has_fresh_keys => {
-                let message = "the broker does not know the token's key yet: try again in 10 s";
-                Failure::temporary("no_keys", Reason::BrokerNotAvailable, message)
+        let mut claims = outcome.map_err(|Refusal { error, user }| {
+            let check = Some(error.check().to_owned());
+            let failure = match error {
+                // The issuer may have rotated its keys, and clients give up after a refusal.
+                UnknownKey if !has_fresh_keys => {
+                    let message = "the broker does not know the token's key yet: try again in 10 s";
+                    Failure::temporary("no_keys", Reason::BrokerNotAvailable, message)
+                }
+                Expired(_) => Failure::new("expired", error),
+                _ => Failure::new("invalid_token", error),
+            };
+            Failure {
+                check,
+                user,
+                ..failure
             }
-            Expired(_) => Failure::new("expired", error),
-            _ => Failure::new("invalid_token", error),
         })?;
         claims.groups.sort();
         // No rule can name a group with an invalid name, so leaving it out changes nothing.
@@ -104,9 +110,13 @@ impl Tokens {
     }
 
     /// `None` without usable keys.
-    fn verify(&self, token: &Secret) -> Option<Result<Claims, jwt::Error>> {
+    fn verify(&self, origin: &Origin, token: &Secret) -> Option<Result<Claims, Refusal>> {
         let keys = self.keys.borrow().usable(self.now_ms())?;
-        Some(self.policy.verify(token, &keys, self.clock.now_ms()))
+        let certificate = origin.certificate.as_deref();
+        Some(
+            self.policy
+                .verify(token, certificate, &keys, self.clock.now_ms()),
+        )
     }
 
     /// Fetches the keys whenever that is due, until it is dropped.
@@ -168,8 +178,16 @@ impl Keys {
     }
 
     fn finding(&self, now_ms: u64) -> Option<HealthFinding> {
-        let problem = self.problem.as_ref()?;
-        let (state, effect) = if self.usable(now_ms).is_some() {
+        let Some(problem) = &self.problem else {
+            let problem = self.set.as_ref()?.check_usable().err()?;
+            let message =
+                format!("auth.token.keys was read, and {problem}. All tokens are refused");
+            return Some(finding(HealthState::Critical, "TOKEN_KEYS_OLD", message));
+        };
+        let (state, effect) = if self
+            .usable(now_ms)
+            .is_some_and(|set| set.check_usable().is_ok())
+        {
             let left = Age(Duration::from_millis(MAX_AGE_MS - self.age_ms(now_ms)));
             (
                 HealthState::Warning,

@@ -14,7 +14,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, info};
 
-use crate::tls::{Acceptor, Side, brokers_named};
+use crate::tls::{Acceptor, Refusal, Side, brokers_named, noting_certificate};
 
 /// The first byte of a connection with TLS: a record of the type handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -44,9 +44,11 @@ pub(super) async fn shake_hands(
     acceptor: &Acceptor,
     stream: TcpStream,
     client: SocketAddr,
+    listener: &str,
 ) -> Option<TlsStream<TcpStream>> {
     let patience = acceptor.handshake_timeout();
-    let problem = match tokio::time::timeout(patience, accept(acceptor, stream)).await {
+    let record = |refusal: &Refusal| acceptor.tls().record(refusal, listener, client.ip());
+    let problem = match tokio::time::timeout(patience, accept(acceptor, stream, record)).await {
         Ok(Ok(stream)) => return Some(stream),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "it takes too long (server.tls.handshake_timeout_ms)".to_owned(),
@@ -82,7 +84,13 @@ async fn read_first_words(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<B
     Ok(words.freeze())
 }
 
-async fn accept(acceptor: &Acceptor, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+/// `record` gets a refusal at once: a client that does not close must not keep it from the audit
+/// log.
+async fn accept(
+    acceptor: &Acceptor,
+    mut stream: TcpStream,
+    record: impl Fn(&Refusal),
+) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 1 && first[0] != TLS_HANDSHAKE {
         send_away(&mut stream, acceptor.side()).await?;
@@ -90,9 +98,18 @@ async fn accept(acceptor: &Acceptor, mut stream: TcpStream) -> io::Result<TlsStr
         return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
     }
     let accepting = TlsAcceptor::from(acceptor.config()).accept(stream);
-    let stream = match accepting.into_fallible().await {
+    let (accepted, shown) = noting_certificate(accepting.into_fallible()).await;
+    let explain = |error: io::Error| match Refusal::of(&error, shown.as_ref()) {
+        Some(refusal) => {
+            record(&refusal);
+            io::Error::new(error.kind(), refusal.to_string())
+        }
+        None => error,
+    };
+    let stream = match accepted {
         Ok(stream) => stream,
         Err((error, mut stream)) => {
+            let error = explain(error);
             // The TLS alert was sent. A failure to close cleanly does not change the error.
             drop(take_leave(&mut stream).await);
             return Err(error);
@@ -102,7 +119,10 @@ async fn accept(acceptor: &Acceptor, mut stream: TcpStream) -> io::Result<TlsStr
     if acceptor.side() == Side::Peers && brokers_shown(&stream).is_none_or(|shown| shown.is_empty())
     {
         let problem = "the certificate names no broker";
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, problem));
+        return Err(explain(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            problem,
+        )));
     }
     Ok(stream)
 }

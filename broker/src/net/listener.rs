@@ -331,7 +331,13 @@ impl Listener {
             debug!(%peer, %error, "connection lost while it was accepted");
             return None;
         }
-        let beginning = begun(stream, peer, self.tls.clone(), self.patience);
+        let beginning = begun(
+            stream,
+            peer,
+            self.name.clone(),
+            self.tls.clone(),
+            self.patience,
+        );
         let (abort, owners) = (self.abort.clone(), self.owners.clone());
         self.half_open.admit(peer.ip(), async move {
             let (transport, words) = abort.run_until_cancelled(beginning).await.flatten()?;
@@ -388,12 +394,14 @@ fn is_of_connection(error: &io::Error) -> bool {
 async fn begun(
     stream: TcpStream,
     peer: SocketAddr,
+    listener: ListenerName,
     tls: Option<Acceptor>,
     patience: Duration,
 ) -> Option<(Transport, Bytes)> {
     let mut transport = match tls {
         Some(acceptor) if !acceptor.is_optional() || begins_with_tls(&stream, patience).await? => {
-            Transport::Secured(Box::new(shake_hands(&acceptor, stream, peer).await?), peer)
+            let stream = shake_hands(&acceptor, stream, peer, listener.as_str()).await?;
+            Transport::Secured(Box::new(stream), peer)
         }
         _ => Transport::Socket(stream, peer),
     };

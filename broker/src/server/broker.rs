@@ -24,6 +24,7 @@ use super::administrators::FirstAdmin;
 use super::builder::{BrokerBuilder, Ports};
 use super::connector::Connector;
 use super::listeners::{self, ClientListeners, Listeners};
+use super::secrets;
 use super::services::Services;
 use crate::audit::Audit;
 use crate::budget::Budget;
@@ -400,7 +401,7 @@ impl Opening<'_> {
         let routes = services.routes(&operations);
         let authorizer = Arc::clone(&operations.authorizer);
         let authenticator = Arc::clone(&operations.authenticator);
-        let watching = self.watch(&operations, &stalls, tls.clone());
+        let watching = self.watch(&operations, &stalls, tls.clone(), listeners.can_have_socket);
         if let Some(admin) = self.first_admin {
             let access = operations.access.clone();
             admin.create(access, self.stop.clone()).await;
@@ -455,8 +456,11 @@ impl Opening<'_> {
         operations: &kafka::Operations,
         stalls: &Stalls,
         tls: Option<Tls>,
+        has_directory: bool,
     ) -> JoinHandle<()> {
+        let secrets = secrets::watch(self.config, has_directory, &self.node.health, self.stop);
         if let Some(tls) = tls {
+            tls.record_refusals_in(self.audit.clone(), self.metrics.logins.failures.clone());
             self.node.health.watch_certificate(tls);
         }
         let stall_timeout = Duration::from_millis(self.config.server.stall_timeout_ms.into());
@@ -466,7 +470,7 @@ impl Opening<'_> {
         let sessions = Arc::clone(&operations.authenticator).run(Arc::clone(&self.node.health));
         let sessions = unless_aborted(self.abort.clone(), sessions);
         tokio::spawn(async move {
-            tokio::join!(stalls, audit, rules, sessions);
+            tokio::join!(stalls, audit, rules, sessions, secrets);
         })
     }
 }

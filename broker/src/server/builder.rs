@@ -242,6 +242,9 @@ impl BrokerBuilder {
         let fs: Arc<dyn Fs> = match self.disk {
             Disk::Directory => {
                 let directory = &self.config.data_dir;
+                if self.config.auth.is_on() {
+                    crate::health::close_if_empty(directory);
+                }
                 let fs = RealFs::new(directory).map_err(|error| Error::Open {
                     data_dir: directory.display().to_string(),
                     source: error.into(),

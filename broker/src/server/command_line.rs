@@ -238,7 +238,12 @@ fn configure(command: &ConfigCommand) -> anyhow::Result<()> {
         ConfigCommand::Check(run) => {
             let effective = run.load()?;
             let count = effective.set_count();
-            check_tls(&effective.into_config())?;
+            let config = effective.into_config();
+            check_tls(&config)?;
+            check_token_keys(&config)?;
+            for exposed in super::secrets::files(&config, true).findings() {
+                eprintln!("warning: {}", exposed.message);
+            }
             format!("the configuration is valid; keys set: {count}\n")
         }
         ConfigCommand::Print { run, format } => match format {
@@ -254,7 +259,7 @@ fn configure(command: &ConfigCommand) -> anyhow::Result<()> {
 /// or be readable only by the broker's user.
 fn check_tls(config: &Config) -> anyhow::Result<()> {
     match tls::check(config) {
-        Err(error) if matches!(error.problem, tls::Problem::Unreadable(_)) => {
+        Err(error) if matches!(&error.problem, tls::Problem::Unreadable(why) if is_absent(why)) => {
             eprintln!("note: certificates and keys are not checked: {error}");
             Ok(())
         }
@@ -267,6 +272,25 @@ fn check_tls(config: &Config) -> anyhow::Result<()> {
             Ok(())
         }
     }
+}
+
+/// Likewise for the files that the keys of tokens come from.
+fn check_token_keys(config: &Config) -> anyhow::Result<()> {
+    if !config.auth.has(config::AuthMethod::Token) {
+        return Ok(());
+    }
+    match crate::login::check_key_files(&config.auth.token) {
+        Err(error) if error.downcast_ref().is_some_and(is_absent) => {
+            eprintln!("warning: a broker that cannot read this refuses all tokens: {error:#}");
+            Ok(())
+        }
+        checked => checked,
+    }
+}
+
+/// Whether a file could not be read at all, as opposed to being too large or not text.
+fn is_absent(error: &std::io::Error) -> bool {
+    error.kind() != std::io::ErrorKind::InvalidData
 }
 
 fn run(options: &Run, clock: Clock) -> anyhow::Result<()> {

@@ -51,7 +51,7 @@ pub(super) struct ClientListeners {
     pub(super) kafka: Vec<Listener>,
     /// The connections of all of them.
     pub(super) connected: Clients,
-    can_have_socket: bool,
+    pub(super) can_have_socket: bool,
 }
 
 impl ClientListeners {

@@ -12,6 +12,7 @@ mod offline;
 mod otlp;
 #[cfg(test)]
 mod rights;
+mod secrets;
 mod services;
 
 pub use allocator::keep_freed_buffers;

@@ -5,7 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rustls::pki_types::pem;
+use highwater_auth::tls::Flaw;
+use highwater_auth::{revocation, tls};
 
 /// A TLS file that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +17,6 @@ pub struct Error {
     /// The file.
     pub path: PathBuf,
     /// What is wrong with it.
-    #[source]
     pub problem: Problem,
 }
 
@@ -27,15 +27,21 @@ pub enum Problem {
     /// It cannot be read.
     #[error("it cannot be read: {0}")]
     Unreadable(io::Error),
-    /// It is not PEM.
+    /// Never reported: see [`Content`](Self::Content). Programs may name it.
     #[error("it is not a PEM file: {0}")]
-    Pem(pem::Error),
+    Pem(rustls::pki_types::pem::Error),
     /// It contains no item of the required kind.
     #[error("it contains no {0}")]
     Missing(&'static str),
+    /// Its content is damaged or of another form. The text says what to do.
+    #[error("{0}")]
+    Content(String),
     /// The TLS library rejects it.
     #[error("it cannot be used: {0}")]
     Unusable(String),
+    /// The certificate is that of an authority. Some clients accept it, and Highwater's do not.
+    #[error("{}", Flaw::Authority)]
+    Authority,
     /// The certificate does not fit the key.
     #[error("it does not belong to the key that server.tls.key names")]
     OtherKey,
@@ -82,6 +88,25 @@ impl Problem {
     /// other brokers trust.
     pub(super) fn is_certain(&self) -> bool {
         !matches!(self, Self::NotValidYet { .. } | Self::Untrusted(_))
+    }
+}
+
+impl From<tls::Error> for Problem {
+    fn from(error: tls::Error) -> Self {
+        match error {
+            tls::Error::Missing(form) => Self::Missing(form.name()),
+            tls::Error::OtherKey => Self::OtherKey,
+            error => Self::Content(error.to_string()),
+        }
+    }
+}
+
+impl From<revocation::Error> for Problem {
+    fn from(error: revocation::Error) -> Self {
+        match error {
+            revocation::Error::File(error) => error.into(),
+            error => Self::Content(error.to_string()),
+        }
     }
 }
 

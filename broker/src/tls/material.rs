@@ -1,21 +1,24 @@
 //! Builds the TLS configurations from the configured files.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use highwater_auth::certificate::Names;
+use highwater_auth::file::Content;
+use highwater_auth::revocation::RevocationLists;
+use highwater_auth::tls::{Form, Identity, certificates};
 use highwater_proto::BrokerId;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoClientAuth;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 use super::error::{Error, Problem};
 use super::names::{broker_name, dns_names};
 use super::validity;
+use super::verifier::Verifier;
 use crate::config::{AuthMethod, Config};
 
 const CERTIFICATE: &str = "server.tls.certificate";
@@ -44,13 +47,29 @@ pub(super) struct Source {
 }
 
 /// The contents of the files.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Files {
-    certificate: Vec<u8>,
-    key: Vec<u8>,
-    client_ca: Option<Vec<u8>>,
-    client_revoked: Option<Vec<u8>>,
-    peer_ca: Option<Vec<u8>>,
+    certificate: Content,
+    key: Content,
+    client_ca: Option<Content>,
+    client_revoked: Option<Content>,
+    peer_ca: Option<Content>,
+}
+
+/// Files that must fit each other, and are taken up together. A bad file holds back only its part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// The revocation lists.
+    Revocations,
+    /// The authorities of clients.
+    ClientAuthorities,
+    /// This broker's certificate and key, and the authorities of brokers.
+    Own,
+}
+
+impl Part {
+    /// A new authority is not trusted before its list is read.
+    pub(super) const ALL: [Self; 3] = [Self::Revocations, Self::ClientAuthorities, Self::Own];
 }
 
 /// The TLS configurations for new connections.
@@ -60,6 +79,9 @@ pub(super) struct Material {
     pub(super) peers: Arc<ServerConfig>,
     pub(super) probes: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
+    pub(super) lists: Arc<RevocationLists>,
+    /// The last second in which the certificate is valid, since the Unix epoch.
+    pub(super) certificate_end: Option<u64>,
     /// The certificate of this broker, followed by those between it and its authority.
     chain: Vec<CertificateDer<'static>>,
     /// The authorities trusted for brokers; `None` if the peer listener has no TLS.
@@ -86,17 +108,28 @@ impl Source {
 
     /// Reads all files.
     pub(super) fn read(&self) -> Result<Files, Error> {
+        let mut parts = Part::ALL.into_iter().rev();
+        parts.try_fold(Files::default(), |files, part| self.read_part(part, files))
+    }
+
+    /// Replaces one part of `files` by what is there now.
+    pub(super) fn read_part(&self, part: Part, mut files: Files) -> Result<Files, Error> {
         let optional = |key, path: &Option<PathBuf>| {
             let read = path.as_deref().map(|path| read(key, path));
             read.transpose()
         };
-        Ok(Files {
-            certificate: read(CERTIFICATE, &self.certificate)?,
-            key: read(KEY, &self.key)?,
-            client_ca: optional(CLIENT_CA, &self.client_ca)?,
-            client_revoked: optional(CLIENT_REVOKED, &self.client_revoked)?,
-            peer_ca: optional(PEER_CA, &self.peer_ca)?,
-        })
+        match part {
+            Part::Revocations => {
+                files.client_revoked = optional(CLIENT_REVOKED, &self.client_revoked)?;
+            }
+            Part::ClientAuthorities => files.client_ca = optional(CLIENT_CA, &self.client_ca)?,
+            Part::Own => {
+                files.certificate = read(CERTIFICATE, &self.certificate)?;
+                files.key = read(KEY, &self.key)?;
+                files.peer_ca = optional(PEER_CA, &self.peer_ca)?;
+            }
+        }
+        Ok(files)
     }
 
     fn wrong(&self, key: &'static str, problem: Problem) -> Error {
@@ -112,8 +145,8 @@ impl Source {
     }
 }
 
-fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|error: io::Error| Error {
+fn read(key: &'static str, path: &Path) -> Result<Content, Error> {
+    highwater_auth::tls::read(path).map_err(|error| Error {
         key,
         path: path.to_owned(),
         problem: Problem::Unreadable(error),
@@ -124,51 +157,52 @@ impl Material {
     /// Builds the TLS configurations from the files.
     pub(super) fn of(files: Files, source: &Source) -> Result<Self, Error> {
         let wrong = |key| move |problem| source.wrong(key, problem);
-        let chain = all_of(&files.certificate, "certificate").map_err(wrong(CERTIFICATE))?;
-        let key = PrivateKeyDer::from_pem_slice(&files.key)
-            .map_err(|error| match error {
-                rustls::pki_types::pem::Error::NoItemsFound => Problem::Missing("private key"),
-                error => Problem::Pem(error),
-            })
-            .map_err(wrong(KEY))?;
-        let identity = Identity { chain, key };
-        let (clients, peers) = (&files.client_ca, &files.peer_ca);
-        let clients = clients.as_deref().map(authority).transpose();
+        let identity =
+            Identity::parse(&files.certificate, &files.key).map_err(|(form, error)| {
+                let key = if form == Form::PrivateKey {
+                    KEY
+                } else {
+                    CERTIFICATE
+                };
+                source.wrong(key, error.into())
+            })?;
+        let clients = files
+            .client_ca
+            .as_ref()
+            .map(|pem| authorities(pem))
+            .transpose();
         let clients = clients.map_err(wrong(CLIENT_CA))?;
-        let peers = peers.as_deref().map(authority).transpose();
-        let peers = peers.map_err(wrong(PEER_CA))?;
-        if peers.is_some() {
-            identity.check(source.broker).map_err(wrong(CERTIFICATE))?;
+        let of_brokers = files
+            .peer_ca
+            .as_ref()
+            .map(|pem| authorities(pem))
+            .transpose();
+        let of_brokers = of_brokers.map_err(wrong(PEER_CA))?;
+        if of_brokers.is_some() {
+            check_name(&identity, source.broker).map_err(wrong(CERTIFICATE))?;
         }
-        let of_brokers = peers.clone();
-        // Without a CA for brokers there is no TLS listener for them, and no peer is trusted.
-        let peers = peers.unwrap_or_else(RootCertStore::empty);
+        let lists = files
+            .client_revoked
+            .as_ref()
+            .map(|pem| RevocationLists::parse(pem));
+        let lists = lists.transpose().map_err(Problem::from);
+        let lists = Arc::new(lists.map_err(wrong(CLIENT_REVOKED))?.unwrap_or_default());
+        let of_clients = verifier(clients, Arc::clone(&lists), source.is_certificate_optional);
+        let of_peers = verifier(of_brokers.clone(), Arc::default(), false);
         let server = |versions, verifier, protocol| {
-            let config = identity.server(versions, verifier, protocol);
+            let config = server_config(&identity, versions, verifier, protocol);
             config.map(Arc::new).map_err(wrong(CERTIFICATE))
         };
-        let nobody: Verifier = Arc::new(NoClientAuth);
-        let of_clients = clients.map_or(Ok(Arc::clone(&nobody)), |authority| {
-            verifier(
-                authority,
-                files.client_revoked.as_deref(),
-                source.is_certificate_optional,
-            )
-        });
-        let of_peers = if peers.is_empty() {
-            Ok(Arc::clone(&nobody))
-        } else {
-            verifier(peers.clone(), None, false)
-        };
+        // Without a CA for brokers there is no TLS listener for them, and no peer is trusted.
+        let trusted = of_brokers.clone().unwrap_or_else(RootCertStore::empty);
+        let names = Names::of(&identity.chain[0]);
         Ok(Self {
-            clients: server(
-                WITH_OTHERS,
-                of_clients.map_err(wrong(CLIENT_REVOKED))?,
-                HTTP_2,
-            )?,
+            clients: server(WITH_OTHERS, of_clients.map_err(wrong(CLIENT_CA))?, HTTP_2)?,
             peers: server(BETWEEN_BROKERS, of_peers.map_err(wrong(PEER_CA))?, HTTP_2)?,
-            probes: server(WITH_OTHERS, nobody, HTTP_1)?,
-            dial: Arc::new(identity.client(peers).map_err(wrong(CERTIFICATE))?),
+            probes: server(WITH_OTHERS, nobody(), HTTP_1)?,
+            dial: Arc::new(client_config(&identity, trusted).map_err(wrong(CERTIFICATE))?),
+            lists,
+            certificate_end: names.and_then(|names| names.not_after.try_into().ok()),
             chain: identity.chain,
             of_brokers,
             files,
@@ -188,107 +222,73 @@ impl Material {
     pub(super) fn is_for_brokers(&self) -> bool {
         self.of_brokers.is_some()
     }
-
-    /// The last second in which the certificate is valid.
-    pub(super) fn certificate_end(&self) -> Option<UnixTime> {
-        validity::end_of(self.chain.first()?)
-    }
 }
 
-type Verifier = Arc<dyn ClientCertVerifier>;
-
-/// The certificate that this broker presents.
-struct Identity {
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+/// Checks that other brokers would accept the certificate as that of `broker`.
+fn check_name(identity: &Identity, broker: BrokerId) -> Result<(), Problem> {
+    let (wanted, names) = (broker_name(broker), dns_names(&identity.chain[0]));
+    if names.contains(&wanted) {
+        return Ok(());
+    }
+    Err(Problem::OtherBroker { wanted, names })
 }
 
-impl Identity {
-    /// Checks that other brokers would accept it as the certificate of `broker`.
-    fn check(&self, broker: BrokerId) -> Result<(), Problem> {
-        let (wanted, names) = (broker_name(broker), dns_names(&self.chain[0]));
-        if names.contains(&wanted) {
-            return Ok(());
-        }
-        Err(Problem::OtherBroker { wanted, names })
-    }
+fn server_config(
+    identity: &Identity,
+    versions: &[&'static SupportedProtocolVersion],
+    verifier: Arc<dyn ClientCertVerifier>,
+    protocol: &[u8],
+) -> Result<ServerConfig, Problem> {
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(versions)
+        .map_err(unusable)?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(identity.chain.clone(), identity.key.clone_key())
+        .map_err(unusable)?;
+    config.alpn_protocols = vec![protocol.to_vec()];
+    Ok(config)
+}
 
-    fn server(
-        &self,
-        versions: &[&'static SupportedProtocolVersion],
-        verifier: Verifier,
-        protocol: &[u8],
-    ) -> Result<ServerConfig, Problem> {
-        let mut config = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(versions)
-            .map_err(unusable)?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(unusable)?;
-        config.alpn_protocols = vec![protocol.to_vec()];
-        Ok(config)
-    }
-
-    fn client(&self, trusted: RootCertStore) -> Result<ClientConfig, Problem> {
-        let mut config = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(BETWEEN_BROKERS)
-            .map_err(unusable)?
-            .with_root_certificates(trusted)
-            .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(unusable)?;
-        config.alpn_protocols = vec![HTTP_2.to_vec()];
-        Ok(config)
-    }
+fn client_config(identity: &Identity, trusted: RootCertStore) -> Result<ClientConfig, Problem> {
+    let mut config = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(BETWEEN_BROKERS)
+        .map_err(unusable)?
+        .with_root_certificates(trusted)
+        .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())
+        .map_err(unusable)?;
+    config.alpn_protocols = vec![HTTP_2.to_vec()];
+    Ok(config)
 }
 
 fn unusable(error: rustls::Error) -> Problem {
-    match error {
-        rustls::Error::InconsistentKeys(_) => Problem::OtherKey,
-        error => Problem::Unusable(error.to_string()),
-    }
+    Problem::Unusable(error.to_string())
 }
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The items of one kind in a file; at least one.
-fn all_of<T: PemObject>(pem: &[u8], kind: &'static str) -> Result<Vec<T>, Problem> {
-    let found: Result<Vec<_>, _> = T::pem_slice_iter(pem).collect();
-    let found = found.map_err(Problem::Pem)?;
-    if found.is_empty() {
-        return Err(Problem::Missing(kind));
-    }
-    Ok(found)
-}
-
 /// The authorities of a file.
-fn authority(pem: &[u8]) -> Result<RootCertStore, Problem> {
+fn authorities(content: &[u8]) -> Result<RootCertStore, Problem> {
     let mut roots = RootCertStore::empty();
-    for certificate in all_of(pem, "certificate")? {
+    for certificate in certificates(content)? {
         roots.add(certificate).map_err(unusable)?;
     }
     Ok(roots)
 }
 
-/// Accepts clients with an unrevoked certificate from the authority. With `is_optional`, also
-/// accepts clients without a certificate.
+/// Without authorities, no certificate is asked for.
 fn verifier(
-    authority: RootCertStore,
-    revoked: Option<&[u8]>,
+    authorities: Option<RootCertStore>,
+    lists: Arc<RevocationLists>,
     is_optional: bool,
-) -> Result<Verifier, Problem> {
-    let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(authority), provider());
-    if let Some(pem) = revoked {
-        // Not every authority needs to have a list.
-        builder = builder
-            .with_crls(all_of(pem, "revocation list")?)
-            .allow_unknown_revocation_status();
-    }
-    if is_optional {
-        builder = builder.allow_unauthenticated();
-    }
-    builder
-        .build()
-        .map_err(|error| Problem::Unusable(error.to_string()))
+) -> Result<Arc<dyn ClientCertVerifier>, Problem> {
+    Ok(match authorities {
+        Some(authorities) => Arc::new(Verifier::new(authorities, lists, is_optional)?),
+        None => nobody(),
+    })
+}
+
+fn nobody() -> Arc<dyn ClientCertVerifier> {
+    Arc::new(NoClientAuth)
 }

@@ -1,6 +1,6 @@
 //! Certificates, keys and trusted authorities.
 //!
-//! Certificates, keys and authorities are PEM files. They are read again when they change:
+//! Certificates, keys and authorities are files. They are read again when they change:
 //! connections made from then on use the new ones, those that are open stay as they are. Brokers
 //! show each other certificates that say which broker each is ([`broker_name`]).
 //!
@@ -11,38 +11,49 @@ mod dial;
 mod error;
 mod material;
 mod names;
+mod refusal;
 #[cfg(test)]
 pub(crate) mod testing;
 mod validity;
+mod verifier;
 
 use std::fmt;
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use highwater_auth::revocation::Overdue;
 use highwater_proto::BrokerId;
+use prometheus::IntCounterVec;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::audit::Audit;
 use crate::config::Config;
 
 pub(crate) use dial::Dial;
 pub use error::{Age, Error, Problem, Usage};
+pub(crate) use material::Part;
 pub use names::broker_name;
 pub(crate) use names::brokers_named;
-pub(crate) use validity::end_of;
+pub(crate) use refusal::{Refusal, noting_certificate};
 
 use dial::Directory;
-use material::{Files, Material, Source};
+use material::{Material, Source};
+use refusal::Recorder;
 
 /// The TLS of a broker. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Tls {
     source: Arc<Source>,
     current: Arc<ArcSwap<Material>>,
+    /// The parts whose files differ from those in use, and why they are not taken up.
+    unused: Arc<ArcSwap<Vec<(Part, String)>>>,
+    recorder: Arc<OnceLock<Recorder>>,
     directory: Arc<Directory>,
     reload_interval: Duration,
     handshake_timeout: Duration,
@@ -92,6 +103,8 @@ impl Tls {
         Ok(Some(Self {
             source: Arc::new(source),
             current: Arc::new(ArcSwap::from_pointee(material)),
+            unused: Arc::default(),
+            recorder: Arc::default(),
             directory: Arc::default(),
             reload_interval: millis(server.tls.reload_interval_ms),
             handshake_timeout: millis(server.tls.handshake_timeout_ms),
@@ -115,54 +128,82 @@ impl Tls {
 
     /// The last second in which the certificate in use is valid, since the Unix epoch.
     pub(crate) fn certificate_end(&self) -> Option<u64> {
-        let end = self.current.load().certificate_end()?;
-        Some(end.as_secs())
+        self.current.load().certificate_end
+    }
+
+    /// The revocation lists in use that should have been replaced by `now`, in the same unit.
+    pub(crate) fn overdue_lists(&self, now: u64) -> Vec<Overdue> {
+        self.current.load().lists.overdue(now.cast_signed())
+    }
+
+    /// The parts whose changed files are not in use, and why.
+    pub(crate) fn unused(&self) -> Vec<(Part, String)> {
+        self.unused.load().to_vec()
+    }
+
+    /// Has refused certificates recorded from now on; `failures` counts by method and cause. Only
+    /// the first call has an effect.
+    pub(crate) fn record_refusals_in(&self, audit: Audit, failures: IntCounterVec) {
+        drop(self.recorder.set(Recorder { audit, failures }));
+    }
+
+    /// Records a refusal as a failed login.
+    pub(crate) fn record(&self, refusal: &Refusal, listener: &str, from: IpAddr) {
+        if let Some(recorder) = self.recorder.get() {
+            recorder.record(refusal, listener, from);
+        }
     }
 
     /// Looks for changed files until `stop`.
     pub(crate) async fn watch(self, stop: CancellationToken) {
         let mut looks = tokio::time::interval(self.reload_interval);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut told = String::new();
-        loop {
-            tokio::select! {
-                _ = looks.tick() => {}
-                () = stop.cancelled() => return,
-            }
-            let source = Arc::clone(&self.source);
-            let Ok(read) = tokio::task::spawn_blocking(move || source.read()).await else {
-                continue;
-            };
-            match read.and_then(|files| self.take_up(files, UnixTime::now())) {
-                Ok(()) => told.clear(),
-                Err(error) => {
-                    let problem = error.to_string();
-                    if told != problem {
-                        warn!(
-                            problem,
-                            "changed TLS files are not used; the previous ones stay in use"
-                        );
-                        told = problem;
-                    }
-                }
-            }
+        while stop.run_until_cancelled(looks.tick()).await.is_some() {
+            let tls = self.clone();
+            drop(tokio::task::spawn_blocking(move || tls.reload(UnixTime::now())).await);
         }
     }
 
-    /// Switches to these files if they have changed and peers would accept them.
-    fn take_up(&self, files: Files, now: UnixTime) -> Result<(), Error> {
-        if self.current.load().files != files {
-            let material = Material::of(files, &self.source)?;
-            material.check(&self.source, now)?;
-            self.current.store(Arc::new(material));
-            info!("changed TLS files are in use");
+    fn reload(&self, now: UnixTime) {
+        let (told, mut unused) = (self.unused.load_full(), Vec::new());
+        for part in Part::ALL {
+            let Err(error) = self.take_up(part, now) else {
+                continue;
+            };
+            let found = (part, error.to_string());
+            if !told.contains(&found) {
+                warn!(
+                    problem = found.1,
+                    "changed TLS files are not used; the previous ones stay in use"
+                );
+            }
+            unused.push(found);
         }
+        self.unused.store(Arc::new(unused));
+    }
+
+    /// Switches to the files of `part` if they have changed and peers would accept them.
+    fn take_up(&self, part: Part, now: UnixTime) -> Result<(), Error> {
+        let current = self.current.load_full();
+        let files = self.source.read_part(part, current.files.clone())?;
+        if current.files == files {
+            return Ok(());
+        }
+        let material = Material::of(files, &self.source)?;
+        if part == Part::Own
+            && let Err(error) = material.check(&self.source, now)
+            && !matches!(error.problem, Problem::Authority)
+        {
+            return Err(error);
+        }
+        self.current.store(Arc::new(material));
+        info!(?part, "changed TLS files are in use");
         Ok(())
     }
 }
 
 /// Whether a listener has TLS.
-fn is_wanted(config: &Config) -> bool {
+pub(crate) fn is_wanted(config: &Config) -> bool {
     let server = &config.server;
     server.client.tls || server.kafka.tls || server.peer.tls || server.http.tls
 }

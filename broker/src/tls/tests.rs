@@ -215,7 +215,7 @@ fn a_renewed_certificate_that_others_would_refuse_leaves_the_old_one_in_force() 
     let first = tls.certificate_end();
     let renew = |change: &dyn Fn(&mut CertificateParams)| {
         place.show(authority.issue(&["broker-1"], change));
-        tls.take_up(tls.source.read().unwrap(), UnixTime::now())
+        tls.take_up(Part::Own, UnixTime::now())
     };
     let server_only = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let refused = renew(&|params| params.extended_key_usages.clone_from(&server_only));
@@ -242,6 +242,20 @@ fn a_certificate_for_clients_only_never_keeps_a_broker_from_starting() {
     place.tls();
     let told = check(&place.config).unwrap().unwrap();
     assert!(matches!(told.problem, Problem::Expired { .. }), "{told}");
+}
+
+#[test]
+fn a_certificate_of_an_authority_is_used_for_clients_with_a_warning_that_names_the_cure() {
+    let authority = Authority::new();
+    let mut place = CertificateFolder::new(1, &["b.example.com"], &authority);
+    place.config.server.peer.tls = false;
+    let tls = place.tls();
+    place.show(authority.issue(&["b.example.com"], |params| {
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    }));
+    let told = check(&place.config).unwrap().unwrap().to_string();
+    assert!(told.contains("CA:FALSE"), "{told}");
+    tls.take_up(Part::Own, UnixTime::now()).unwrap();
 }
 
 #[test]
@@ -316,8 +330,7 @@ async fn changed_files_are_used_for_the_next_connections_and_bad_ones_are_not() 
     // Certificate and key are replaced one after the other: in between they do not fit together.
     let (certificate, key) = authority.issue(&["broker-1", "after"], |_| {});
     place.write("broker.pem", &certificate);
-    let files = tls.source.read().unwrap();
-    let problem = tls.take_up(files, UnixTime::now()).unwrap_err().problem;
+    let problem = tls.take_up(Part::Own, UnixTime::now()).unwrap_err().problem;
     assert!(matches!(problem, Problem::OtherKey), "{problem}");
     assert!(Arc::ptr_eq(&first, &tls.acceptor(Side::Clients).config()));
 
@@ -373,6 +386,17 @@ fn what_is_wrong_with_a_file_is_said_with_its_key_and_path() {
         "server.tls.certificate names DIR/broker.pem: other brokers accept only a certificate for \
          the name broker-1, and this one is for broker-2, b.example.com"
     );
+}
+
+#[test]
+fn a_cause_is_told_once() {
+    let place = CertificateFolder::new(1, &["broker-1"], &Authority::new());
+    place.write("broker.pem", "");
+    let told = format!(
+        "{:#}",
+        anyhow::Error::from(check(&place.config).unwrap_err())
+    );
+    assert_eq!(told.matches("no certificate").count(), 1, "{told}");
 }
 
 #[test]

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use highwater_auth::tls::Flaw;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, Error, KeyUsage};
 
 use super::error::{Age, Problem, Usage};
-
-/// Later than any certificate ends (`99991231235959Z`, RFC 5280, section 4.1.2.5).
-const END_OF_TIME: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(1 << 40));
 
 impl Usage {
     fn key_usage(self) -> KeyUsage {
@@ -40,19 +38,12 @@ pub(super) fn check_for_clients(
     now: UnixTime,
 ) -> Result<(), Problem> {
     let verified = verify(chain, &[], now, Usage::Server);
+    if matches!(verified, Err(Error::CaUsedAsEndEntity)) {
+        return Err(Problem::Authority);
+    }
     match verified.map_err(|error| problem(&error, now, Usage::Server)) {
         Ok(()) | Err(Problem::Untrusted(_)) => Ok(()),
         wrong => wrong,
-    }
-}
-
-/// The last second in which a certificate is valid; `None` if it cannot be read.
-pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
-    // The verifier checks the time first, and reports the expiry time of an expired certificate.
-    let chain = std::slice::from_ref(certificate);
-    match verify(chain, &[], END_OF_TIME, Usage::Server) {
-        Err(Error::CertExpired { not_after, .. }) => Some(not_after),
-        _ => None,
     }
 }
 
@@ -94,6 +85,8 @@ fn problem(error: &Error, now: UnixTime, usage: Usage) -> Problem {
         Error::UnknownIssuer => Problem::Untrusted(
             "another authority issued it, or the file lacks an intermediate certificate".to_owned(),
         ),
-        error => Problem::Untrusted(error.to_string()),
+        error => Problem::Untrusted(
+            Flaw::of_webpki(error).map_or_else(|| error.to_string(), |flaw| flaw.to_string()),
+        ),
     }
 }

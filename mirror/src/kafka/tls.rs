@@ -5,8 +5,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use highwater_auth::file::Content;
+use highwater_auth::tls::{self, Flaw, Form, Identity};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -18,15 +19,15 @@ use crate::{Error, Result};
 pub struct KafkaTls(TlsConnector);
 
 impl KafkaTls {
-    /// Reads PEM files. Without `authorities`, those of the machine are trusted. `identity` is a
-    /// certificate chain and its key.
+    /// Reads PEM or DER files. Without `authorities`, those of the machine are trusted. `identity`
+    /// is a certificate chain and its key.
     ///
     /// # Errors
     /// If a file cannot be read or does not hold what it should.
     pub fn load(authorities: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(match authorities {
-            Some(path) => certificates(path)?,
+            Some(path) => tls::certificates(&read(path)?).map_err(|why| unusable(path, why))?,
             None => rustls_native_certs::load_native_certs().certs,
         });
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -35,10 +36,13 @@ impl KafkaTls {
             .expect("ring supports the default versions")
             .with_root_certificates(roots);
         let config = match identity {
-            Some((chain, path)) => {
-                let key = PrivateKeyDer::from_pem_file(path).map_err(|why| unusable(path, why))?;
-                let config = builder.with_client_auth_cert(certificates(chain)?, key);
-                config.map_err(|why| unusable(path, why))?
+            Some((chain, key)) => {
+                let identity =
+                    Identity::parse(&read(chain)?, &read(key)?).map_err(|(form, why)| {
+                        unusable(if form == Form::PrivateKey { key } else { chain }, why)
+                    })?;
+                let config = builder.with_client_auth_cert(identity.chain, identity.key);
+                config.map_err(|why| unusable(key, why))?
             }
             None => builder.with_no_client_auth(),
         };
@@ -52,23 +56,27 @@ impl KafkaTls {
     ) -> io::Result<TlsStream<TcpStream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        self.0
-            .connect(name.map_err(io::Error::other)?, stream)
-            .await
+        let connecting = self.0.connect(name.map_err(io::Error::other)?, stream);
+        connecting.await.map_err(explain)
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let found: Vec<_> = CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
-        .map_err(|why| unusable(path, why))?;
-    if found.is_empty() {
-        return Err(unusable(path, "it holds no certificate"));
+/// Puts cause and cure in place of the library's name for a certificate that it cannot use.
+fn explain(error: io::Error) -> io::Error {
+    let flaw = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(problem)) => Flaw::of(problem),
+        _ => None,
+    };
+    match flaw {
+        Some(flaw) => io::Error::new(error.kind(), flaw),
+        None => error,
     }
-    Ok(found)
+}
+
+fn read(path: &Path) -> Result<Content> {
+    tls::read(path).map_err(|why| unusable(path, why))
 }
 
 fn unusable(path: &Path, why: impl Display) -> Error {
     Error::permanent(format!("cannot use {}: {why}", path.display()))
-        .remedy("certificates and keys must be PEM files; convert JKS and PKCS #12 stores first")
 }

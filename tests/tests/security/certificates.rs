@@ -1,5 +1,8 @@
 //! Logins by certificate.
 
+use std::fs::{Permissions, set_permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
 use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{Client, Credentials, Error, Tls, TlsProblem};
 use highwater_proto::v1::alter_user_request::Action;
@@ -7,9 +10,12 @@ use rcgen::{
     CertificateParams, CertificateRevocationListParams, DnType, KeyIdMethod, RevokedCertParams,
     date_time_ymd,
 };
+use serde_json::json;
 use tempfile::TempDir;
 
-use crate::stage::{alter_ada, create_ada, eventually, refusal, with_methods};
+use crate::stage::{
+    alter_ada, create_ada, eventually, failed_login, get, refusal, wait_for_text, with_methods,
+};
 use crate::tls::{Authority, problem, round_trip, showing, write};
 
 struct Company {
@@ -48,9 +54,14 @@ impl Company {
     }
 
     fn revoke(&self, serial: u64) {
+        write(self.files.path(), "revoked.pem", &self.list(serial, 4000));
+    }
+
+    /// A list that revokes `serial`, has that number, and is to be replaced in the year `due`.
+    fn list(&self, serial: u64, due: i32) -> String {
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
-            next_update: date_time_ymd(4000, 1, 1),
+            next_update: date_time_ymd(due, 1, 1),
             crl_number: serial.into(),
             issuing_distribution_point: None,
             revoked_certs: vec![RevokedCertParams {
@@ -61,8 +72,7 @@ impl Company {
             }],
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let pem = list.signed_by(&self.authority.0).unwrap().pem().unwrap();
-        write(self.files.path(), "revoked.pem", &pem);
+        list.signed_by(&self.authority.0).unwrap().pem().unwrap()
     }
 }
 
@@ -137,6 +147,109 @@ async fn invalid_certificates_are_refused() {
     connect(&broker, &later).await.unwrap();
     company.revoke(2);
     eventually(async || connect(&broker, &later).await.err()).await;
+}
+
+async fn wait_until_gone(broker: &Broker, finding: &str) {
+    eventually(async || (!get(broker, "/readyz", "").await.contains(finding)).then_some(())).await;
+}
+
+#[tokio::test]
+async fn an_appended_list_counts_although_it_has_expired_and_the_key_is_damaged() {
+    let company = Company::new();
+    let (files, broker) = (company.files.path(), company.broker("certificate"));
+    let broker = broker.start().await.unwrap();
+    let ada = company.certificate("ada", |params| params.serial_number = Some(2.into()));
+    connect(&broker, &ada).await.unwrap();
+
+    write(files, "broker.key", "damaged");
+    wait_for_text(&broker, "/readyz", "warning TLS_FILE_NOT_USED").await;
+    write(
+        files,
+        "revoked.pem",
+        &(company.list(1, 4000) + &company.list(2, 2021)),
+    );
+    wait_for_text(&broker, "/readyz", "warning REVOCATION_LIST_EXPIRED").await;
+    assert_eq!(
+        problem(&broker, Some(ada)).await,
+        TlsProblem::CertificateRefused
+    );
+    connect(&broker, &company.certificate("bob", |_| {}))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_damaged_list_is_reported_and_holds_back_no_renewed_certificate() {
+    let company = Company::new();
+    let (files, broker) = (company.files.path(), company.broker("certificate"));
+    let broker = broker.start().await.unwrap();
+    write(files, "revoked.pem", &company.list(2, 4000)[..100]);
+    wait_for_text(&broker, "/readyz", "critical TLS_FILE_NOT_USED").await;
+    let revoked = company.certificate("ada", |params| params.serial_number = Some(1.into()));
+    assert_eq!(
+        problem(&broker, Some(revoked)).await,
+        TlsProblem::CertificateRefused
+    );
+
+    let next = Authority::new("next");
+    let (certificate, key) = next.issue("127.0.0.1", |_| {});
+    write(files, "broker.pem", &certificate);
+    write(files, "broker.key", &key);
+    let (certificate, key) = company.authority.issue("bob", |_| {});
+    let bob = next.trusted().identity_pem(certificate, key);
+    eventually(async || connect(&broker, &bob).await.ok()).await;
+    company.revoke(2);
+    wait_until_gone(&broker, "TLS_FILE_NOT_USED").await;
+}
+
+#[tokio::test]
+async fn refused_certificates_are_in_the_audit_log() {
+    let company = Company::new();
+    let audit = company.files.path().join("audit");
+    let broker = company.broker("certificate");
+    let broker = broker.configure(|config| config.audit.file.clone_from(&audit));
+    let broker = broker.start().await.unwrap();
+    let (certificate, key) = Authority::new("other").issue("eve", |_| {});
+    for (tls, expected) in [
+        (
+            company.certificate("ada", |params| params.serial_number = Some(1.into())),
+            json!({"cause": "revoked", "subject": "CN=ada", "serial": "01"}),
+        ),
+        (
+            company.certificate("bob", |params| params.not_after = date_time_ymd(2020, 1, 1)),
+            json!({"cause": "expired", "subject": "CN=bob"}),
+        ),
+        (
+            company.authority.trusted().identity_pem(certificate, key),
+            json!({"cause": "invalid_certificate", "check": "issuer", "issuer": "CN=other"}),
+        ),
+        (
+            company.authority.trusted(),
+            json!({"cause": "no_credential", "subject": null}),
+        ),
+    ] {
+        problem(&broker, Some(tls)).await;
+        let line = failed_login(&audit, expected).await;
+        let told = ["from", "listener", "method"].map(|key| line[key].as_str().unwrap());
+        assert_eq!(told, ["127.0.0.1", "client", "certificate"]);
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_all_users_can_read_is_used_and_reported() {
+    let company = Company::new();
+    let (key, broker) = (
+        company.files.path().join("broker.key"),
+        company.broker("certificate"),
+    );
+    set_permissions(&key, Permissions::from_mode(0o666)).unwrap();
+    let broker = broker.start().await.unwrap();
+    wait_for_text(&broker, "/readyz", "warning SECRET_EXPOSED").await;
+    connect(&broker, &company.certificate("ada", |_| {}))
+        .await
+        .unwrap();
+    set_permissions(&key, Permissions::from_mode(0o640)).unwrap();
+    wait_until_gone(&broker, "SECRET_EXPOSED").await;
 }
 
 #[tokio::test]

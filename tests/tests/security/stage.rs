@@ -1,6 +1,7 @@
 //! A broker with logins, and ways to look at it.
 
 use std::fmt::Debug;
+use std::path::Path;
 use std::time::Duration;
 
 use highwater_auth::scram::{Hash, Verifier};
@@ -11,6 +12,7 @@ use highwater_proto::v1::alter_user_request::{Action, Create};
 use highwater_proto::v1::auth_service_client::AuthServiceClient;
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::{self, WatchMetadataResponse};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
@@ -141,6 +143,20 @@ pub(crate) async fn get(broker: &Broker, path: &str, token: &str) -> String {
 pub(crate) async fn wait_for_text(broker: &Broker, path: &str, text: &str) {
     println!("waiting for {text:?} at {path}");
     eventually(async || get(broker, path, "").await.contains(text).then_some(())).await;
+}
+
+/// Waits for a failed login in the audit log that has the fields of `expected`, and returns it.
+pub(crate) async fn failed_login(audit: &Path, expected: Value) -> Value {
+    println!("waiting for {expected} in the audit log");
+    let fields = expected.as_object().unwrap();
+    eventually(async || {
+        let text = std::fs::read_to_string(audit).unwrap();
+        let mut lines = text.lines().filter_map(|line| line.parse::<Value>().ok());
+        lines.find(|line| {
+            line["event"] == "login_failed" && fields.iter().all(|(key, value)| line[key] == *value)
+        })
+    })
+    .await
 }
 
 pub(crate) async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {

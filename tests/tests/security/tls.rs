@@ -175,6 +175,55 @@ async fn a_broker_can_ask_for_certificates_of_its_clients() {
 }
 
 #[tokio::test]
+async fn both_sides_read_marked_files_with_the_root_first() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let authority = Authority::new("test");
+    let saved = |(certificate, key): (String, String)| {
+        let root = authority.0.pem();
+        (
+            format!("\u{feff}{}{certificate}", root.trim_end()),
+            format!("\u{feff}{key}"),
+        )
+    };
+    let both = format!(
+        "\u{feff}{}{}",
+        authority.0.pem(),
+        Authority::new("other").0.pem()
+    );
+    let client_ca = write(directory.path(), "clients.pem", &both);
+    let broker = showing(
+        directory.path(),
+        saved(authority.issue("127.0.0.1", |_| {})),
+    )
+    .configure(|config| config.server.tls.client_ca = client_ca);
+    let broker = broker.start().await.expect("it starts");
+    let (certificate, key) = saved(authority.issue("c", |_| {}));
+    let utf_16 = Vec::from_iter(both.encode_utf16().flat_map(u16::to_le_bytes));
+    let tls = Tls::new().ca_pem(utf_16).identity_pem(certificate, key);
+    let client = Client::builder().tls(tls).connect(broker.address()).await;
+    round_trip(&client.expect("it connects"))
+        .await
+        .expect("records come back");
+}
+
+#[tokio::test]
+async fn a_broker_that_shows_the_certificate_of_an_authority_is_refused_with_the_cure() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let authority = Authority::new("test");
+    let shown = authority.issue("127.0.0.1", |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    });
+    let broker = showing(directory.path(), shown)
+        .start()
+        .await
+        .expect("it starts");
+    match problem(&broker, Some(authority.trusted())).await {
+        TlsProblem::Unsupported(cure) => assert!(cure.contains("CA:FALSE"), "{cure}"),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
 async fn files_that_hold_nothing_are_found_before_anybody_is_asked() {
     let (certificate, key) = Authority::new("test").issue("c", |_| {});
     for (tls, named) in [

@@ -11,13 +11,15 @@ use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{ApiError, Credentials, NewTopic, Reason, Record, StartOffset};
 use highwater_proto::v1::LoginRequest;
 use highwater_proto::v1::auth_service_client::AuthServiceClient;
+use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::stage::{
-    HOUR_MS, WithHeader, builder, end_of, endpoint, eventually, log_in, refusal, wait_for_text,
+    HOUR_MS, WithHeader, builder, end_of, endpoint, eventually, failed_login, log_in, refusal,
+    wait_for_text,
 };
 
 const FIRST: Issuer = Issuer("first");
@@ -108,7 +110,7 @@ async fn known_keys_outlast_a_broken_issuer_by_a_day() {
     let (provider, broker) = Provider::start(builder("token")).await;
     provider.log_in(&broker, FIRST).await.unwrap();
     for (response, finding) in [
-        (Some(ok(r#"{"keys":[]}"#)), "it has no RSA"),
+        (Some(ok("{}")), "not a JSON Web Key Set"),
         (Some(ok(&" ".repeat(300 << 10))), "256 KiB"),
         (
             Some("HTTP/1.0 302 Found\r\nlocation: /other\r\n\r\n".into()),
@@ -139,6 +141,55 @@ async fn known_keys_outlast_a_broken_issuer_by_a_day() {
     wait_for_text(&broker, "/readyz", "critical TOKEN_KEYS_OLD").await;
     provider.answer(ok(&FIRST.key_set()));
     eventually(async || provider.log_in(&broker, FIRST).await.ok()).await;
+}
+
+#[tokio::test]
+async fn keys_that_the_issuer_withdraws_stop_working() {
+    let (provider, broker) = Provider::start(builder("token")).await;
+    provider.log_in(&broker, FIRST).await.unwrap();
+    provider.answer(ok(r#"{"keys":[]}"#));
+    wait_for_text(&broker, "/readyz", "critical TOKEN_KEYS_OLD").await;
+    provider.clock.pass_ms(10_000);
+    let told = refusal(provider.log_in(&broker, FIRST).await);
+    assert!(told.contains("key is not in auth.token.keys"), "{told}");
+    provider.answer(ok(&SECOND.key_set()));
+    eventually(async || provider.log_in(&broker, SECOND).await.ok()).await;
+}
+
+#[tokio::test]
+async fn any_listed_issuer_and_audience_passes_and_refusals_are_audited_with_their_check() {
+    let files = tempfile::tempdir().unwrap();
+    let audit = files.path().join("audit");
+    let broker = builder("token").configure(|config| {
+        let token = &mut config.auth.token;
+        (token.issuer, token.audience) = ("v1, v2".into(), "a,b".into());
+        (token.groups_claim, token.required_scopes) = ("groups".into(), "events".into());
+        let keys = crate::tls::write(files.path(), "keys", &FIRST.key_set());
+        token.keys = keys.display().to_string();
+        config.audit.file.clone_from(&audit);
+    });
+    let broker = broker.start().await.unwrap();
+    let with = async |name: &str, value| {
+        let mut claims =
+            json!({"iss": "v1", "aud": "a", "sub": "ada", "exp": 1e11, "scp": "events"});
+        claims[name] = value;
+        let token = FIRST.sign(&json!({"alg": "EdDSA"}), &claims);
+        bearer(&broker, token.expose()).principal().await
+    };
+    for (name, value) in [("iss", "v2"), ("aud", "b"), ("aud", "a,b")] {
+        assert_eq!(with(name, json!(value)).await.unwrap(), "User:ada");
+    }
+    for (name, value, check) in [
+        ("iss", json!("v3"), "iss"),
+        ("aud", json!("c"), "aud"),
+        ("scp", json!("mail"), "scope"),
+        ("typ", json!("ID"), "typ"),
+        ("_claim_names", json!({"groups": "src1"}), "groups"),
+    ] {
+        refusal(with(name, value).await);
+        let line = json!({"cause": "invalid_token", "check": check, "principal": "User:ada"});
+        failed_login(&audit, line).await;
+    }
 }
 
 #[tokio::test]

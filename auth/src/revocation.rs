@@ -1,0 +1,306 @@
+//! Certificate revocation lists (RFC 5280, section 5), of version 1 and 2.
+//!
+//! A list counts for a certificate if the key that issued the certificate has signed it. Of those,
+//! the newest counts. An authority needs no list; if the file has some in its name and it signed
+//! none of them, its certificates cannot be judged and are refused. A list whose next update is
+//! overdue still counts.
+//!
+//! Left out: delta lists and indirect lists. A file with one is refused.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Mutex, PoisonError};
+
+use webpki::VerifiedPath;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::num_bigint::BigUint;
+use x509_parser::prelude::FromDer as _;
+use x509_parser::revocation_list::CertificateRevocationList;
+use x509_parser::x509::SubjectPublicKeyInfo;
+
+use crate::certificate::write_name;
+use crate::tls::{self, Form, pem};
+
+/// The extension that marks a delta list.
+const DELTA: &str = "2.5.29.27";
+
+/// The revocation lists of a file.
+#[derive(Debug, Default)]
+pub struct RevocationLists(Vec<List>);
+
+/// Why a file of revocation lists cannot be used. Lists are counted from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// It has no lists.
+    #[error(transparent)]
+    File(#[from] tls::Error),
+    /// A list cannot be parsed.
+    #[error("its revocation list {0} is damaged: get it again from the authority")]
+    Damaged(usize),
+    /// A list has a meaning that is not understood.
+    #[error(
+        "its revocation list {0} is a delta list, an indirect list or has an unknown critical \
+         extension: use the complete list of each authority"
+    )]
+    Unsupported(usize),
+}
+
+/// Why the lists do not let a certificate pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// It or one of its issuers is revoked.
+    Revoked,
+    /// It cannot be judged: no list in the name of its issuer has that issuer's signature.
+    Unknown,
+}
+
+/// A list that its authority should have replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Overdue {
+    /// The name of the authority.
+    pub issuer: String,
+    /// When the next list was due, in seconds since the Unix epoch.
+    pub next_update: i64,
+}
+
+#[derive(Debug)]
+struct List {
+    der: Vec<u8>,
+    issuer: Vec<u8>,
+    issuer_name: String,
+    /// The issuing distribution point. An authority may divide its certificates among lists.
+    scope: Vec<u8>,
+    number: Option<BigUint>,
+    this_update: i64,
+    next_update: Option<i64>,
+    serials: HashSet<BigUint>,
+    /// Whether a key has signed it, for each key that was asked about. Only the keys of verified
+    /// issuers get here, and a long list is hashed once for each.
+    signers: Mutex<HashMap<Vec<u8>, bool>>,
+}
+
+impl RevocationLists {
+    /// Reads the content of a file: lists in PEM or in DER, one after the other.
+    ///
+    /// # Errors
+    /// Any list that cannot be used.
+    pub fn parse(content: &[u8]) -> Result<Self, Error> {
+        let mut lists = Vec::new();
+        for item in pem::items(content, Form::RevocationList)? {
+            let mut rest = item.as_slice();
+            loop {
+                let place = lists.len() + 1;
+                let parsed = CertificateRevocationList::from_der(rest);
+                let (after, list) = parsed.map_err(|_| Error::Damaged(place))?;
+                lists.push(List::new(&list).ok_or(Error::Unsupported(place))?);
+                rest = after;
+                if rest.trim_ascii().is_empty() {
+                    break;
+                }
+            }
+        }
+        Ok(Self(lists))
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Checks each certificate of a path below its trusted authority.
+    ///
+    /// # Errors
+    /// One is revoked, or cannot be judged.
+    pub fn check(&self, path: &VerifiedPath<'_>) -> Result<(), Refusal> {
+        let mut certificate = path.end_entity().der();
+        for issuer in path.intermediate_certificates() {
+            self.check_one(&certificate, &issuer.subject_public_key_info())?;
+            certificate = issuer.der();
+        }
+        self.check_one(&certificate, &webpki::spki_for_anchor(path.anchor()))
+    }
+
+    /// The lists that count and whose next update is before `now`, in seconds since the Unix epoch.
+    pub fn overdue(&self, now: i64) -> Vec<Overdue> {
+        let all = Vec::from_iter(&self.0);
+        let overdue = newest(&all).filter_map(|list| {
+            Some(Overdue {
+                next_update: list.next_update.filter(|due| *due < now)?,
+                issuer: list.issuer_name.clone(),
+            })
+        });
+        overdue.collect()
+    }
+
+    fn check_one(&self, certificate: &[u8], issuer_key: &[u8]) -> Result<(), Refusal> {
+        let parsed = x509_parser::parse_x509_certificate(certificate);
+        let (_, certificate) = parsed.map_err(|_| Refusal::Unknown)?;
+        let issuer = certificate.issuer().as_raw();
+        let mut lists = Vec::from_iter(self.0.iter().filter(|list| list.issuer == issuer));
+        if lists.is_empty() {
+            return Ok(());
+        }
+        lists.retain(|list| list.is_signed_by(issuer_key));
+        if lists.is_empty() {
+            return Err(Refusal::Unknown);
+        }
+        if newest(&lists).any(|list| list.serials.contains(&certificate.serial)) {
+            return Err(Refusal::Revoked);
+        }
+        Ok(())
+    }
+}
+
+/// The lists that no other one replaces.
+fn newest<'a>(lists: &'a [&'a List]) -> impl Iterator<Item = &'a List> {
+    let is_newest = |list: &&List| !lists.iter().any(|other| other.replaces(list));
+    lists.iter().copied().filter(is_newest)
+}
+
+impl List {
+    /// `None` if it is not a complete list of its issuer's own certificates.
+    fn new(list: &CertificateRevocationList<'_>) -> Option<Self> {
+        let mut scope = Vec::new();
+        for extension in list.extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::IssuingDistributionPoint(point) if point.indirect_crl => {
+                    return None;
+                }
+                ParsedExtension::IssuingDistributionPoint(_) => scope = extension.value.to_vec(),
+                ParsedExtension::CRLNumber(_) | ParsedExtension::AuthorityKeyIdentifier(_) => {}
+                _ if extension.critical || extension.oid.to_id_string() == DELTA => return None,
+                _ => {}
+            }
+        }
+        let revoked = list.iter_revoked_certificates();
+        Some(Self {
+            der: list.as_raw().to_vec(),
+            issuer: list.issuer().as_raw().to_vec(),
+            issuer_name: write_name(list.issuer()),
+            scope,
+            number: list.crl_number().cloned(),
+            this_update: list.last_update().timestamp(),
+            next_update: list.next_update().map(|time| time.timestamp()),
+            serials: revoked.map(|entry| entry.serial().clone()).collect(),
+            signers: Mutex::default(),
+        })
+    }
+
+    /// Where number and time disagree, or neither tells the lists apart, both count.
+    fn replaces(&self, other: &Self) -> bool {
+        let by_time = self.this_update.cmp(&other.this_update);
+        let is_newer = match (&self.number, &other.number) {
+            (Some(own), Some(other)) if own != other => own > other && by_time.is_ge(),
+            _ => by_time.is_gt(),
+        };
+        is_newer && self.issuer == other.issuer && self.scope == other.scope
+    }
+
+    fn is_signed_by(&self, key: &[u8]) -> bool {
+        let verify = || {
+            let (_, list) = CertificateRevocationList::from_der(&self.der).ok()?;
+            let (_, key) = SubjectPublicKeyInfo::from_der(key).ok()?;
+            list.verify_signature(&key).ok()
+        };
+        let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = signers.entry(key.to_vec());
+        *known.or_insert_with(|| verify().is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::UnixTime;
+    use webpki::{EndEntityCert, KeyUsage};
+
+    use super::*;
+    use crate::tls::certificates;
+    use crate::tls::tests::{der, sample, utf_16};
+
+    /// What a file says about `leaf`, which `intermediate` issued, which `root` issued.
+    fn judge(content: impl AsRef<[u8]>) -> Result<(), Refusal> {
+        let [leaf, intermediate, root] =
+            ["leaf", "intermediate", "root"].map(|name| certificates(sample(name).as_bytes()));
+        let [leaf, intermediate, root] = [leaf, intermediate, root].map(Result::unwrap);
+        let anchors = [webpki::anchor_from_trusted_cert(&root[0]).unwrap()];
+        let leaf = EndEntityCert::try_from(&leaf[0]).unwrap();
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(4_000_000_000));
+        let (algorithms, usage) = (webpki::ALL_VERIFICATION_ALGS, KeyUsage::client_auth());
+        let path =
+            leaf.verify_for_usage(algorithms, &anchors, &intermediate, now, usage, None, None);
+        let lists = RevocationLists::parse(content.as_ref()).unwrap();
+        lists.check(&path.unwrap())
+    }
+
+    fn joined(names: &[&str]) -> String {
+        names.iter().map(|name| sample(name)).collect()
+    }
+
+    #[test]
+    fn the_newest_list_of_each_issuer_counts_wherever_it_stands() {
+        const REVOKED: Result<(), Refusal> = Err(Refusal::Revoked);
+        for (names, verdict) in [
+            (&["list-1-empty"][..], Ok(())),
+            (&["list-2-leaf"], REVOKED),
+            (&["list-1-empty", "list-2-leaf"], REVOKED),
+            (&["list-2-leaf", "list-3-empty"], Ok(())),
+            (&["list-version-1-leaf"], REVOKED),
+            (&["list-1-empty", "list-version-1-leaf"], REVOKED),
+            (&["list-3-empty", "list-of-root-intermediate"], REVOKED),
+            (&["list-2-leaf", "list-9-other-scope"], REVOKED),
+            (&["list-2-leaf", "list-9-other-key"], REVOKED),
+            (&["list-1-empty", "list-9-other-key"], Ok(())),
+            (&["list-9-other-key"], Err(Refusal::Unknown)),
+        ] {
+            assert_eq!(judge(joined(names)), verdict, "{names:?}");
+            let reversed = Vec::from_iter(names.iter().rev().copied());
+            assert_eq!(judge(joined(&reversed)), verdict, "{reversed:?}");
+        }
+    }
+
+    #[test]
+    fn lists_are_read_in_each_encoding() {
+        let (old, new) = (sample("list-1-empty"), sample("list-2-leaf"));
+        for content in [
+            format!("\u{feff}{new}{old}").into_bytes(),
+            [old.clone().into_bytes(), utf_16(&new)].concat(),
+            der("list-2-leaf"),
+            der("list-version-1-leaf"),
+            [der("list-1-empty"), der("list-2-leaf")].concat(),
+        ] {
+            assert_eq!(judge(content), Err(Refusal::Revoked));
+        }
+    }
+
+    #[test]
+    fn a_file_with_a_list_that_cannot_be_judged_is_refused() {
+        let (old, new) = (sample("list-1-empty").into_bytes(), der("list-2-leaf"));
+        for (content, error) in [
+            ([&old[..], &new].concat(), tls::Error::Mixed.into()),
+            ([&new[..], &old].concat(), tls::Error::Mixed.into()),
+            ([&new[..], &new[..40]].concat(), Error::Damaged(2)),
+            (
+                joined(&["list-1-empty", "list-delta"]).into_bytes(),
+                Error::Unsupported(2),
+            ),
+            (Vec::new(), tls::Error::Missing(Form::RevocationList).into()),
+        ] {
+            assert_eq!(RevocationLists::parse(&content).unwrap_err(), error);
+        }
+    }
+
+    #[test]
+    fn only_a_list_that_counts_is_overdue() {
+        const YEAR_2021: i64 = 1_609_459_200;
+        let overdue = |names, now| {
+            let lists = RevocationLists::parse(joined(names).as_bytes()).unwrap();
+            lists.overdue(now)
+        };
+        let expected = Overdue {
+            issuer: "CN=intermediate".to_owned(),
+            next_update: YEAR_2021,
+        };
+        assert_eq!(overdue(&["list-1-empty"], YEAR_2021), []);
+        assert_eq!(overdue(&["list-1-empty"], YEAR_2021 + 1), [expected]);
+        assert_eq!(overdue(&["list-1-empty", "list-2-leaf"], YEAR_2021 + 1), []);
+    }
+}
