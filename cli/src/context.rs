@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -66,6 +66,8 @@ impl CommandContext {
     /// Lets brokers be reached by `connection`.
     pub(crate) fn reach(&mut self, connection: Connection) -> Result<(), Failure> {
         self.client = connection.client()?;
+        let (login, tls) = (&connection.login, &connection.tls);
+        self.note_open_secrets([&login.password_file, &login.token_file, &tls.tls_key]);
         self.brokers = connection.brokers;
         self.profile = connection.profile;
         self.is_profile_asked = connection.is_profile_asked;
@@ -73,6 +75,19 @@ impl CommandContext {
             self.note(note);
         }
         Ok(())
+    }
+
+    /// Names those files with secrets that other users of the machine can read.
+    pub(crate) fn note_open_secrets<const N: usize>(&self, files: [&Option<PathBuf>; N]) {
+        for path in files.into_iter().flatten() {
+            if highwater_auth::file::is_open_to_others(path) {
+                let path = path.display();
+                self.note(&format!(
+                    "{path} holds a secret and is open to all users of this machine: chmod o-rw \
+                     {path}"
+                ));
+            }
+        }
     }
 
     /// Lets one broker be reached through the socket in its data directory.

@@ -118,6 +118,15 @@ async fn a_profile_logs_in_to_its_own_cluster_only() {
     assert!(!output.contains("error"), "{output}");
     says("whoami", "the password is wrong");
     says("whoami --password-file admin/metrics-token", "User:admin");
+    assert!(!run("whoami").contains("open to all users"));
+    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o644);
+    std::fs::set_permissions(home.join("admin/metrics-token"), mode).unwrap();
+    for expected in [
+        "metrics-token holds a secret and is open to all users",
+        "User:admin",
+    ] {
+        says("whoami --password-file admin/metrics-token", expected);
+    }
     says("whoami --user other", "the password is missing");
     says("whoami --token-command false", "the token command failed");
     says(

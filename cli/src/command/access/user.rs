@@ -118,7 +118,7 @@ async fn create(options: Create, context: &CommandContext) -> Result<(), Failure
     let name = &options.new.named.name;
     let (mut user, mut generated) = (NewUser::new(name).admin(options.admin), None);
     if !options.no_password {
-        let chosen = options.new.source.chosen()?;
+        let chosen = options.new.source.chosen(context)?;
         user = user.password(chosen.unwrap_or_else(|| generated.insert(Secret::random()).clone()));
     }
     let what = format!("cannot create user \"{name}\"");
@@ -136,7 +136,7 @@ async fn set_password(
     grace: Duration,
     context: &CommandContext,
 ) -> Result<(), Failure> {
-    let (name, chosen, mut generated) = (&new.named.name, new.source.chosen()?, None);
+    let (name, chosen, mut generated) = (&new.named.name, new.source.chosen(context)?, None);
     let password = chosen.unwrap_or_else(|| generated.insert(Secret::random()).clone());
     let what = format!("cannot set the password of \"{name}\"");
     let outcome = ask(context, &what, async |admin| {

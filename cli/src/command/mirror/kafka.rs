@@ -83,6 +83,7 @@ impl KafkaOptions {
             sasl: self.sasl()?,
             tls: self.tls().map_err(|error| failure(what, error))?,
         };
+        context.note_open_secrets([&self.kafka_password_file, &self.kafka_tls_key]);
         if self.kafka_sasl == Some(Mechanism::Plain) && config.tls.is_none() {
             context.note("without --kafka-tls, PLAIN sends the password unencrypted");
         }
