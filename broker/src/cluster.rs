@@ -8,6 +8,7 @@ mod partitions;
 mod producer_ids;
 mod transaction_commands;
 mod transaction_completion;
+mod transaction_remnants;
 mod transaction_steps;
 mod unwritable;
 mod watermarks;
@@ -22,6 +23,6 @@ pub(crate) use transaction_commands::{
     COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction,
 };
 pub(crate) use transaction_completion::settle_later;
+pub(crate) use transaction_remnants::{Traces, remnants_in};
 pub(crate) use transaction_steps::TransactionSteps;
-pub(crate) use unwritable::ELECTION_PATIENCE;
 pub(crate) use watermarks::{MAX_QUESTIONS, Watermarks, high_watermark, measure_lags};

@@ -100,9 +100,9 @@ pub use group::{
 };
 pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
-#[doc(hidden)] // For our own tools.
-pub use highwater_proto::whole_name_pattern;
 pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
+#[doc(hidden)] // For our own tools.
+pub use highwater_proto::{election, whole_name_pattern};
 pub use identity::Identity;
 pub use named_producer::NamedProducer;
 pub use offsets::{FoundOffset, StartOffset};
@@ -111,7 +111,11 @@ pub use producer::{
 };
 #[doc(hidden)]
 pub use raw::RawClient;
-pub use recovery::{OfflinePartition, RemainingReplica, SilentBroker};
+#[doc(hidden)] // For our own tools.
+pub use recovery::elections;
+pub use recovery::{
+    InterruptedTransaction, OfflinePartition, RemainingReplica, SilentBroker, TransactionFate,
+};
 pub use tls::{Tls, TlsProblem};
 pub use transaction::{
     Isolation, OffsetCommit, Transaction, TransactionOwner, TransactionalProducer,

@@ -8,7 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use highwater_proto::election::{Election, Outlook, Standing};
 use highwater_proto::{TopicPartition, v1};
+
+use crate::TransactionOwner;
 
 /// A partition that has lost the majority of its replicas, from
 /// [`Admin::lost_partitions`](crate::Admin::lost_partitions).
@@ -33,6 +36,10 @@ pub struct OfflinePartition {
     pub groups: Vec<String>,
     /// The total number of these groups.
     pub group_count: u32,
+    /// Whether the remaining replica is certain to hold every committed record.
+    pub is_lossless: bool,
+    /// The transactions that are open in the remaining replica.
+    pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
     pub(crate) request: v1::RecoverPartitionRequest,
 }
@@ -62,14 +69,85 @@ pub struct SilentBroker {
     pub lost_in: Duration,
 }
 
+/// A transaction that is open in the replica from which a partition can be recovered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InterruptedTransaction {
+    /// Its owner; `None` if no coordinator names it, or this user may not describe it.
+    pub owner: Option<TransactionOwner>,
+    /// Its producer id.
+    pub producer_id: i64,
+    /// The offset of its first record; `None` if the partition is its coordinator.
+    pub first_offset: Option<u64>,
+    /// How it ends after the recovery.
+    pub fate: TransactionFate,
+}
+
+/// How a transaction ends in a recovered partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransactionFate {
+    /// It is not decided yet, and its coordinator ends it as usual.
+    Open,
+    /// Its coordinator knows it as committed, so it is committed.
+    Committed,
+    /// Its coordinator knows it as aborted, so it is aborted.
+    Aborted,
+    /// Its outcome is lost, so it is aborted, although it may be committed elsewhere.
+    Forgotten,
+    /// A coordinator does not answer.
+    Unknown,
+}
+
+impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
+    fn from(transaction: &v1::InterruptedTransaction) -> Self {
+        Self {
+            owner: transaction.owner.clone().map(TransactionOwner::of_message),
+            producer_id: transaction.producer.unwrap_or_default().producer_id,
+            first_offset: transaction.first_offset,
+            fate: match transaction.fate() {
+                v1::TransactionFate::Open => TransactionFate::Open,
+                v1::TransactionFate::Committed => TransactionFate::Committed,
+                v1::TransactionFate::Aborted => TransactionFate::Aborted,
+                v1::TransactionFate::Forgotten => TransactionFate::Forgotten,
+                v1::TransactionFate::Unspecified => TransactionFate::Unknown,
+            },
+        }
+    }
+}
+
 /// A broker's id and its response.
 pub(crate) type Answer = (u32, v1::DescribeLeaderlessResponse);
+/// What a broker says of one partition.
+type Report<'a> = (u32, &'a v1::LeaderlessPartition);
+
+/// What the responses of all brokers that are up say of the partitions without a leader.
+#[must_use]
+pub fn elections(
+    answers: &[(u32, v1::DescribeLeaderlessResponse)],
+) -> BTreeMap<TopicPartition, Election> {
+    let partitions = leaderless(answers).into_iter();
+    partitions
+        .map(|(key, known)| (key, election(&known)))
+        .collect()
+}
 
 /// The partitions that need recovery. A partition is left out if a majority of its replicas can
 /// still elect a leader, or if a broker with one of its replicas knows a leader.
 pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
-    let mut partitions: BTreeMap<TopicPartition, Vec<(u32, &v1::LeaderlessPartition)>> =
-        BTreeMap::new();
+    let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect();
+    let lost = leaderless(answers).into_iter().filter_map(|(key, known)| {
+        let mut lost = of_partition(&key, &known)?;
+        lost.silent
+            .retain(|silent| !answered.contains(&silent.broker));
+        Some(lost)
+    });
+    lost.collect()
+}
+
+/// The partitions of which no replica knows a leader, with the reports on their newest replicas.
+fn leaderless(answers: &[Answer]) -> BTreeMap<TopicPartition, Vec<Report<'_>>> {
+    let mut partitions: BTreeMap<TopicPartition, Vec<Report<'_>>> = BTreeMap::new();
     for (broker, answer) in answers {
         for described in &answer.partitions {
             if let Some(named) = &described.partition {
@@ -84,111 +162,126 @@ pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
             }
         }
     }
-    let lost = partitions.into_iter().filter_map(|(key, described)| {
-        let newest = described.iter().map(|(_, at)| at.epoch).max()?;
-        let known: Vec<_> = described
-            .into_iter()
-            .filter(|(_, at)| at.epoch == newest)
-            .collect();
-        let placed = &known.first()?.1.replica_broker_ids;
+    partitions.retain(|_, known| {
+        let newest = known.iter().map(|(_, at)| at.epoch).max();
+        known.retain(|(_, at)| Some(at.epoch) == newest);
+        let placed = known.iter().flat_map(|(_, at)| &at.replica_broker_ids);
         let states = known.iter().filter_map(|(_, at)| at.replica.as_ref());
         let voters = states.flat_map(|state| &state.voter_broker_ids);
-        let placed: BTreeSet<_> = placed.iter().chain(voters).collect();
+        let placed: BTreeSet<_> = placed.chain(voters).collect();
         let mut holders = answers.iter().filter(|(broker, _)| placed.contains(broker));
-        let says_so = |(broker, _): &Answer| known.iter().any(|(by, _)| by == broker);
-        if !holders.all(says_so) {
-            return None;
-        }
-        let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect();
-        let mut lost = of_partition(&key, &known)?;
-        lost.silent
-            .retain(|silent| !answered.contains(&silent.broker));
-        Some(lost)
+        holders.all(|(broker, _)| known.iter().any(|(by, _)| by == broker))
     });
-    lost.collect()
+    partitions
 }
 
-fn of_partition(
-    key: &TopicPartition,
-    known: &[(u32, &v1::LeaderlessPartition)],
-) -> Option<OfflinePartition> {
-    let (_, placed) = known.first()?;
-    let replicas = placed.replica_broker_ids.clone();
-    let is_well = |state: &&v1::ReplicaState| state.failure.is_empty() && state.is_voter;
-    let mut well: Vec<_> = known
-        .iter()
-        .filter(|(broker, _)| replicas.contains(broker))
-        .filter_map(|(broker, at)| Some((*broker, at.replica.as_ref().filter(is_well)?)))
-        .collect();
-    let blocking = blocking_voters(&well, known);
-    if well.len() * 2 > replicas.len() && blocking.is_empty() {
+/// The facts of a partition. What a broker says of its own replica goes before what others say.
+fn election(known: &[Report<'_>]) -> Election {
+    let mut election = Election::default();
+    for (_, at) in known {
+        election.replicas.clone_from(&at.replica_broker_ids);
+        let rebuilding = at.rebuilding_broker_ids.iter();
+        let rebuilding = rebuilding.map(|broker| (*broker, Standing::Rebuilding));
+        let lost = at.lost_broker_ids.iter();
+        let lost = lost.map(|broker| (*broker, Standing::Lost));
+        election.standings.extend(rebuilding.chain(lost));
+    }
+    let mut times = Vec::new();
+    for (broker, at) in known {
+        let Some(state) = at.replica.as_ref() else {
+            election
+                .standings
+                .entry(*broker)
+                .or_insert(Standing::Failed);
+            continue;
+        };
+        let (is_placed, voters) = (election.replicas.contains(broker), &state.voter_broker_ids);
+        // A replica that a move adds votes even before it hears of its promotion. One that a move
+        // has removed is whole, and knows who votes instead.
+        let is_new = at.rebuilding_broker_ids.contains(broker);
+        let is_removed = is_placed && !is_new && !voters.is_empty() && !voters.contains(broker);
+        let standing = if !state.failure.is_empty() {
+            Standing::Failed
+        } else if state.is_voter || is_removed || !is_placed {
+            Standing::Votes
+        } else {
+            Standing::Rebuilding
+        };
+        if standing == Standing::Votes && (is_placed || state.is_voter) && !voters.is_empty() {
+            election.voters.push(voters.clone());
+        }
+        if standing == Standing::Votes && state.is_voter && at.leaderless_ms > 0 {
+            times.push(at.leaderless_ms);
+        }
+        election.standings.insert(*broker, standing);
+    }
+    election.leaderless_for = Duration::from_millis(times.into_iter().min().unwrap_or(0));
+    election
+}
+
+fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePartition> {
+    let (election, (_, placed)) = (election(known), known.first()?);
+    let Outlook::NoQuorum(lack) = election.outlook() else {
+        return None;
+    };
+    let replicas = election.replicas.clone();
+    let votes = |broker: &u32| election.standing(*broker) == Standing::Votes;
+    let well = replicas.iter().filter(|broker| votes(broker));
+    let well = well.filter_map(|broker| {
+        let (_, at) = known.iter().find(|(by, _)| by == broker)?;
+        Some((*broker, *at, at.replica.as_ref().filter(|it| it.is_voter)?))
+    });
+    let well: Vec<_> = well.collect();
+    let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
+    // Among equal replicas, the preferred broker wins.
+    let best = well.iter().rev().max_by_key(|(.., state)| end(state));
+    let newest = best.map(|(.., state)| end(state));
+    let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
+    let is_behind = answering.any(|state| state.failure.is_empty() && Some(end(state)) > newest);
+    // A recovery would abandon the records of a replica that the move has added.
+    if lack.is_of_move && is_behind {
         return None;
     }
-    // Among equal replicas, the preferred broker wins.
-    well.sort_by_key(|(broker, _)| replicas.iter().position(|placed| placed == broker));
-    let best = well
-        .iter()
-        .rev()
-        .max_by_key(|(_, state)| (state.last_term, state.last_index));
-    let well: BTreeSet<u32> = well.iter().map(|(broker, _)| *broker).collect();
-    let mut lost: Vec<u32> = replicas.clone();
-    lost.retain(|broker| !well.contains(broker));
-    lost.extend(blocking.iter().filter(|broker| !replicas.contains(broker)));
+    let mut lost = replicas.clone();
+    lost.retain(|at| well.iter().all(|(broker, ..)| broker != at));
+    let added = lack.missing.keys().filter(|at| !replicas.contains(at));
+    lost.extend(added.filter(|_| !is_behind));
+    // Half of the replicas have a member in every majority.
+    let is_lossless = well.len() * 2 >= replicas.len()
+        && well.iter().any(|(.., state)| {
+            state.is_placement_binding && newest.is_some_and(|(term, _)| term == state.last_term)
+        });
     let request = v1::RecoverPartitionRequest {
         partition: placed.partition.clone(),
         epoch: placed.epoch,
-        replica_id: best.map_or(0, |(_, state)| state.replica_id),
+        replica_id: best.map_or(0, |(.., state)| state.replica_id),
         lost_broker_ids: lost.clone(),
-        log_end_offset: best.map_or(0, |(_, state)| state.log_end_offset),
+        log_end_offset: best.map_or(0, |(.., state)| state.log_end_offset),
     };
-    let left = best.and_then(|(broker, _)| known.iter().find(|(by, _)| by == broker));
-    let groups = left.map_or_else(Vec::new, |(_, at)| at.group_ids.clone());
+    let left = best.map(|(_, at, _)| *at);
+    let transactions = left.into_iter().flat_map(|at| &at.transactions);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
         partition: key.partition,
-        replicas,
         silent: silent(&lost, known),
-        groups,
-        group_count: left.map_or(0, |(_, at)| at.group_count),
+        groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
+        group_count: left.map_or(0, |at| at.group_count),
+        is_lossless,
+        transactions: transactions.map(Into::into).collect(),
         lost,
-        survivor: best.map(|(broker, state)| RemainingReplica {
+        survivor: best.map(|(broker, _, state)| RemainingReplica {
             broker: *broker,
             log_start_offset: state.log_start_offset,
             log_end_offset: state.log_end_offset,
             high_watermark: state.high_watermark,
         }),
+        replicas,
         request,
     })
 }
 
-/// The missing voters of those replicas in `well` that lack a majority of their voters. A
-/// reassignment may have promoted them. Empty if a replica that it adds is ahead of all in `well`:
-/// a recovery would abandon that one's records.
-fn blocking_voters(
-    well: &[(u32, &v1::ReplicaState)],
-    known: &[(u32, &v1::LeaderlessPartition)],
-) -> BTreeSet<u32> {
-    let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
-    let newest = well.iter().map(|(_, state)| end(state)).max();
-    let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
-    if answering.any(|state| state.failure.is_empty() && Some(end(state)) > newest) {
-        return BTreeSet::new();
-    }
-    let can_vote = |voter: &u32| {
-        let said = known.iter().find(|(broker, _)| broker == voter);
-        let replica = said.and_then(|(_, at)| at.replica.as_ref());
-        replica.is_some_and(|replica| replica.failure.is_empty())
-    };
-    let missing = well.iter().filter_map(|(_, state)| {
-        let voters = state.voter_broker_ids.iter().copied();
-        let (up, missing): (Vec<_>, Vec<_>) = voters.partition(can_vote);
-        (up.len() <= missing.len()).then_some(missing)
-    });
-    missing.flatten().collect()
-}
-
 /// The lost brokers that another broker reports as silent. The most recent contact counts.
-fn silent(lost: &[u32], known: &[(u32, &v1::LeaderlessPartition)]) -> Vec<SilentBroker> {
+fn silent(lost: &[u32], known: &[Report<'_>]) -> Vec<SilentBroker> {
     let of_broker = |broker: &u32| {
         let told = known.iter().flat_map(|(_, at)| &at.silent);
         let told = told.filter(|silent| silent.broker_id == *broker);
@@ -293,6 +386,26 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_that_a_move_has_removed_is_not_taken_for_one_that_is_rebuilt() {
+        let state = |is_voter, last_index| {
+            holds(3, last_index).map(|state| v1::ReplicaState {
+                is_voter,
+                voter_broker_ids: vec![3, 4, 5],
+                ..state
+            })
+        };
+        let states = [
+            (1, state(false, 8)),
+            (2, state(false, 8)),
+            (5, state(true, 9)),
+        ];
+        let known = answers(&[1, 2, 3], &states);
+        assert_eq!(survivor(&known), None);
+        let why = elections(&known).pop_first().unwrap().1.why_stuck("t");
+        assert!(why.unwrap().contains("bring brokers 3, 4 back"));
+    }
+
+    #[test]
     fn what_one_holder_knows_to_be_led_is_led() {
         let mut known = answers(&[1, 2, 3], &[(1, holds(3, 9))]);
         known.push((2, v1::DescribeLeaderlessResponse::default()));
@@ -316,6 +429,26 @@ mod tests {
             survivor(&answers(&[1, 2, 3], &states)),
             Some((2, vec![1, 3]))
         );
+    }
+
+    #[test]
+    fn no_loss_is_claimed_only_where_every_majority_has_a_remaining_replica() {
+        let state = |is_placement_binding, voters: &[u32]| {
+            holds(3, 9).map(|state| v1::ReplicaState {
+                is_placement_binding,
+                voter_broker_ids: voters.to_vec(),
+                ..state
+            })
+        };
+        let is_lossless = |placed: &[u32], states: &[(u32, Option<v1::ReplicaState>)]| {
+            plan(&answers(placed, states))[0].is_lossless
+        };
+        assert!(is_lossless(&[1, 2], &[(1, state(true, &[1, 2]))]));
+        assert!(!is_lossless(&[1, 2, 3], &[(1, state(true, &[1, 2, 3]))]));
+        // The new voters of a move may have gone on alone, unless its last leader knows better.
+        let moved = |knows| [(1, state(knows, &[1, 4, 5])), (2, state(false, &[1, 4, 5]))];
+        assert!(is_lossless(&[1, 2, 3], &moved(true)));
+        assert!(!is_lossless(&[1, 2, 3], &moved(false)));
     }
 
     #[test]

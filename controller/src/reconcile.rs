@@ -2,7 +2,8 @@
 //!
 //! Data is deleted only when a committed deletion names the topic's UUID and the image says that
 //! this broker holds a replica of it, or when a committed decision has removed the replica from its
-//! group. A replica that the image does not know at all is kept and reported.
+//! group. A replica that the image does not know at all is kept and reported, unless it is one of
+//! the [`spare_replicas`].
 //!
 //! Where a new replica takes the place of one on the same broker, only the new one runs: the old
 //! one is detached with its data until the change is over.
@@ -138,6 +139,25 @@ pub fn reconcile(
         }
     }
     plan
+}
+
+/// The replicas on `me` that a recovery between the two images left out although it did not count
+/// them as lost. Each holds no more than the replica that was kept, and is a spare copy until the
+/// partition has its replicas again.
+pub fn spare_replicas(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> Vec<Location> {
+    let spares = new.recovered().filter_map(|(topic, index, recovery)| {
+        let (before, now) = (old.partition(topic.id, index)?, topic.partition(index)?);
+        // More changes than the recovery and its report could hide an earlier recovery.
+        let is_next = before.group != now.group && now.epoch <= before.epoch.saturating_add(2);
+        let here = before.replicas.iter().find(|at| at.broker == me)?;
+        let is_spare = is_next && !recovery.lost.contains(&me) && !now.replicas.contains(here);
+        is_spare.then_some(Location {
+            topic_id: topic.id,
+            partition: index,
+            replica: here.id,
+        })
+    });
+    spares.collect()
 }
 
 impl Plan {
@@ -457,6 +477,24 @@ mod tests {
         assert_eq!(plan.unknown, [given_up]);
         let plan = reconcile(None, &image, OTHER, &present(Presence::Stopped));
         assert_eq!((plan.actions.len(), plan.unknown), (1, vec![given_up]));
+    }
+
+    #[test]
+    fn only_a_replica_that_a_recovery_neither_keeps_nor_counts_as_lost_is_spare() {
+        let old = image(&[created(1)]);
+        let mut whole = recovered(1);
+        if let Event::PartitionRecovered { recovery, .. } = &mut whole {
+            recovery.lost.clear();
+        }
+        let spare = Location {
+            replica: ReplicaId(111),
+            ..here(1)
+        };
+        let new = image(&[created(1), whole]);
+        assert_eq!(spare_replicas(&old, &new, OTHER), [spare]);
+        assert_eq!(spare_replicas(&old, &new, ME), []);
+        let given_up = image(&[created(1), recovered(1)]);
+        assert_eq!(spare_replicas(&old, &given_up, OTHER), []);
     }
 
     #[test]

@@ -86,6 +86,8 @@ causes! {
     NoQuorum = "no_quorum", Stuck;
     /// Enough replicas are there, and none leads yet.
     Electing = "electing", Waiting;
+    /// Enough replicas are there, and their election does not end.
+    ElectionOverdue = "election_overdue", Stuck;
     /// The broker that leads does not answer.
     LeaderUnreachable = "leader_unreachable", Stuck;
 
@@ -123,6 +125,8 @@ causes! {
     MemberSilent = "member_silent", Waiting;
     /// Its member has paused it.
     Paused = "paused", Stuck;
+    /// A transaction has staged an offset and has not ended.
+    UnstableOffset = "unstable_offset", Waiting;
     /// Its member commits nothing.
     NotCommitting = "not_committing", Stuck;
     /// Nothing was ever committed.
@@ -144,7 +148,7 @@ impl Cause {
     pub(crate) fn stops_readers(self) -> bool {
         matches!(
             self,
-            Self::NoQuorum | Self::Electing | Self::LeaderUnreachable
+            Self::NoQuorum | Self::Electing | Self::ElectionOverdue | Self::LeaderUnreachable
         )
     }
 

@@ -44,7 +44,7 @@ pub async fn explain_group(
 ) -> Result<Vec<Line>, Error> {
     let asked = async {
         let described = admin.raw().describe_group(group).await?;
-        let offsets = admin.raw().group_offsets(group).await?;
+        let offsets = admin.raw().fetch_all_offsets(group).await?;
         Ok((described, offsets))
     };
     let (described, offsets) = match tokio::time::timeout(COORDINATOR_PATIENCE, asked).await {

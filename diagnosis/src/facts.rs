@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::TopicPartition;
+use highwater_client::election::Election;
 
 /// What is wrong, by the broker's own name for it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub(crate) struct Moving {
     /// Log entries copied, and to be copied.
     pub(crate) copied: Option<(u64, u64)>,
     pub(crate) is_cancelled: bool,
+    /// Those of `to` that are down.
+    pub(crate) down: Vec<u32>,
 }
 
 /// A replica that knows no leader.
@@ -78,6 +81,8 @@ pub(crate) struct PartitionFacts {
     /// Of the replicas that know no leader, the one that has known none for longest.
     pub(crate) leaderless: Option<Leaderless>,
     pub(crate) replicas: Vec<ReplicaFacts>,
+    /// Who votes, if all replicas that are up say that it has no leader.
+    pub(crate) election: Option<Election>,
     /// Brokers with an in-sync replica, as last reported by the leader.
     pub(crate) in_sync: Vec<u32>,
     /// How many of them `acks=quorum` needs (`min.insync.replicas`).
@@ -159,4 +164,6 @@ pub(crate) struct GroupFacts {
     /// The last one first.
     pub(crate) fenced: Vec<FencedFacts>,
     pub(crate) committed: BTreeMap<TopicPartition, CommittedFacts>,
+    /// Partitions for which a transaction has staged an offset and does not end at once.
+    pub(crate) unstable: BTreeSet<TopicPartition>,
 }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::future::join_all;
+use highwater_client::election::Election;
 use highwater_client::protocol::{
-    Broker, CommittedOffset, DescribeClusterResponse, DescribeTopicResponse, DescribedGroup,
-    FencedMember, GroupMember, GroupState, HealthFinding, MemberState, Move, PartitionDescription,
-    PartitionMetadata, PausedPartition, RemovalReason, ReplicaStanding, TopicMetadata,
-    TopicPartitions,
+    Broker, DescribeClusterResponse, DescribeTopicResponse, DescribedGroup, FencedMember,
+    FetchOffsetsResponse, GroupMember, GroupState, HealthFinding, MemberState, Move,
+    PartitionDescription, PartitionMetadata, PausedPartition, RemovalReason, ReplicaStanding,
+    TopicMetadata, TopicPartitions,
 };
 use highwater_client::{Admin, Error, Offset, Reason, TopicPartition, TransactionDescription};
 
@@ -27,6 +28,7 @@ pub struct Brokers {
     topics: Vec<TopicMetadata>,
     moves: Vec<Move>,
     open_transactions: Vec<TransactionDescription>,
+    elections: BTreeMap<TopicPartition, Election>,
 }
 
 /// Each broker's description of a topic or, if it did not answer, the health of its replicas.
@@ -46,8 +48,11 @@ impl Brokers {
     /// None answers, or the user may not describe the cluster.
     pub async fn ask(admin: &Admin) -> Result<Self, Error> {
         let metadata = admin.raw().metadata(&[]).await?;
-        let brokers = question::describe_brokers(admin, &metadata.brokers).await?;
-        let brokers: Vec<_> = brokers
+        let (brokers, elections) = futures::join!(
+            question::describe_brokers(admin, &metadata.brokers),
+            question::elections(admin, &metadata.brokers)
+        );
+        let brokers: Vec<_> = brokers?
             .into_iter()
             .map(|(broker, said)| (broker, said.map_err(ReplicaHealth::from)))
             .collect();
@@ -67,6 +72,7 @@ impl Brokers {
             topics: metadata.topics,
             moves,
             open_transactions,
+            elections,
         })
     }
 
@@ -113,6 +119,11 @@ impl Brokers {
             });
             let mut facts = self.partition(name, partition, &views.collect::<Vec<_>>(), said);
             facts.min_in_sync = min_in_sync.unwrap_or(1);
+            let place = TopicPartition {
+                topic: name.into(),
+                partition: number,
+            };
+            facts.election = self.elections.get(&place).cloned();
             facts
         };
         Some(any.partitions.iter().map(one).collect())
@@ -193,6 +204,7 @@ impl Brokers {
             leaderless: leaderless.max_by_key(|one| one.for_ms),
             follower_findings: of_followers.collect(),
             replicas,
+            election: None,
             in_sync: newest.in_sync_broker_ids.clone(),
             min_in_sync: 1,
             start: told
@@ -267,7 +279,11 @@ impl Brokers {
                 let finding = replica.finding.as_ref();
                 ReplicaHealth::Failed(finding.map(Finding::from).unwrap_or_default())
             }
-            ReplicaStanding::Starting | ReplicaStanding::Unspecified => ReplicaHealth::Starting,
+            ReplicaStanding::Starting | ReplicaStanding::Unspecified => {
+                let mut findings = self.findings(broker);
+                let failed = findings.find(|one| one.reason == "REPLICA_NOT_STARTED");
+                failed.map_or(ReplicaHealth::Starting, ReplicaHealth::Failed)
+            }
         }
     }
 
@@ -275,7 +291,17 @@ impl Brokers {
         let mut moves = self.moves.iter();
         let found = moves.find(|one| one.topic == topic && one.partition == partition)?;
         let progress = found.progress;
+        let is_down = |id: &u32| {
+            let mut brokers = self.brokers.iter();
+            brokers.any(|(broker, said)| broker.broker_id == *id && !broker.alive && said.is_err())
+        };
         Some(Moving {
+            down: found
+                .to_broker_ids
+                .iter()
+                .copied()
+                .filter(is_down)
+                .collect(),
             to: found.to_broker_ids.clone(),
             copied: progress.map(|progress| (progress.entries_copied, progress.entries)),
             is_cancelled: found.is_cancelled,
@@ -310,13 +336,13 @@ impl GroupFacts {
     /// whose topic was deleted.
     pub(crate) fn new(
         described: DescribedGroup,
-        offsets: Vec<CommittedOffset>,
+        offsets: FetchOffsetsResponse,
         now_ms: i64,
         commits_within_ms: u64,
     ) -> (Self, usize) {
         let mut committed = BTreeMap::new();
         let mut gone = 0;
-        for offset in offsets {
+        for offset in offsets.offsets {
             let (Some(named), Some(at)) = (offset.partition, offset.offset) else {
                 continue;
             };
@@ -345,6 +371,7 @@ impl GroupFacts {
             empty_since_ms: described.empty_since_ms,
             fenced: described.fenced.into_iter().map(Into::into).collect(),
             committed,
+            unstable: places(&offsets.unstable),
         };
         (facts, gone)
     }
@@ -492,6 +519,7 @@ mod tests {
             }],
             moves: Vec::new(),
             open_transactions: Vec::new(),
+            elections: BTreeMap::new(),
         }
     }
 

@@ -62,7 +62,7 @@ pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict 
 pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
     let why = format!(
         "the group has offsets for {partitions} {} of deleted topics: their records are gone, and \
-         a new topic of the same name starts without these offsets; no action is needed",
+         a new topic of the same name starts without these offsets, which hold nothing up",
         if partitions == 1 {
             "partition"
         } else {
@@ -332,6 +332,16 @@ impl<'a> Case<'a> {
         }
         if of_partition.cause == Cause::OpenTransaction {
             return of_partition;
+        }
+        if self.group.unstable.contains(&self.place) {
+            let why = format!(
+                "{} owns it, and a transaction has staged an offset for it and has not ended: a \
+                 member that starts to read it waits for that; see `highwater transaction list`. \
+                 If no coordinator knows the transaction, the offset is dropped within seconds, \
+                 provided that all coordinators have a leader",
+                owner.name()
+            );
+            return Verdict::new(Cause::UnstableOffset, why);
         }
         let Some(committed) = self.committed else {
             return self.explain_uncommitted(owner, of_partition);

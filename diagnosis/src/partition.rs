@@ -1,5 +1,9 @@
 //! Why a partition does or does not take records.
 
+use std::time::Duration;
+
+use highwater_client::election::{Election, Outlook, Standing};
+
 use crate::age::{since, span};
 use crate::cause::{Cause, Verdict};
 use crate::facts::{Finding, Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
@@ -29,6 +33,25 @@ impl PartitionFacts {
             )
         };
         self.replicas.iter().filter(is_missing).collect()
+    }
+
+    /// Who votes: as all replicas together have said or, failing that, by their health alone.
+    fn election(&self) -> Election {
+        let standing = |replica: &ReplicaFacts| match replica.health {
+            ReplicaHealth::Failed(_) => (replica.broker, Standing::Failed),
+            ReplicaHealth::Down | ReplicaHealth::Silent(_) => (replica.broker, Standing::Down),
+            _ => (replica.broker, Standing::Votes),
+        };
+        let is_starting = |one: &ReplicaFacts| one.health == ReplicaHealth::Starting;
+        let leaderless = self
+            .leaderless
+            .filter(|_| !self.replicas.iter().any(is_starting));
+        self.election.clone().unwrap_or_else(|| Election {
+            replicas: self.replicas.iter().map(|one| one.broker).collect(),
+            voters: Vec::new(),
+            standings: self.replicas.iter().map(standing).collect(),
+            leaderless_for: Duration::from_millis(leaderless.map_or(0, |one| one.for_ms)),
+        })
     }
 
     fn majority(&self) -> usize {
@@ -95,6 +118,8 @@ impl PartitionFacts {
 fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let count = facts.replicas.len();
     match facts.leading().map(|leader| &leader.health) {
+        // It has yet to notice that its majority is gone, or has failed without a successor.
+        _ if count > 1 && facts.election.as_ref().is_some_and(Election::is_stuck) => {}
         Some(ReplicaHealth::Leads | ReplicaHealth::Failed(_)) => return None,
         // A sole replica elects itself when it is first needed, unless a move has added voters.
         Some(ReplicaHealth::Votes) if count == 1 && facts.moving.is_none() => return None,
@@ -121,36 +146,25 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         }
         Some(ReplicaHealth::Votes | ReplicaHealth::Down | ReplicaHealth::Starting) | None => {}
     }
-    let missing = facts.missing();
-    if missing.len() == count
-        && let [
-            ReplicaFacts {
-                health: ReplicaHealth::Failed(_),
-                ..
-            },
-        ] = &facts.replicas[..]
+    if let [sole] = &facts.replicas[..]
+        && matches!(sole.health, ReplicaHealth::Failed(_))
     {
         return None;
     }
-    if count - missing.len() < facts.majority() {
-        let brokers: Vec<String> = missing.iter().map(|one| one.broker.to_string()).collect();
-        return Some(Verdict::new(
-            Cause::NoQuorum,
-            format!(
-                "no leader can be elected, because {} missing: {}; {}bring {} back, or see \
-                 `highwater cluster recover` if their data is permanently lost",
-                match (count, missing.len()) {
-                    (1, _) => "its only replica is".to_owned(),
-                    (_, 1) => format!("1 of its {count} replicas is"),
-                    (_, gone) => format!("{gone} of its {count} replicas are"),
-                },
-                list(missing.iter().map(|replica| told(replica, now_ms))),
-                facts.since_when(),
-                brokers_text(&brokers),
-            ),
-        ));
-    }
-    Some(Verdict::new(Cause::Electing, facts.electing()))
+    let election = facts.election();
+    Some(match election.outlook() {
+        Outlook::Electing => Verdict::new(Cause::Electing, facts.electing()),
+        Outlook::Overdue => Verdict::new(Cause::ElectionOverdue, election.why_stuck(&facts.topic)?),
+        Outlook::NoQuorum(lack) => {
+            let cause = lack.cause(|broker, standing| {
+                let replica = facts.replicas.iter().find(|one| one.broker == broker);
+                let detail = replica.and_then(|replica| told(replica, standing, now_ms));
+                detail.unwrap_or_else(|| standing.describe(broker))
+            });
+            let (since, advice) = (facts.since_when(), lack.advice(&facts.topic));
+            Verdict::new(Cause::NoQuorum, format!("{cause}; {since}{advice}"))
+        }
+    })
 }
 
 /// The replica that counts takes no records.
@@ -277,11 +291,18 @@ fn moving(facts: &PartitionFacts) -> Option<Verdict> {
         let to: Vec<String> = moving.to.iter().map(u32::to_string).collect();
         format!("its replicas move to {}", brokers_text(&to))
     };
+    let down: Vec<String> = moving.down.iter().map(u32::to_string).collect();
+    let advice = if down.is_empty() || moving.is_cancelled {
+        "no action is needed".to_owned()
+    } else {
+        format!(
+            "the move does not end without {}: bring that back, or see `highwater cluster cancel`",
+            brokers_text(&down)
+        )
+    };
     Some(Verdict::new(
         Cause::MovingReplicas,
-        format!(
-            "broker {leader} leads it and takes records while {what}{copied}; no action is needed"
-        ),
+        format!("broker {leader} leads it and takes records while {what}{copied}; {advice}"),
     ))
 }
 
@@ -345,27 +366,23 @@ impl Finding {
     }
 }
 
-/// What is wrong with a replica.
-fn told(replica: &ReplicaFacts, now_ms: i64) -> String {
+/// What is wrong with a replica, if its broker has said more than its standing does.
+fn told(replica: &ReplicaFacts, standing: Standing, now_ms: i64) -> Option<String> {
     let broker = replica.broker;
-    match &replica.health {
-        ReplicaHealth::Down => format!("broker {broker} is down"),
-        ReplicaHealth::Silent(problem) => {
-            format!("broker {broker} does not answer here ({problem})")
+    match (&replica.health, standing) {
+        (ReplicaHealth::Silent(problem), Standing::Down) => {
+            Some(format!("broker {broker} does not answer here ({problem})"))
         }
-        ReplicaHealth::Failed(finding) => {
+        (ReplicaHealth::Failed(finding), Standing::Failed) => {
             let ago = finding.since_ms.map_or(String::new(), |since_ms| {
                 format!(" {} ago", span(since(since_ms, now_ms)))
             });
-            format!(
+            Some(format!(
                 "the replica on broker {broker} failed{ago} ({})",
                 finding.text()
-            )
+            ))
         }
-        ReplicaHealth::Leads | ReplicaHealth::Votes | ReplicaHealth::Refusing(_) => {
-            format!("broker {broker} is there")
-        }
-        ReplicaHealth::Starting => format!("the replica on broker {broker} is starting"),
+        _ => None,
     }
 }
 

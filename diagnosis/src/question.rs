@@ -2,14 +2,16 @@
 //! response, so a hung broker does not block the others, whose view of it is shown instead.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
-use futures::future::try_join_all;
-use highwater_client::protocol::{Broker, DescribeClusterResponse};
-use highwater_client::{Admin, Error, Reason};
+use futures::future::{join_all, try_join_all};
+use highwater_client::election::Election;
+use highwater_client::protocol::{Broker, DescribeClusterResponse, DescribeLeaderlessRequest};
+use highwater_client::{Admin, Error, Reason, TopicPartition};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -127,6 +129,18 @@ pub async fn describe_brokers(
         refusal.map_or(Ok((broker.clone(), said)), Err)
     });
     try_join_all(asked).await
+}
+
+/// The partitions without a leader, from the same answers as a recovery. Those with a replica on a
+/// broker that is up and does not answer are left out.
+pub async fn elections(admin: &Admin, brokers: &[Broker]) -> BTreeMap<TopicPartition, Election> {
+    let asked = brokers.iter().map(|broker| async move {
+        let request = DescribeLeaderlessRequest::default();
+        let said = ask(broker, admin.raw().leaderless_on(broker, request)).await;
+        (said.is_ok() || broker.alive).then(|| (broker.broker_id, said.unwrap_or_default()))
+    });
+    let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    highwater_client::elections(&answers)
 }
 
 /// The other brokers' view of an unreachable one, to append to its error; empty if no broker

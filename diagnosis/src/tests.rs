@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::TopicPartition;
+use highwater_client::election::{Election, Standing};
 
 use crate::cause::{Cause, Verdict};
 use crate::facts::{
@@ -153,7 +154,7 @@ fn a_majority_that_is_missing_is_told_by_replica() {
         "2 of its 3 replicas are missing",
         "broker 1 is down",
         "the replica on broker 2 failed 5 min ago (a hole)",
-        "; broker 3 has known no leader for 5 s; bring brokers 1, 2 back",
+        "; broker 3 has known no leader for 5 s; bring broker 1 back",
     ];
     assert_said(&of_topic(&facts), Cause::NoQuorum, &words);
     let words = ["because its only replica is missing: broker 1 is down; bring broker 1 back"];
@@ -183,6 +184,7 @@ fn replicas_that_are_there_elect_a_leader() {
         to: vec![4, 5],
         copied: None,
         is_cancelled: false,
+        down: Vec::new(),
     });
     let words = ["its move may also need a majority of brokers 4, 5"];
     assert_said(&of_topic(&facts), Cause::Electing, &words);
@@ -195,6 +197,33 @@ fn replicas_that_are_there_elect_a_leader() {
     assert_said(&of_topic(&facts), Cause::Electing, &["brokers 1, 2, 3"]);
     // A sole replica elects itself on demand.
     assert_said(&of_topic(&sole(ReplicaHealth::Votes)), Cause::Serving, &[]);
+}
+
+#[test]
+fn a_replica_that_is_being_rebuilt_elects_nobody() {
+    // The broker of the rebuilt replica still names the failed one as the leader.
+    let mut facts = replicated();
+    facts.replicas[0].health = ReplicaHealth::Failed(finding("LOG_DAMAGED", "a hole"));
+    let standings = [Standing::Failed, Standing::Votes, Standing::Rebuilding];
+    facts.election = Some(Election {
+        replicas: vec![1, 2, 3],
+        standings: (1..).zip(standings).collect(),
+        ..Election::default()
+    });
+    let words = [
+        "the replica on broker 1 failed (a hole), the replica on broker 3 is being rebuilt",
+        "waiting does not help: `highwater cluster recover t`",
+    ];
+    assert_said(&of_topic(&facts), Cause::NoQuorum, &words);
+}
+
+#[test]
+fn a_staged_offset_is_not_blamed_on_the_program() {
+    let mut facts = group(owner(), 15, 0);
+    facts.committed.clear();
+    facts.unstable.insert(place());
+    let verdict = explain_partition(&facts, &replicated());
+    assert_said(&verdict, Cause::UnstableOffset, &["has staged an offset"]);
 }
 
 #[test]
@@ -327,6 +356,7 @@ fn replicas_that_move_are_told_with_how_far_they_are() {
         to: vec![1, 2, 4],
         copied: Some((3, 10)),
         is_cancelled: false,
+        down: Vec::new(),
     });
     let words = ["its replicas move to brokers 1, 2, 4, 3 of 10 log entries are copied"];
     assert_said(&of_topic(&facts), Cause::MovingReplicas, &words);

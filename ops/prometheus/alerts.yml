@@ -39,7 +39,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions are neither written nor read: they have no leader"
-          description: "Coordinators of consumer groups count, too. A majority of their replicas is not up. Start the brokers that are down; `highwater cluster health` says more."
+          description: "Coordinators of consumer groups count, too. Too few of their replicas vote, or they do not reach each other. `highwater cluster health` says why, and what helps."
 
       - alert: HighwaterNoController
         expr: max by (job) (highwater_controller_broker_id) == 0

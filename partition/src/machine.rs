@@ -128,6 +128,7 @@ impl PartitionMachine {
                 next_sequence,
             } => Ok(self.decide_probe(abort, next_sequence)),
             Command::AbortOrphan(orphan) => Ok(self.decide_orphan(orphan)),
+            Command::CommitOrphan(orphan, marker) => Ok(self.decide_lost_marker(orphan, marker)),
             Command::Trim { to } => self.decide_trim(to),
             Command::ExpireProducers { trusted } => Ok(self.decide_expiry(trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),

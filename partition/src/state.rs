@@ -6,17 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_consensus::machine::{BatchFacts, Timestamp};
 use highwater_proto::ProducerId;
-use highwater_proto::batch::TimestampType;
+use highwater_proto::batch::{BatchHeader, TimestampType};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
-use highwater_storage::Offset;
+use highwater_storage::{Frame, FrameKind, Offset};
 use prost::Message;
 
 use super::compaction::{CleaningNote, DeleteHorizon};
 use super::evicted::EvictedProducers;
 use super::marks::TimeMarks;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
-use super::transactions::TransactionTable;
+use super::transactions::{OpenTransaction, TransactionTable};
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
@@ -70,6 +70,34 @@ impl State {
     ) -> Result<Vec<ProducerSummary>, BadSnapshot> {
         let state = Self::decode(snapshot)?;
         Ok(state.producers.summaries(now, state.transactions.view()))
+    }
+
+    /// The transactions that are open after a snapshot and the frames that follow it, each with the
+    /// lowest number that it can have. Frames count up to the first that does not fit.
+    ///
+    /// # Errors
+    /// [`BadSnapshot`] when no known version wrote the snapshot.
+    pub fn open_after(
+        snapshot: &[u8],
+        frames: impl Iterator<Item = Frame>,
+    ) -> Result<Vec<(OpenTransaction, u64)>, BadSnapshot> {
+        let mut state = Self::decode(snapshot)?;
+        for frame in frames {
+            let applied = match frame.kind {
+                FrameKind::Batch => BatchHeader::parse(&frame.payload)
+                    .map_err(|error| error.to_string())
+                    .and_then(|header| state.apply_batch(frame.base_offset, &(&header).into())),
+                FrameKind::Events => state.apply_events(&frame.payload),
+                _ => state.apply_lost(frame.base_offset, frame.offset_count),
+            };
+            if applied.is_err() {
+                break;
+            }
+        }
+        let table = &state.transactions;
+        let numbered =
+            |open: &OpenTransaction| (*open, table.status(open.producer.id).fence.number);
+        Ok(table.view().open.iter().map(numbered).collect())
     }
 
     /// Applies the batch at `base_offset`. The error says why it is invalid.

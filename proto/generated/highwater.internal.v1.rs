@@ -4060,7 +4060,7 @@ pub struct TakeStepRequest {
     #[prost(message, optional, tag = "3")]
     pub target: ::core::option::Option<PartitionOfTopic>,
     /// Which step.
-    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub step: ::core::option::Option<take_step_request::Step>,
 }
 /// Nested message and enum types in `TakeStepRequest`.
@@ -4086,6 +4086,9 @@ pub mod take_step_request {
         /// At any coordinator.
         #[prost(message, tag = "9")]
         Claim(super::ClaimStep),
+        /// At any coordinator.
+        #[prost(message, tag = "10")]
+        Trace(super::TraceStep),
     }
 }
 /// Adds partitions and groups to a transaction.
@@ -4163,8 +4166,47 @@ pub struct OpenInPartition {
     #[prost(message, optional, tag = "2")]
     pub partition: ::core::option::Option<PartitionOfTopic>,
 }
-/// The result of a step.
+/// Asks what the coordinator knows of the transactions that left these remnants. Changes nothing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TraceStep {
+    /// The remnants.
+    #[prost(message, repeated, tag = "1")]
+    pub remnants: ::prost::alloc::vec::Vec<TransactionRemnant>,
+}
+/// Records or staged offsets that wait for the end of their transaction.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionRemnant {
+    /// Their producer. The epoch of staged offsets is not known.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// The partition of the records; absent for staged offsets.
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<PartitionOfTopic>,
+    /// The number of the transaction; for records, the lowest that it can be.
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+}
+/// What a coordinator knows of a remnant whose producer id belongs to one of its owners.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TracedTransaction {
+    /// The position of the remnant in the question.
+    #[prost(uint32, tag = "1")]
+    pub position: u32,
+    /// The transactional id, or the group of the member.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Present if a member owns the transaction.
+    #[prost(message, optional, tag = "3")]
+    pub member: ::core::option::Option<OwningMember>,
+    /// Whether the coordinator has yet to complete the transaction.
+    #[prost(bool, tag = "4")]
+    pub is_unfinished: bool,
+    /// Its end, if it is decided and still known.
+    #[prost(message, optional, tag = "5")]
+    pub marker: ::core::option::Option<TransactionMarker>,
+}
+/// The result of a step.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TakeStepResponse {
     /// Of `enlist`: the number of the transaction.
     #[prost(uint64, tag = "1")]
@@ -4175,6 +4217,9 @@ pub struct TakeStepResponse {
     /// Of `claim`: one for each transaction, in order.
     #[prost(bool, repeated, tag = "3")]
     pub claimed: ::prost::alloc::vec::Vec<bool>,
+    /// Of `trace`.
+    #[prost(message, repeated, tag = "4")]
+    pub traced: ::prost::alloc::vec::Vec<TracedTransaction>,
 }
 /// Generated client implementations.
 pub mod transaction_service_client {

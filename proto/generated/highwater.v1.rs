@@ -5212,6 +5212,10 @@ pub struct FetchOffsetsResponse {
     /// The answers.
     #[prost(message, repeated, tag = "1")]
     pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
+    /// If all partitions were asked for: those for which a transaction has staged a newer offset and
+    /// did not end within a second. A request that names one fails with UNSTABLE_OFFSET_COMMIT.
+    #[prost(message, repeated, tag = "2")]
+    pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
 }
 /// Deletes committed offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8519,6 +8523,9 @@ pub struct DescribeLeaderlessRequest {
     /// Names of topics; empty: all.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also list the transactions that are open in each replica, which takes longer.
+    #[prost(bool, tag = "2")]
+    pub with_transactions: bool,
 }
 /// Partitions without a leader.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8552,6 +8559,34 @@ pub struct LeaderlessPartition {
     /// The total number of those groups.
     #[prost(uint32, tag = "7")]
     pub group_count: u32,
+    /// Those of `replica_broker_ids` whose replica was lost with its data directory.
+    #[prost(uint32, repeated, tag = "8")]
+    pub lost_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// Those of them whose replica is being rebuilt and has no vote yet.
+    #[prost(uint32, repeated, tag = "9")]
+    pub rebuilding_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// Milliseconds since the answering broker's replica last knew a leader; 0 if that is not known.
+    #[prost(uint64, tag = "10")]
+    pub leaderless_ms: u64,
+    /// The transactions that are open at the end of that replica's log, if they were asked for.
+    #[prost(message, repeated, tag = "11")]
+    pub transactions: ::prost::alloc::vec::Vec<InterruptedTransaction>,
+}
+/// A transaction that is open in a replica from which a partition could be recovered.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InterruptedTransaction {
+    /// Whose it is; absent if no coordinator says so, or the caller may not describe the owner.
+    #[prost(message, optional, tag = "1")]
+    pub owner: ::core::option::Option<TransactionOwner>,
+    /// The producer id and epoch of its batches.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<ProducerIdentity>,
+    /// The offset of its first record; absent if the replica is its coordinator.
+    #[prost(uint64, optional, tag = "3")]
+    pub first_offset: ::core::option::Option<u64>,
+    /// How it ends after a recovery from this replica.
+    #[prost(enumeration = "TransactionFate", tag = "4")]
+    pub fate: i32,
 }
 /// A broker that no other broker hears from. Its replicas can be abandoned once it has been silent
 /// long enough.
@@ -8598,6 +8633,10 @@ pub struct ReplicaState {
     /// which a reassignment promotes them, and an election then needs a majority of them too.
     #[prost(uint32, repeated, tag = "9")]
     pub voter_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// Whether it knows that every committed record is on a majority of `replica_broker_ids`: no
+    /// reassignment is under way, or it led the term of its last entry and the old voters still counted.
+    #[prost(bool, tag = "14")]
+    pub is_placement_binding: bool,
 }
 /// Recovers a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8621,6 +8660,47 @@ pub struct RecoverPartitionRequest {
 /// The recovery is decided.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverPartitionResponse {}
+/// How a transaction ends in a recovered partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionFate {
+    /// Not known, because a coordinator does not answer.
+    Unspecified = 0,
+    /// It is not decided yet, and its coordinator ends it as usual.
+    Open = 1,
+    /// Its coordinator knows it as committed, so it is committed.
+    Committed = 2,
+    /// Its coordinator knows it as aborted, so it is aborted.
+    Aborted = 3,
+    /// Its outcome is lost, so it is aborted, although it may be committed elsewhere.
+    Forgotten = 4,
+}
+impl TransactionFate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSACTION_FATE_UNSPECIFIED",
+            Self::Open => "TRANSACTION_FATE_OPEN",
+            Self::Committed => "TRANSACTION_FATE_COMMITTED",
+            Self::Aborted => "TRANSACTION_FATE_ABORTED",
+            Self::Forgotten => "TRANSACTION_FATE_FORGOTTEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_FATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRANSACTION_FATE_OPEN" => Some(Self::Open),
+            "TRANSACTION_FATE_COMMITTED" => Some(Self::Committed),
+            "TRANSACTION_FATE_ABORTED" => Some(Self::Aborted),
+            "TRANSACTION_FATE_FORGOTTEN" => Some(Self::Forgotten),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod recovery_service_client {
     #![allow(
@@ -8715,8 +8795,8 @@ pub mod recovery_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists the partitions whose replica on the answering broker knows no leader, with that replica's
-        /// log position, and the partitions whose brokers are all down. Ask every broker.
+        /// Lists the partitions for which the answering broker cannot confirm a leader, each with the log
+        /// position of its replica there. A partition has no leader if all its brokers that are up list it.
         pub async fn describe_leaderless(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeLeaderlessRequest>,
@@ -8789,8 +8869,8 @@ pub mod recovery_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RecoveryServiceServer.
     #[async_trait]
     pub trait RecoveryService: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists the partitions whose replica on the answering broker knows no leader, with that replica's
-        /// log position, and the partitions whose brokers are all down. Ask every broker.
+        /// Lists the partitions for which the answering broker cannot confirm a leader, each with the log
+        /// position of its replica there. A partition has no leader if all its brokers that are up list it.
         async fn describe_leaderless(
             &self,
             request: tonic::Request<super::DescribeLeaderlessRequest>,

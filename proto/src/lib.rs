@@ -4,6 +4,7 @@
 
 pub mod batch;
 mod codec;
+pub mod election;
 mod error;
 mod ids;
 mod re2;

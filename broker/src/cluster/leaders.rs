@@ -35,7 +35,8 @@ impl Leaders {
     }
 
     /// The leader of a partition and its term. A leader that is down does not count. A sole replica
-    /// is reported even before its election, which the first request that needs it triggers.
+    /// is reported even before its election, which the first request that needs it triggers, unless
+    /// a move adds others whose votes it may need.
     pub(crate) fn of(
         &self,
         partition: &Partition,
@@ -46,7 +47,8 @@ impl Leaders {
             let found = replicas.find(|candidate| candidate.id == replica);
             found.map(|replica| replica.broker)
         };
-        let seen_here = match hosted.map(|hosted| hosted.shared.role()) {
+        let role = hosted.map(|hosted| hosted.shared.role());
+        let seen_here = match role {
             Some(PartitionRole::Serving { term } | PartitionRole::Opening { term }) => {
                 (Some(self.me), term)
             }
@@ -58,11 +60,12 @@ impl Leaders {
             announced.map_or((None, Term(0)), |leader| (on(leader.replica), leader.term));
         let (leader, term) = newer(seen_here, self.not_over(announced, seen_here));
         let sole = match &partition.replicas[..] {
-            [sole] => Some(sole.broker),
+            [sole] if partition.adding().next().is_none() => Some(sole.broker),
             _ => None,
         };
-        let leader = leader.filter(|leader| self.is_up(*leader)).or(sole);
-        (leader, term)
+        let has_failed = |leader| leader == self.me && role == Some(PartitionRole::Quarantined);
+        let leader = leader.filter(|leader| self.is_up(*leader) && !has_failed(*leader));
+        (leader.or(sole), term)
     }
 
     /// The brokers with an in-sync replica of a partition, sorted, as its leader last announced

@@ -112,7 +112,7 @@ impl SentCommand {
         // These answers rely on the absence of state, and a deposed leader may lack newer state.
         if matches!(
             answer,
-            Answer::Refused(_) | Answer::Claimed(_) | Answer::Transactions(_)
+            Answer::Refused(_) | Answer::Claimed(_) | Answer::Traced(_) | Answer::Transactions(_)
         ) {
             let confirmed = replica.shards.confirm_leadership(replica.group, by).await;
             let deposed = Refusal::NotLeader { leader: None };

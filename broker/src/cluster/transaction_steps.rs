@@ -148,6 +148,13 @@ impl TransactionSteps {
                     claimed,
                     ..Taken::default()
                 },
+                Answer::Traced(traced) => Taken {
+                    traced: traced
+                        .iter()
+                        .map(transaction::wire::encode_traced)
+                        .collect(),
+                    ..Taken::default()
+                },
                 _ => Taken::default(),
             },
         )

@@ -191,6 +191,7 @@ impl GroupsService for Groups {
                            `highwater transaction list`";
             return Err(ApiError::new(Reason::UnstableOffsetCommit, message).into());
         }
+        let unstable = self.name_partitions(&Vec::from_iter(found.unstable));
         let offsets = found.offsets.into_iter().enumerate().map(|(at, found)| {
             let asked = request.partitions.get(at).cloned();
             match found {
@@ -205,7 +206,10 @@ impl GroupsService for Groups {
             }
         });
         let offsets = offsets.collect();
-        Ok(Response::new(v1::FetchOffsetsResponse { offsets }))
+        Ok(Response::new(v1::FetchOffsetsResponse {
+            offsets,
+            unstable,
+        }))
     }
 
     async fn delete_offsets(

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use highwater_proto::transaction::Outcome;
 use highwater_proto::{BrokerId, PartitionIndex, v1};
 use tonic::{Request, Response, Status};
 use v1::recovery_service_server::RecoveryService;
 
 use super::decode::{caller, partition};
 use super::encode::{broker_ids, count, millis, topic_id};
-use crate::ops::{self, LeaderlessPartition, RecoverPartition, RemainingReplica};
+use super::transactions::{identity, name_owner};
+use crate::ops::{
+    self, Fate, InterruptedTransaction, LeaderlessPartition, RecoverPartition, RemainingReplica,
+};
 use crate::raft::ReplicaId;
 
 /// The recovery service.
@@ -22,8 +26,11 @@ impl RecoveryService for Recovery {
         request: Request<v1::DescribeLeaderlessRequest>,
     ) -> Result<Response<v1::DescribeLeaderlessResponse>, Status> {
         let caller = caller(&request)?;
-        let topics = request.into_inner().topics;
-        let partitions = self.0.leaderless(&caller, &topics).await?;
+        let request = request.into_inner();
+        let mut partitions = self.0.leaderless(&caller, &request.topics).await?;
+        if request.with_transactions {
+            self.0.add_transactions(&caller, &mut partitions).await;
+        }
         let partitions = partitions.into_iter().map(Into::into).collect();
         Ok(Response::new(v1::DescribeLeaderlessResponse { partitions }))
     }
@@ -69,6 +76,28 @@ impl From<LeaderlessPartition> for v1::LeaderlessPartition {
             silent: silent.collect(),
             group_ids: partition.groups,
             group_count: count(partition.group_count),
+            lost_broker_ids: partition.lost,
+            rebuilding_broker_ids: partition.rebuilding,
+            leaderless_ms: millis(partition.leaderless_for),
+            transactions: partition.transactions.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<InterruptedTransaction> for v1::InterruptedTransaction {
+    fn from(transaction: InterruptedTransaction) -> Self {
+        let fate = match transaction.fate {
+            None => v1::TransactionFate::Unspecified,
+            Some(Fate::Open) => v1::TransactionFate::Open,
+            Some(Fate::Decided(Outcome::Commit)) => v1::TransactionFate::Committed,
+            Some(Fate::Decided(Outcome::Abort)) => v1::TransactionFate::Aborted,
+            Some(Fate::Forgotten) => v1::TransactionFate::Forgotten,
+        };
+        Self {
+            owner: transaction.owner.as_ref().map(name_owner),
+            producer: Some(identity(transaction.producer)),
+            first_offset: transaction.first_offset.map(|offset| offset.0),
+            fate: fate.into(),
         }
     }
 }
@@ -85,6 +114,7 @@ impl From<RemainingReplica> for v1::ReplicaState {
             high_watermark: replica.high_watermark.0,
             voter_broker_ids: broker_ids(&replica.voters),
             failure: replica.failure.unwrap_or_default(),
+            is_placement_binding: replica.is_placement_binding,
         }
     }
 }

@@ -147,18 +147,6 @@ impl Transactions {
         transaction: &Transaction,
     ) -> v1::DescribedTransaction {
         use v1::TransactionState as State;
-        let owner = match owner {
-            Owner::Id(id) => WireOwner::TransactionalId(id.to_string()),
-            Owner::Member {
-                group,
-                member,
-                lane,
-            } => WireOwner::Member(v1::MemberLane {
-                group_id: group.to_string(),
-                member_id: member.to_string(),
-                lane: *lane,
-            }),
-        };
         let state = match transaction.phase {
             Phase::Empty => State::Empty,
             Phase::Ongoing | Phase::Staging => State::Ongoing,
@@ -177,7 +165,7 @@ impl Transactions {
                     partitions: topic.partitions,
                 });
         v1::DescribedTransaction {
-            owner: Some(v1::TransactionOwner { owner: Some(owner) }),
+            owner: Some(name_owner(owner)),
             producer: Some(identity(transaction.producer)),
             state: state.into(),
             timeout_ms: transaction.timeout_ms,
@@ -248,7 +236,23 @@ fn last_batch(item: &v1::ProduceItem) -> Result<(ops::PartitionName<'_>, bytes::
     Ok((partition(item.partition.as_ref())?, batch.clone()))
 }
 
-fn identity(producer: Producer) -> v1::ProducerIdentity {
+pub(super) fn name_owner(owner: &Owner) -> v1::TransactionOwner {
+    let owner = match owner {
+        Owner::Id(id) => WireOwner::TransactionalId(id.to_string()),
+        Owner::Member {
+            group,
+            member,
+            lane,
+        } => WireOwner::Member(v1::MemberLane {
+            group_id: group.to_string(),
+            member_id: member.to_string(),
+            lane: *lane,
+        }),
+    };
+    v1::TransactionOwner { owner: Some(owner) }
+}
+
+pub(super) fn identity(producer: Producer) -> v1::ProducerIdentity {
     v1::ProducerIdentity {
         producer_id: producer.id.0,
         producer_epoch: producer.epoch.0.into(),

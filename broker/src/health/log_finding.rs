@@ -6,6 +6,11 @@ use highwater_storage::LogId;
 
 use super::{HealthFinding, HealthState, finding};
 
+/// A broker does not see the quarantined replicas of others, so it cannot promise that a rebuild
+/// ends.
+const MEANWHILE: &str = " while the partition has a leader. Until then it has no vote: keep the \
+                         brokers of the others running";
+
 /// A damaged or failed log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFinding<'a> {
@@ -37,6 +42,8 @@ pub(crate) enum Help<'a> {
     Rebuild,
     /// The same, after the change of replicas that is under way.
     RebuildLater,
+    /// It would be rebuilt, but its partition gets no leader, for this reason.
+    Stuck(&'a str),
     /// The others have no majority that could rebuild it.
     RestoreMajority {
         topic: &'a str,
@@ -55,19 +62,24 @@ pub(crate) enum Help<'a> {
     Report,
 }
 
-impl Help<'_> {
+impl<'a> Help<'a> {
+    /// The same, unless it waits for a leader and there is a reason why the partition gets none.
+    pub(crate) fn unless_stuck(self, why: Option<&'a str>) -> Self {
+        why.filter(|_| self.comes_by_itself())
+            .map_or(self, Self::Stuck)
+    }
+
     fn comes_by_itself(&self) -> bool {
         matches!(self, Self::Rebuild | Self::RebuildLater)
     }
 
     fn words(&self) -> String {
         match self {
-            Self::Rebuild => "It is rebuilt from the others; no action is needed".to_owned(),
+            Self::Rebuild => format!("It is rebuilt from the others{MEANWHILE}"),
             Self::RebuildLater => {
-                "It is rebuilt from the others after the current change of replicas; no action is \
-                 needed"
-                    .to_owned()
+                format!("It is rebuilt from the others after the current move{MEANWHILE}")
             }
+            Self::Stuck(why) => format!("It cannot be rebuilt without a leader, and {why}"),
             Self::RestoreMajority {
                 topic,
                 replicas,
@@ -92,7 +104,8 @@ impl Help<'_> {
                 } else {
                     format!(
                         "It is rebuilt once a majority of the partition's replicas is up: start \
-                         the brokers that hold them. If they are lost permanently: {recover}"
+                         the brokers that hold them. If they are lost permanently, or their \
+                         replicas have failed too: {recover}"
                     )
                 }
             }

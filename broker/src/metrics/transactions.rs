@@ -33,7 +33,7 @@ impl Transactions {
             ),
             orphans: catalog.counter(
                 "highwater_transactions_orphaned_total",
-                "Transactions that a partition aborted because no coordinator knew them",
+                "Transactions that a partition or a group aborted because no coordinator knew them",
             ),
             open: catalog.gauge(
                 "highwater_transactions_open",

@@ -59,6 +59,8 @@ pub(super) struct Reconciler {
     running: HashMap<Location, Running>,
     /// Replicas that were detached in favour of their replacements.
     detached: HashMap<Location, Running>,
+    /// Whole replicas that a recovery left out.
+    spares: HashSet<Location>,
     /// The start errors of replicas whose logs are lost.
     lost: HashMap<Location, String>,
     done: watch::Sender<Arc<ClusterImage>>,
@@ -142,6 +144,7 @@ impl Reconciler {
             limits,
             running: HashMap::new(),
             detached: HashMap::new(),
+            spares: HashSet::new(),
             lost: HashMap::new(),
             done,
             last: None,
@@ -174,7 +177,8 @@ impl Reconciler {
     /// Applies the image. Returns whether every action succeeded.
     async fn follow(&mut self, image: &Arc<ClusterImage>) -> bool {
         let present = self.present(image);
-        let plan = reconcile(self.last.as_deref(), image, self.me, &present);
+        let mut plan = reconcile(self.last.as_deref(), image, self.me, &present);
+        self.plan_spares(image, &mut plan);
         self.parts
             .health
             .set_unknown_replicas(self.unknown(&plan.unknown, &present));

@@ -19,7 +19,7 @@ use tracing::{debug, error, info, warn};
 
 use self::repair_plan::{Case, RepairPlan};
 use super::tasks::every;
-use crate::cluster::ControllerClient;
+use crate::cluster::{ControllerClient, Partitions};
 use crate::controller::{ClusterImage, ClusterView, Command, Partition, Topic};
 use crate::health::{Health, HealthFinding, HealthState, Help, LogFinding, Trouble, finding};
 use crate::partition::PartitionRole;
@@ -80,10 +80,10 @@ impl ReplicaRepair {
             let Some(repair_plan) = self.case(&patient).repair_plan() else {
                 continue;
             };
-            findings.insert(
-                LogId(patient.replica.0),
-                tell(&patient, repair_plan, &self.health.repair_command()),
-            );
+            let stuck = self.why_stuck(patient.topic, patient.index);
+            let repair_command = self.health.repair_command();
+            let told = tell(&patient, repair_plan, &repair_command, stuck.as_deref());
+            findings.insert(LogId(patient.replica.0), told);
             if repair_plan == RepairPlan::Rebuild && room > 0 {
                 room -= 1;
                 self.rebuild(&patient).await;
@@ -100,6 +100,14 @@ impl ReplicaRepair {
             told.extend(lost_cache::finding_of(here));
         }
         self.health.set_told(told);
+    }
+
+    /// Why a partition gets no leader that could rebuild a replica, if it gets none.
+    fn why_stuck(&self, topic: &Topic, index: PartitionIndex) -> Option<String> {
+        let (cluster, hosted) = (Arc::clone(&self.cluster), Arc::clone(&self.hosted));
+        let partitions = Partitions::new(self.me, cluster, hosted, &self.peers);
+        let election = partitions.election(topic.id, index, topic.partition(index)?)?;
+        election.why_stuck(&topic.name)
     }
 
     /// What is wrong with this broker's replica of the controller.
@@ -124,12 +132,14 @@ impl ReplicaRepair {
             for (index, partition) in topic.numbered() {
                 let mut here = partition.replicas.iter();
                 let here = here.find(|at| at.broker == self.me && partition.lost.contains(&at.id));
-                let Some(here) = here.filter(|_| !partition.is_changing()) else {
+                let is_replaced = partition.replica_on(self.me).is_some();
+                let Some(here) = here.filter(|_| !is_replaced) else {
                     continue;
                 };
+                let stuck = self.why_stuck(topic, index);
                 let is_repairable = partition.lost.len() * 2 < partition.replicas.len();
                 let help = if is_repairable {
-                    Help::Rebuild
+                    Help::Rebuild.unless_stuck(stuck.as_deref())
                 } else {
                     restore_majority(topic, partition)
                 };
@@ -182,11 +192,12 @@ impl ReplicaRepair {
             let Some(old) = removing.find(|old| comes && old.broker == self.me) else {
                 continue;
             };
+            let stuck = self.why_stuck(topic, index);
             let told = LogFinding {
                 log: LogId(old.id.0),
                 partition: Some((&topic.name, index)),
                 trouble: Trouble::Replaced,
-                help: Help::Rebuild,
+                help: Help::Rebuild.unless_stuck(stuck.as_deref()),
             };
             findings.insert(told.log, told.into());
         }
@@ -216,9 +227,10 @@ impl ReplicaRepair {
                 )
             } else {
                 format!(
-                    "{began}: what was acknowledged from offset {} on before that is lost. This \
-                     stays until it has its {count} replicas again: `highwater topic alter {name} \
-                     -r {count}`",
+                    "{began}: if records had been acknowledged from offset {} on, they are lost. \
+                     A transaction that was open there is aborted unless its coordinator knows it \
+                     as committed; the broker's log names each. This stays until the partition \
+                     has its {count} replicas again: `highwater topic alter {name} -r {count}`",
                     recovery.log_end_offset
                 )
             };
@@ -318,7 +330,12 @@ fn placed(
 }
 
 /// The health finding for a failed replica.
-fn tell(patient: &Patient<'_>, repair_plan: RepairPlan, repair_command: &str) -> HealthFinding {
+fn tell(
+    patient: &Patient<'_>,
+    repair_plan: RepairPlan,
+    repair_command: &str,
+    stuck: Option<&str>,
+) -> HealthFinding {
     let reason = &patient.failure.reason;
     let trouble = match patient.failure.failure_kind {
         FailureKind::Damaged => Trouble::Damaged(reason),
@@ -338,7 +355,7 @@ fn tell(patient: &Patient<'_>, repair_plan: RepairPlan, repair_command: &str) ->
         log,
         partition,
         trouble,
-        help,
+        help: help.unless_stuck(stuck),
     }
     .into()
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cluster::{ELECTION_PATIENCE, Partitions, UnderReplicated};
+use highwater_proto::election::PATIENCE;
+
+use crate::cluster::{Partitions, UnderReplicated};
 use crate::health::{HealthFinding, HealthState, finding};
 
 /// The health findings about partitions, other than those about their logs.
@@ -31,24 +33,20 @@ pub(crate) fn disk_stalled(sync_age: Option<Duration>, limit: Duration) -> Optio
 fn without_coordinator(partitions: &Partitions) -> Option<HealthFinding> {
     let image = partitions.cluster.image();
     let topic = image.coordinators()?;
-    let hosted = partitions.hosted.load();
-    let leaderless = hosted.coordinators().filter(|coordinator| {
-        let partition = &coordinator.partition;
-        // A sole replica leads as soon as it is asked.
-        let placed = topic.partition(partition.index);
-        let has_others = placed.is_some_and(|placed| placed.replicas.len() > 1);
-        let leaderless = partition.shared.leaderless_for();
-        has_others && leaderless.is_some_and(|time| time >= ELECTION_PATIENCE)
+    let mut stuck = topic.numbered().filter_map(|(index, partition)| {
+        let election = partitions.election(topic.id, index, partition);
+        // At its start this broker has yet to hear of the others.
+        let election = election.filter(|election| election.leaderless_for >= PATIENCE);
+        election?.why_stuck(&topic.name)
     });
-    let count = leaderless.count();
-    (count > 0).then(|| {
-        let message = format!(
-            "{count} of {} coordinators of consumer groups have no leader: members of their groups \
-             can neither join nor commit. Start the brokers that are down",
-            topic.partitions.len()
-        );
-        finding(HealthState::Critical, "NO_COORDINATOR", message)
-    })
+    let why = stuck.next()?;
+    let message = format!(
+        "{} of {} coordinators of consumer groups have no leader: members of their groups can \
+         neither join nor commit. Of the first: {why}",
+        1 + stuck.count(),
+        topic.partitions.len()
+    );
+    Some(finding(HealthState::Critical, "NO_COORDINATOR", message))
 }
 
 /// The finding that partitions led here refuse records because too few replicas are in sync.

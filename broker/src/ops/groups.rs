@@ -360,7 +360,7 @@ impl Groups {
             .map(|identified| identified.iter().flatten().copied().collect());
         // The read must include every commit acknowledged before this call.
         coordinators.confirm_leadership(&place).await?;
-        let unstable = stability
+        let mut unstable = stability
             .wait(&place.coordinator, &group, wanted.as_deref())
             .await;
         let command = Command::FetchOffsets(FetchOffsets {
@@ -374,12 +374,13 @@ impl Groups {
         };
         let mut found = found.into_iter();
         let Some(identified) = identified else {
-            let may_see = |(partition, _): &Committed| {
+            let may_see = |partition: &TopicIdPartition| {
                 let topic = self.topic_name(partition.topic);
                 let topic = Resource::Topic(&topic);
                 caller.can(Permission::Describe, topic)
             };
-            let offsets = found.filter(may_see).map(Ok).collect();
+            unstable.retain(may_see);
+            let offsets = found.filter(|one| may_see(&one.0)).map(Ok).collect();
             return Ok(FetchedOffsets { offsets, unstable });
         };
         let answer = |partition: Result<TopicIdPartition, ApiError>| {

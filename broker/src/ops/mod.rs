@@ -67,7 +67,9 @@ pub(crate) use produce::{
 };
 pub(crate) use quorum::{Quorum, QuorumMember};
 pub(crate) use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};
-pub(crate) use recovery::{LeaderlessPartition, Recovery, RemainingReplica};
+pub(crate) use recovery::{
+    Fate, InterruptedTransaction, LeaderlessPartition, Recovery, RemainingReplica,
+};
 pub(crate) use screening::Lanes;
 pub(crate) use topics::{
     ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, ReplicaStanding,

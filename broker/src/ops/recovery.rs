@@ -1,8 +1,11 @@
 //! Inspection and unclean recovery of leaderless partitions.
 
+mod transactions;
+
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::election::Standing;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
 use highwater_storage::Offset;
 use tracing::warn;
@@ -12,13 +15,15 @@ use super::metadata::replica_brokers;
 use crate::access::{Caller, Permission, Resource};
 use crate::api_error;
 use crate::audit::audited;
-use crate::cluster::{ControllerClient, Partitions};
+use crate::cluster::{ControllerClient, Partitions, TransactionSteps};
 use crate::config::Config;
 use crate::controller::{self, Command, Partition, RecoverPartition, ReplicaAssignment, Topic};
 use crate::partition::PartitionRole;
 use crate::peer::Peers;
 use crate::raft::ReplicaStatus;
 use crate::replica::{self, HostedPartition, unknown_topic};
+
+pub(crate) use transactions::{Fate, InterruptedTransaction};
 
 /// Brokers that one request may name: more than a partition has replicas.
 const MAX_BROKERS: usize = 64;
@@ -34,6 +39,7 @@ pub(crate) struct Recovery {
     pub(crate) controller: ControllerClient,
     pub(crate) partitions: Partitions,
     pub(crate) peers: Peers,
+    pub(crate) steps: TransactionSteps,
 }
 
 /// A partition without a leader, as this broker knows it.
@@ -51,6 +57,14 @@ pub(crate) struct LeaderlessPartition {
     /// The groups that it coordinates, if it is a coordinator, up to the limit of one response.
     pub(crate) groups: Vec<String>,
     pub(crate) group_count: usize,
+    /// Those of `replicas` whose replica was lost with its data directory.
+    pub(crate) lost: Vec<u32>,
+    /// Those whose replica is being rebuilt.
+    pub(crate) rebuilding: Vec<u32>,
+    /// For how long this broker's replica has known no leader.
+    pub(crate) leaderless_for: Duration,
+    /// The transactions that are open in that replica, once they are added.
+    pub(crate) transactions: Vec<InterruptedTransaction>,
 }
 
 /// A replica from which a partition could be recovered.
@@ -67,6 +81,8 @@ pub(crate) struct RemainingReplica {
     pub(crate) high_watermark: Offset,
     /// Why its log cannot be used.
     pub(crate) failure: Option<String>,
+    /// Whether it knows that every committed record is on a majority of the placed replicas.
+    pub(crate) is_placement_binding: bool,
 }
 
 /// A broker that no peer has heard from for a while.
@@ -122,6 +138,7 @@ impl Recovery {
         self.check_voters(&recover).await?;
         self.check_lost(&recover).await?;
         let told = recover.clone();
+        let has_transactions = self.has_open_transactions(&told).await;
         let audit = caller.change("partition_recovered", |event| {
             let event = event
                 .with("topic", &told.topic)
@@ -138,34 +155,36 @@ impl Recovery {
             log_end_offset = told.log_end_offset,
             "partition recovered from one replica; records acknowledged after its log end are lost"
         );
+        if has_transactions {
+            self.commit_orphans(&told).await;
+        }
         Ok(())
     }
 
-    /// Whether a partition is leaderless according to its local replica. Leaders do not announce
-    /// stepping down, so a broker without a replica knows only whether any replica remains to ask.
+    /// Whether this broker cannot confirm that a partition has a leader. Leaders do not announce
+    /// stepping down, so only the replicas that vote can; the others must not contradict them.
     fn is_leaderless(&self, topic: &Topic, index: PartitionIndex, partition: &Partition) -> bool {
-        let leaders = &self.partitions.leaders;
-        let hosted = self.partitions.hosted.load();
+        let (me, hosted) = (self.partitions.me(), self.partitions.hosted.load());
+        let election = self.partitions.election(topic.id, index, partition);
+        let is_new = partition.adding().any(|new| new.broker == me);
         let Some(here) = hosted.replica(topic.id, index) else {
-            // A broker that lost its own replica cannot judge, and must not block the others.
-            let me = self.partitions.me();
-            let mut lost = partition.replicas.iter();
-            if lost.any(|at| at.broker == me && partition.lost.contains(&at.id))
-                || hosted.lost_reason(topic.id, index).is_some()
-            {
+            if is_new || hosted.lost_reason(topic.id, index).is_some() {
                 return true;
             }
-            let mut replicas = partition.replicas.iter();
-            return !replicas.any(|replica| leaders.is_up(replica.broker));
+            return match partition.replicas.iter().find(|at| at.broker == me) {
+                // Unless it is lost, it is about to start.
+                Some(placed) => partition.lost.contains(&placed.id),
+                None => election.is_some_and(|election| election.is_stuck()),
+            };
         };
         match here.shared.role() {
-            PartitionRole::Serving { .. } | PartitionRole::Opening { .. } => false,
-            PartitionRole::Following { leader, .. } => {
-                let leads = |at: &&ReplicaAssignment| Some(at.id) == leader;
-                let leader = partition.replicas.iter().find(leads);
-                !leader.is_some_and(|leader| leaders.is_up(leader.broker))
-            }
             PartitionRole::Quarantined => true,
+            _ if election.is_some() => true,
+            PartitionRole::Serving { .. } | PartitionRole::Opening { .. } => false,
+            // A sole replica becomes the leader on demand.
+            PartitionRole::Following { leader, .. } => {
+                is_new || leader.is_none() && !here.is_sole_replica
+            }
         }
     }
 
@@ -178,7 +197,7 @@ impl Recovery {
         let hosted = self.partitions.hosted.load();
         let here = hosted.replica(topic.id, index).cloned();
         let replica = match here {
-            Some(here) => remaining(&here, partition).await,
+            Some(here) => self.remaining(&here, partition).await,
             None => self.beginner(topic, partition),
         };
         let coordinator = topic.is_internal().then(|| hosted.coordinator(index));
@@ -188,6 +207,12 @@ impl Recovery {
         let mut groups = groups.unwrap_or_default();
         let group_count = groups.len();
         groups.truncate(MAX_GROUPS);
+        let election = self.partitions.election(topic.id, index, partition);
+        let election = election.unwrap_or_default();
+        let standing = |wanted: Standing| {
+            let found = election.standings.iter().filter(|(_, it)| **it == wanted);
+            found.map(|(broker, _)| *broker).collect::<Vec<_>>()
+        };
         LeaderlessPartition {
             topic: topic.name.clone(),
             topic_id: topic.id,
@@ -198,7 +223,60 @@ impl Recovery {
             silent: self.silent(partition),
             groups,
             group_count,
+            lost: standing(Standing::Lost),
+            rebuilding: standing(Standing::Rebuilding),
+            leaderless_for: election.leaderless_for,
+            transactions: Vec::new(),
         }
+    }
+
+    /// What the replica here holds.
+    async fn remaining(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+    ) -> Option<RemainingReplica> {
+        let status: ReplicaStatus = here.shards.status(here.group).await.ok()??;
+        let votes = |at: &&ReplicaAssignment| status.members.voters.contains(&at.id);
+        let voters = partition.everybody().filter(votes).map(|at| at.broker);
+        Some(RemainingReplica {
+            id: status.replica.0,
+            voters: voters.collect(),
+            is_voter: status.members.votes(status.replica),
+            last_term: status.last_term.0,
+            last_index: status.last.0,
+            log_start: here.shared.log_start(),
+            log_end: status.next_offset,
+            high_watermark: here.shared.high_watermark(),
+            has_lost_cache: here.reader.lost_tail().is_some(),
+            // A cached log may have lost its last committed records with the power.
+            is_placement_binding: !here.shared.config().write_caching
+                && self.is_placement_binding(partition, &status),
+            failure: status.failure.map(|failure| failure.reason),
+        })
+    }
+
+    /// The new voters of a move commit without the old ones only once a leader has committed the
+    /// end of the joint configuration, which needs an entry of its term on a majority of the old
+    /// ones. So the leader of the last term that those have seen knows whether that has happened,
+    /// unless it has restarted.
+    fn is_placement_binding(&self, partition: &Partition, status: &ReplicaStatus) -> bool {
+        let announced = self.partitions.leaders.table.get(partition.group);
+        let led_last = announced.is_some_and(|leader| {
+            (leader.replica, leader.term) == (status.replica, status.last_term)
+        });
+        let members = &status.members;
+        let deciding = match members.outgoing.is_empty() {
+            true => &members.voters,
+            false => &members.outgoing,
+        };
+        let are_placed = deciding.len() == partition.replicas.len()
+            && partition
+                .replicas
+                .iter()
+                .all(|at| deciding.contains(&at.id));
+        partition.reassignment.is_none()
+            || led_last && are_placed && status.applied >= status.commit
     }
 
     /// The local replica, treated as empty, if a coordinator is to restart from scratch.
@@ -322,22 +400,4 @@ impl Recovery {
             api_error::of_replica(replica::Error::Controller(refused))
         })
     }
-}
-
-/// What the replica here holds.
-async fn remaining(here: &HostedPartition, partition: &Partition) -> Option<RemainingReplica> {
-    let status: ReplicaStatus = here.shards.status(here.group).await.ok()??;
-    let votes = |at: &&ReplicaAssignment| status.members.voters.contains(&at.id);
-    let voters = partition.everybody().filter(votes).map(|at| at.broker);
-    Some(RemainingReplica {
-        id: status.replica.0,
-        voters: voters.collect(),
-        is_voter: status.members.votes(status.replica),
-        last_term: status.last_term.0,
-        last_index: status.last.0,
-        log_start: here.shared.log_start(),
-        log_end: status.next_offset,
-        high_watermark: here.shared.high_watermark(),
-        failure: status.failure.map(|failure| failure.reason),
-    })
 }

@@ -139,6 +139,7 @@ impl Services<'_> {
             controller: self.node.controller.clone(),
             partitions: self.partitions.clone(),
             peers: self.node.peers.clone(),
+            steps: self.node.transaction_steps.clone(),
         }
     }
 

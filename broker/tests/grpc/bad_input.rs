@@ -1048,6 +1048,7 @@ async fn nothing_is_given_up_by_a_request_that_says_too_little() {
     let (invalid, unknown) = (Reason::InvalidRequest, Reason::UnknownTopicOrPartition);
     let names = v1::DescribeLeaderlessRequest {
         topics: vec!["t".to_owned(); 10_000],
+        with_transactions: true,
     };
     refuse_all(vec![
         row("recover no partition", invalid, recover(None, 2, vec![2])),

@@ -241,6 +241,7 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             "/highwater.v1.RecoveryService/DescribeLeaderless",
             v1::DescribeLeaderlessRequest {
                 topics: vec![fuzzed()],
+                with_transactions: true,
             }
             .encode_to_vec(),
         ),

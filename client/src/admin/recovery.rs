@@ -6,7 +6,6 @@ use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::MAX_RESPONSE_BYTES;
 use crate::metadata;
 use crate::recovery::{OfflinePartition, plan};
 
@@ -22,15 +21,12 @@ impl Admin {
         let brokers = self.raw().metadata(&[]).await?.brokers;
         let up = brokers.into_iter().filter(|broker| broker.alive);
         let asked = up.map(|broker| async move {
-            let channel = self.cluster.channel(&metadata::address_of(&broker))?;
-            let mut client =
-                RecoveryServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
             let request = v1::DescribeLeaderlessRequest {
                 topics: topics.to_vec(),
+                with_transactions: true,
             };
-            let request = self.cluster.request(request);
-            let answer = client.describe_leaderless(request).await?;
-            Ok::<_, Error>((broker.broker_id, answer.into_inner()))
+            let answer = self.raw().leaderless_on(&broker, request).await?;
+            Ok::<_, Error>((broker.broker_id, answer))
         });
         let answers = join_all(asked).await;
         let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use highwater_proto::{TopicPartition, v1};
-use v1::transaction_owner::Owner;
 use v1::transactions_service_client::TransactionsServiceClient;
 
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
@@ -83,15 +82,7 @@ impl From<v1::DescribedTransaction> for TransactionDescription {
                 Wire::CompleteCommit => TransactionState::Committed,
                 Wire::CompleteAbort => TransactionState::Aborted,
             },
-            owner: match described.owner.and_then(|owner| owner.owner) {
-                Some(Owner::Member(member)) => TransactionOwner::Member {
-                    group: member.group_id,
-                    member_id: member.member_id,
-                    lane: member.lane,
-                },
-                Some(Owner::TransactionalId(id)) => TransactionOwner::Id(id),
-                None => TransactionOwner::Id(String::new()),
-            },
+            owner: TransactionOwner::of_message(described.owner.unwrap_or_default()),
             producer_id: producer.producer_id,
             producer_epoch: producer.producer_epoch,
             timeout: Duration::from_millis(described.timeout_ms.into()),

@@ -58,6 +58,19 @@ impl TransactionOwner {
         }
     }
 
+    pub(crate) fn of_message(message: v1::TransactionOwner) -> Self {
+        use v1::transaction_owner::Owner;
+        match message.owner {
+            Some(Owner::Member(member)) => Self::Member {
+                group: member.group_id,
+                member_id: member.member_id,
+                lane: member.lane,
+            },
+            Some(Owner::TransactionalId(id)) => Self::Id(id),
+            None => Self::Id(String::new()),
+        }
+    }
+
     pub(crate) fn message(&self) -> v1::TransactionOwner {
         use v1::transaction_owner::Owner;
         let owner = match self.clone() {

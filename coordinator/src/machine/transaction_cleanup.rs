@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::Timestamp;
-use highwater_proto::TopicIdPartition;
 use highwater_proto::transaction::Producer;
+use highwater_proto::{ProducerId, TopicIdPartition};
 
 use super::transactions::{Verdict, set};
 use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::transaction::table::Change;
-use crate::transaction::{Answer, Owner, Transaction};
+use crate::transaction::{Answer, Owner, Remnant, Traced, Transaction};
 
 /// The assumed maximum time for which a request can be retried or delayed.
 const LATE_REQUEST_MS: u64 = 15 * 60_000;
@@ -53,6 +53,27 @@ impl CoordinatorMachine {
             }
         }
         (Answer::Claimed(claimed), events)
+    }
+
+    /// Reports what is known of the transactions that left these remnants.
+    pub(super) fn trace(&self, remnants: &[Remnant]) -> Answer {
+        let mut positions = HashMap::<ProducerId, Vec<usize>>::new();
+        for (at, remnant) in remnants.iter().enumerate() {
+            positions.entry(remnant.producer.id).or_default().push(at);
+        }
+        let mut traced = Vec::new();
+        for (owner, transaction) in self.transactions(..) {
+            let ids = [transaction.last_writer().id, transaction.producer.id];
+            for position in ids.iter().filter_map(|id| positions.remove(id)).flatten() {
+                traced.push(Traced {
+                    position,
+                    owner: owner.clone(),
+                    is_unfinished: transaction.is_going_to_end(&remnants[position]),
+                    marker: transaction.marker_for(&remnants[position]),
+                });
+            }
+        }
+        Answer::Traced(traced)
     }
 
     /// The entries that [retire](Transaction::retire) every owner's producer id, one for each.

@@ -38,6 +38,7 @@ impl CoordinatorMachine {
             } => self.stage_offsets(producer_id, number, offsets, now.0),
             Command::EndInGroup(group, marker) => Ok(self.end_in_group(&group, marker, now.0)),
             Command::Claim(open) => Ok(self.claim(&open, now.0)),
+            Command::Trace(remnants) => Ok((self.trace(&remnants), Vec::new())),
             Command::Describe(owner) => self
                 .transaction(&owner)
                 .map(|_| self.describe(&owner..=&owner))

@@ -8,7 +8,8 @@ use highwater_testscript as script;
 
 use super::stage::Coordinator;
 use crate::transaction::{
-    Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Protocol,
+    Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Protocol, Remnant,
+    Traced,
 };
 use crate::{Commit, CommitItem, Epoch, Limits, Response};
 
@@ -51,6 +52,7 @@ impl script::Stage for TransactionStage {
                 });
                 format!("[{}]", all.collect::<Vec<_>>().join(", "))
             }
+            Answer::Traced(traced) => traced.first().map_or("nobody's".to_owned(), show_traced),
             other => format!("{other:?}"),
         };
         Ok(vec![format!(
@@ -119,6 +121,7 @@ impl TransactionStage {
                     .map(|one| (producer(word(0)), one))
                     .collect(),
             ),
+            "trace" => Command::Trace(vec![self.remnant(line)]),
             "expire" => Command::Expire {
                 retention_ms: line.number(0).unwrap(),
                 trusted: Timestamp(self.0.clock().as_millis().try_into().unwrap()),
@@ -126,6 +129,16 @@ impl TransactionStage {
             "show" => Command::List,
             _ => return None,
         })
+    }
+
+    /// Records with `in=t:0`, otherwise staged offsets.
+    fn remnant(&self, line: &Line<'_>) -> Remnant {
+        let partition = line.value("in").map(|_| self.partitions(line, "in"));
+        Remnant {
+            producer: producer(line.arguments[0]),
+            partition: partition.and_then(|mut named| named.next()),
+            number: number(line, "number", 0),
+        }
     }
 
     fn partitions(
@@ -157,6 +170,18 @@ impl TransactionStage {
             items: self.partitions(line, "of").map(item).collect(),
         }
     }
+}
+
+fn show_traced(traced: &Traced) -> String {
+    let end = traced.marker.map_or("no outcome".to_owned(), |marker| {
+        format!("{:?} of number {}", marker.outcome, marker.number)
+    });
+    let state = if traced.is_unfinished {
+        "unfinished"
+    } else {
+        "over"
+    };
+    format!("{}: {state}, {end}", traced.owner)
 }
 
 fn number(line: &Line<'_>, key: &str, default: u64) -> u64 {

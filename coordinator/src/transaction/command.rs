@@ -7,7 +7,7 @@ use highwater_consensus::machine::Timestamp;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{ProducerId, Sequence, TopicIdPartition};
 
-use super::{Owner, Participants, Transaction};
+use super::{Owner, Participants, Remnant, Traced, Transaction};
 use crate::command::{Commit, KafkaCommit};
 
 /// A request about transactions.
@@ -28,6 +28,8 @@ pub enum Command {
     EndInGroup(Arc<str>, Marker),
     /// Report which of these transactions, each open in a partition, this coordinator will end.
     Claim(Vec<(Producer, TopicIdPartition)>),
+    /// Report what is known of the transactions that left these remnants.
+    Trace(Vec<Remnant>),
     /// Describe one owner's transaction.
     Describe(Owner),
     /// Describe all transactions.
@@ -124,6 +126,8 @@ pub enum Answer {
     Number(u64),
     /// For each transaction of a claim, whether this coordinator is going to end it.
     Claimed(Vec<bool>),
+    /// The remnants of a trace whose producer ids this coordinator knows.
+    Traced(Vec<Traced>),
     /// Transactions, by owner.
     Transactions(Vec<(Owner, Arc<Transaction>)>),
     /// A refusal. Clients take it as final, so it waits like any answer until the state that it is

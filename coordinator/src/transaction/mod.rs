@@ -28,6 +28,7 @@
 mod command;
 mod published;
 mod record;
+mod remnant;
 pub(crate) mod rules;
 pub(crate) mod table;
 pub mod wire;
@@ -35,4 +36,5 @@ pub mod wire;
 pub use command::{Action, Answer, Command, End, Init, OffsetsToStage, Protocol};
 pub use published::{PublishedTransactions, Staging};
 pub use record::{Owner, Participants, Phase, Transaction};
+pub use remnant::{Remnant, Traced};
 pub use rules::Error;

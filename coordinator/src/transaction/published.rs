@@ -1,6 +1,6 @@
 //! What other threads see of a coordinator's transactions. All of it is committed.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use highwater_proto::{ProducerId, TopicIdPartition};
@@ -58,6 +58,16 @@ impl PublishedTransactions {
             .get(group)
             .cloned()
             .unwrap_or_default()
+    }
+
+    /// The group, producer id and number of each transaction that has staged offsets.
+    pub fn stagers(&self) -> HashSet<(Arc<str>, ProducerId, u64)> {
+        let content = self.content();
+        let all = content.staged.iter().flat_map(|(group, staged)| {
+            let of_group = move |one: &Staging| (Arc::clone(group), one.producer_id, one.number);
+            staged.iter().map(of_group)
+        });
+        all.collect()
     }
 
     /// Waits until a transaction has been decided since the last call. For one caller only.

@@ -10,7 +10,10 @@ use wire::coordinator_event::Event as WireEvent;
 use wire::take_step_request::Step;
 
 use super::table::{Change, Staged};
-use super::{Action, Command, OffsetsToStage, Owner, Participants, Phase, Protocol, Transaction};
+use super::{
+    Action, Command, OffsetsToStage, Owner, Participants, Phase, Protocol, Remnant, Traced,
+    Transaction,
+};
 use crate::command::{Commit, CommitItem};
 use crate::member::Epoch;
 use crate::wire::{decode_indexes, decode_offset, encode_indexes, encode_offset};
@@ -54,6 +57,48 @@ pub fn stage_offsets_step(producer_id: ProducerId, number: u64, commit: Commit) 
             producer_id,
             &Staged::new(number, 0, commit.items),
         )),
+    })
+}
+
+/// The step that asks about remnants.
+pub fn trace_step(remnants: &[Remnant]) -> Step {
+    let remnants = remnants.iter().map(|remnant| wire::TransactionRemnant {
+        producer: Some(remnant.producer.into()),
+        partition: remnant.partition.map(Into::into),
+        number: remnant.number,
+    });
+    Step::Trace(wire::TraceStep {
+        remnants: remnants.collect(),
+    })
+}
+
+/// Encodes a part of the answer to [`trace_step`].
+pub fn encode_traced(traced: &Traced) -> wire::TracedTransaction {
+    wire::TracedTransaction {
+        position: u32::try_from(traced.position).unwrap_or(u32::MAX),
+        name: traced.owner.name().to_string(),
+        member: encode_member(&traced.owner),
+        is_unfinished: traced.is_unfinished,
+        marker: traced.marker.map(Into::into),
+    }
+}
+
+/// Decodes what [`encode_traced`] made. A marker that cannot be read counts as unknown.
+pub fn decode_traced(traced: wire::TracedTransaction) -> Traced {
+    Traced {
+        position: traced.position as usize,
+        owner: decode_owner(&traced.name, traced.member),
+        is_unfinished: traced.is_unfinished,
+        marker: Marker::decode(traced.marker).ok(),
+    }
+}
+
+fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> {
+    let partition = remnant.partition.map(Some).map(decode_partition);
+    Ok(Remnant {
+        producer: Producer::decode(remnant.producer)?,
+        partition: partition.transpose()?,
+        number: remnant.number,
     })
 }
 
@@ -105,6 +150,10 @@ pub fn decode_step(step: Step) -> Result<Command, String> {
                     .map(decode)
                     .collect::<Result<_, String>>()?,
             )
+        }
+        Step::Trace(step) => {
+            let remnants = step.remnants.into_iter().map(decode_remnant);
+            Command::Trace(remnants.collect::<Result<_, String>>()?)
         }
         Step::EndInPartition(_) | Step::Probe(_) => {
             return Err("the step is not for a coordinator".to_owned());

@@ -37,6 +37,8 @@ pub enum Command {
     },
     /// Abort a transaction that no coordinator is going to end, if it is still open.
     AbortOrphan(OpenTransaction),
+    /// Commit a transaction whose marker was lost, if it is still open.
+    CommitOrphan(OpenTransaction, Marker),
     /// Drop records.
     Trim {
         /// Up to where.
@@ -99,6 +101,8 @@ pub enum Response {
     BatchStored,
     /// The orphan was still open.
     OrphanAborted,
+    /// The same, and it is committed.
+    OrphanCommitted,
     /// Records below `log_start` are gone.
     Trimmed {
         /// First offset held.

@@ -108,6 +108,25 @@ impl PartitionMachine {
         }
     }
 
+    /// Unlike a coordinator's marker, this one may come after its producer has gone on, and must
+    /// not end the next transaction.
+    pub(super) fn decide_lost_marker(
+        &self,
+        orphan: OpenTransaction,
+        marker: Marker,
+    ) -> Decision<Response> {
+        if self.status(orphan.producer.id).open != Some(orphan) {
+            return self.answer_when_applied(Response::TransactionEnded);
+        }
+        match self.decide_end(marker) {
+            Decision::Propose { entries, .. } => Decision::Propose {
+                entries,
+                response: Response::OrphanCommitted,
+            },
+            ended @ Decision::Answer { .. } => ended,
+        }
+    }
+
     fn answer_when_applied(&self, response: Response) -> Decision<Response> {
         Decision::Answer {
             response,

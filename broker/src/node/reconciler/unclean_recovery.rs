@@ -7,8 +7,8 @@ use highwater_storage::LogId;
 use tracing::{error, info, warn};
 
 use super::{Reconciler, Running};
-use crate::controller::reconcile::{Location, StartReplica};
-use crate::controller::{Command, RecoveryReport};
+use crate::controller::reconcile::{Action, Location, Plan, StartReplica, spare_replicas};
+use crate::controller::{ClusterImage, Command, RecoveryReport};
 use crate::raft::{self, GroupId, LogSource, ShardOperation};
 
 /// How long one attempt waits for a checkpoint that holds the new members.
@@ -137,6 +137,24 @@ impl Reconciler {
             }
         }
         is_done
+    }
+
+    /// Keeps spare replicas until their partition has its replicas again, and deletes them then. A
+    /// broker that restarts in between keeps them as unknown.
+    pub(super) fn plan_spares(&mut self, image: &ClusterImage, plan: &mut Plan) {
+        if let Some(last) = &self.last {
+            self.spares.extend(spare_replicas(last, image, self.me));
+        }
+        self.spares.retain(|spare| plan.unknown.contains(spare));
+        plan.unknown.retain(|one| !self.spares.contains(one));
+        for &location in &self.spares {
+            let partition = image.partition(location.topic_id, location.partition);
+            let is_needed = partition.is_some_and(|partition| partition.recovery.is_some());
+            if let Some(detached) = self.detached.get(&location).filter(|_| !is_needed) {
+                let group = detached.group;
+                plan.actions.push(Action::DeleteReplica { location, group });
+            }
+        }
     }
 
     /// Whether a replica runs in this group.

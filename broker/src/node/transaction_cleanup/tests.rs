@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 
 use super::*;
 use crate::Broker;
-use crate::coordinator::transaction::{Action, End, Owner, Protocol};
-use crate::replica::HostedPartition;
+use crate::coordinator::transaction::{Action, End, OffsetsToStage, Owner, Participants, Protocol};
+use crate::coordinator::{Commit, CommitItem};
 
 /// Appends a batch as a parallel commit does: without the coordinator's knowledge.
 async fn append(partition: &HostedPartition, Producer { id, epoch }: Producer) {
@@ -114,5 +114,60 @@ async fn the_remains_of_interrupted_parallel_commits_are_settled() {
             .count(),
         3
     );
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_that_a_lost_transaction_has_staged_are_dropped_and_no_others() {
+    let (broker, channel) = start().await;
+    let request = v1::InitProducerIdRequest {
+        transactional_id: "open".into(),
+        transaction_timeout_ms: 600_000,
+        ..Default::default()
+    };
+    let mut service = v1::produce_service_client::ProduceServiceClient::new(channel);
+    let answer = service.init_producer_id(request).await.unwrap();
+    let open = Producer::new(answer.get_ref().producer_id, 0);
+    let hosted = broker.hosted().load();
+    let coordinator = hosted.coordinators().next().unwrap();
+    let ask = async |command| ask_about_transaction(coordinator, command, 0, None).await;
+    let enlist = Action::Enlist(open, Participants::group("waits".into()));
+    ask(Command::Act(Owner::Id("open".into()), enlist))
+        .await
+        .unwrap();
+    // No coordinator knows the second producer, or the third transaction's number.
+    let staged = [
+        ("waits", open.id, 0),
+        ("a", ProducerId(1 << 40), 0),
+        ("b", open.id, 7),
+    ];
+    for (group, producer_id, number) in staged {
+        let item = CommitItem {
+            partition: hosted.iter().next().unwrap().id(),
+            offset: 0,
+            leader_epoch: None,
+            metadata: String::new(),
+        };
+        let offsets = OffsetsToStage::Native(Commit {
+            group: group.into(),
+            member: None,
+            items: vec![item],
+        });
+        let stage = Command::StageOffsets {
+            producer_id,
+            number,
+            offsets,
+        };
+        assert_eq!(ask(stage).await.unwrap(), Answer::Done);
+    }
+    let (view, by) = (
+        &coordinator.view.transactions,
+        Instant::now() + INTERVAL * 30,
+    );
+    let mut looks = every(Duration::from_millis(50));
+    while !(view.staged("a").is_empty() && view.staged("b").is_empty()) {
+        assert!(looks.tick().await < by, "the offsets stay staged");
+    }
+    assert_eq!(view.stagers(), [("waits".into(), open.id, 0)].into());
     broker.shutdown().await;
 }

@@ -4,6 +4,7 @@ use clap::Args;
 use highwater_terminal::parse_partition;
 
 use super::moves::{Planned, planned_table, wait};
+use super::survey::{elections, stuck};
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -54,7 +55,18 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     };
     let undone = undone.map_err(|error| explain(WHAT, &error))?;
     let undone: Vec<_> = undone.into_iter().map(Planned::from).collect();
-    if options.wait {
+    // Only a partition's leader can undo its move.
+    let mut is_stuck = false;
+    for (place, why) in stuck(&elections(&admin).await) {
+        if undone.iter().any(|one| place.is(&one.topic, one.partition)) {
+            let (topic, index) = (&place.topic, place.partition);
+            let what =
+                format!("the move of {topic}-{index} is cancelled, but cannot be undone yet");
+            context.report(&Failure::new(what, why));
+            is_stuck = true;
+        }
+    }
+    if options.wait && !is_stuck {
         wait(&admin, WHAT, &undone, Planned::is).await?;
     }
     context.answer(|| planned_table(&undone), || &undone)

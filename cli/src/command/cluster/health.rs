@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 
 use super::Cluster;
 use crate::context::CommandContext;
+use crate::explain::GROUPS_TOPIC;
 use crate::failure::Failure;
 
 /// The health, as JSON.
@@ -71,12 +72,27 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
             of its voters is up";
         findings.push(of_cluster("NO_CONTROLLER", message));
     }
+    let (coordinators, stuck): (Vec<_>, Vec<_>) = cluster
+        .stuck()
+        .into_iter()
+        .partition(|(place, _)| &*place.topic == GROUPS_TOPIC);
     let leaderless = cluster.leaderless();
     if let Some(first) = leaderless.first() {
         let count = counted(leaderless.len() as u64, "partition");
-        let message =
-            format!("{count} without a leader, such as {first}: neither written nor read");
+        let example = match stuck.first() {
+            Some((place, why)) => format!("{}-{}: {why}", place.topic, place.partition),
+            None => format!("{first}: neither written nor read"),
+        };
+        let message = format!("{count} without a leader, such as {example}");
         findings.push(of_cluster("NO_LEADER", &message));
+    }
+    let mut told = cluster.answers().flat_map(|answer| &answer.findings);
+    if let Some((_, why)) = coordinators.first()
+        && !told.any(|finding| finding.reason == "NO_COORDINATOR")
+    {
+        let count = counted(coordinators.len() as u64, "coordinator");
+        let message = format!("{count} of consumer groups without a leader. Of the first: {why}");
+        findings.push(of_cluster("NO_COORDINATOR", &message));
     }
     findings.extend(cluster.silent().map(|(broker, message)| Finding {
         broker: Some(broker),

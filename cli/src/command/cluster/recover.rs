@@ -1,13 +1,18 @@
 //! `highwater cluster recover`
 
-use std::collections::BTreeMap;
+mod transactions;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::{Admin, OfflinePartition, SilentBroker};
+use highwater_client::election::Outlook;
+use highwater_client::{Admin, Moves, OfflinePartition, Reason, SilentBroker};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
+use self::transactions::{TransactionRow, interrupted};
+use super::survey::{elections, stuck};
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::{GROUPS_TOPIC, explain};
@@ -54,6 +59,10 @@ struct Row {
     may_be_back: Vec<MayBeBack>,
     /// Consumer groups whose latest commits may be lost, if the partition stores offsets.
     groups: Vec<String>,
+    /// Whether the survivor is certain to hold every committed record.
+    lossless: bool,
+    /// The transactions that are open in the survivor.
+    transactions: Vec<TransactionRow>,
 }
 
 /// A broker that was heard lately, as JSON.
@@ -82,6 +91,8 @@ impl Row {
                 })
                 .collect(),
             groups: lost.groups.clone(),
+            lossless: lost.is_lossless,
+            transactions: lost.transactions.iter().map(Into::into).collect(),
         }
     }
 }
@@ -102,11 +113,14 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     } else {
         await_loss(&admin, &options.topics, context).await?
     };
-    if lost.is_empty() {
+    let others = stuck_otherwise(&admin, &options.topics, &lost).await;
+    if lost.is_empty() && others.is_none() {
         context.note("every partition has a leader, or enough replicas to elect one");
     }
+    tell(others, context);
     if options.dry_run || lost.is_empty() {
         tell(older_offsets(&lost), context);
+        tell(interrupted(&lost), context);
         return answer(&lost, context);
     }
     let (mendable, hopeless): (Vec<_>, Vec<_>) =
@@ -117,10 +131,77 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if !mendable.is_empty() {
         context.note(&table(&mendable));
         tell(older_offsets(&mendable), context);
+        tell(interrupted(&mendable), context);
         options.consent.insist(WHAT, &question(&mendable))?;
     }
     let recovered = recover(&admin, mendable, context).await;
+    restore_replicas(&admin, &recovered, context).await;
     answer(&recovered, context)
+}
+
+/// Names the partitions that get no leader and that a recovery does not help.
+async fn stuck_otherwise(
+    admin: &Admin,
+    topics: &[String],
+    lost: &[OfflinePartition],
+) -> Option<String> {
+    let mut elections = elections(admin).await;
+    let lost: BTreeSet<_> = lost.iter().map(|it| (&*it.topic, it.partition)).collect();
+    elections.retain(|place, election| {
+        let is_meant = topics.is_empty() || topics.iter().any(|topic| **topic == *place.topic);
+        // Brokers that do not reach each other list each other as lost.
+        let is_listed = lost.contains(&(&*place.topic, place.partition));
+        is_meant && (!is_listed || election.outlook() == Outlook::Overdue)
+    });
+    let stuck = stuck(&elections);
+    let (place, why) = stuck.first()?;
+    Some(format!(
+        "a recovery is no help now for {} without a leader, such as {}-{}: {why}",
+        counted(stuck.len() as u64, "partition"),
+        place.topic,
+        place.partition
+    ))
+}
+
+/// Puts partitions back on their brokers if they lost only the replicas that a move had added.
+async fn restore_replicas(admin: &Admin, recovered: &[OfflinePartition], context: &CommandContext) {
+    let give_up_at = Instant::now() + LONGEST_WAIT;
+    for partition in recovered {
+        let (topic, index, brokers) = (&partition.topic, partition.partition, &partition.replicas);
+        let is_whole = brokers
+            .iter()
+            .all(|broker| !partition.lost.contains(broker));
+        if !is_whole || brokers.len() == 1 || is_coordinator(partition) {
+            continue;
+        }
+        let moved = loop {
+            match admin
+                .reassign(Moves::new().partition(topic, index, brokers))
+                .await
+            {
+                // Its replicas cannot change until the recovery is durable.
+                Err(error)
+                    if error.reason() == Reason::ReassignmentInProgress
+                        && Instant::now() < give_up_at =>
+                {
+                    tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+                }
+                moved => break moved,
+            }
+        };
+        let place = format!("{topic}-{index}");
+        context.note(&match moved {
+            Ok(_) => format!(
+                "{place} gets its replicas on brokers {} back",
+                numbers(brokers)
+            ),
+            Err(error) => format!(
+                "{place} has one replica, and cannot be given its others: {error}. To add some: \
+                 highwater topic alter {topic} -r {}",
+                brokers.len()
+            ),
+        });
+    }
 }
 
 fn tell(notes: impl IntoIterator<Item = String>, context: &CommandContext) {
@@ -185,8 +266,9 @@ fn waits(lost: &[OfflinePartition]) -> Vec<String> {
 
 /// Which consumer groups may read records again.
 fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
-    let count: u64 = lost.iter().map(|lost| u64::from(lost.group_count)).sum();
-    let mut groups: Vec<_> = lost.iter().flat_map(|lost| &lost.groups).collect();
+    let lossy = || lost.iter().filter(|lost| !lost.is_lossless);
+    let count: u64 = lossy().map(|lost| u64::from(lost.group_count)).sum();
+    let mut groups: Vec<_> = lossy().flat_map(|lost| &lost.groups).collect();
     groups.sort_unstable();
     let shown: Vec<_> = groups
         .iter()
@@ -251,9 +333,13 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
 }
 
 fn question(lost: &[OfflinePartition]) -> String {
+    let loss = match lost.iter().all(|lost| lost.is_lossless) {
+        true => "No committed record is lost",
+        false => "Records acknowledged from the offsets shown above on will be lost permanently",
+    };
     format!(
-        "Records acknowledged after the log ends shown above will be lost permanently, and the \
-         brokers listed as lost must never return with their data. Recover {}?",
+        "{loss}, and the replicas on the brokers listed as lost are never used again. Make sure \
+         that those which are down stay off meanwhile. Recover {}?",
         counted(lost.len() as u64, "partition")
     )
 }
@@ -284,6 +370,7 @@ fn table(lost: &[OfflinePartition]) -> String {
                 false => format!("{}..{}", at.log_start_offset, at.log_end_offset),
             }),
             &survivor.map_or("0".to_owned(), |at| match is_coordinator(partition) {
+                _ if partition.is_lossless => "nothing".to_owned(),
                 true => String::new(),
                 false => at.log_end_offset.to_string(),
             }),

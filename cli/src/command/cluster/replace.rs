@@ -1,8 +1,11 @@
 //! `highwater cluster replace`
 
 use clap::Args;
+use highwater_client::election::{Election, Outlook, Remedy, Standing};
+use highwater_terminal::counted;
 use serde::Serialize;
 
+use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -33,6 +36,17 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Replaceable {
     broker: u32,
+    /// The partitions that get no leader without the broker's data.
+    needs_recovery: Vec<Stranded>,
+}
+
+/// A partition that needs a recovery after the replacement, as JSON.
+#[derive(Debug, Serialize)]
+struct Stranded {
+    topic: String,
+    partition: u32,
+    /// Why it then gets no leader.
+    cause: String,
 }
 
 /// Lets a broker be replaced.
@@ -42,6 +56,26 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect(&what).await?.admin();
     let checked = admin.replace_broker(broker, true).await;
     checked.map_err(|error| explain(&what, &error))?;
+    let leaderless = elections(&admin).await.into_iter();
+    let stranded = leaderless.filter_map(|(place, election)| {
+        Some(Stranded {
+            cause: cause_without(broker, election)?,
+            topic: place.topic.to_string(),
+            partition: place.partition,
+        })
+    });
+    let needs_recovery: Vec<_> = stranded.collect();
+    if let Some(first) = needs_recovery.first() {
+        context.note(&format!(
+            "warning: the replacement leaves {} without a majority, such as {}-{}: {}. If the data \
+             directory of broker {broker} can still be used, start the broker with it. Otherwise \
+             `highwater cluster recover` is needed afterwards, which may lose records",
+            counted(needs_recovery.len() as u64, "partition"),
+            first.topic,
+            first.partition,
+            first.cause
+        ));
+    }
     if options.dry_run {
         context.note("dry run: nothing was changed");
     } else {
@@ -55,5 +89,26 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             "start broker {broker} with an empty data directory: it then gets new replicas"
         ));
     }
-    context.answer(String::new, || Replaceable { broker })
+    let replaceable = Replaceable {
+        broker,
+        needs_recovery,
+    };
+    context.answer(String::new, || replaceable)
+}
+
+/// Why a partition never gets a leader once its replica on `broker` is lost; `None` if it can get
+/// one, or has no replica to lose there.
+fn cause_without(broker: u32, mut election: Election) -> Option<String> {
+    let was_down = election.standing(broker) == Standing::Down;
+    election.standings.insert(broker, Standing::Lost);
+    let Outlook::NoQuorum(lack) = election.outlook() else {
+        return None;
+    };
+    let is_needed = was_down && lack.missing.contains_key(&broker);
+    (is_needed && lack.remedy != Remedy::Restart).then(|| {
+        lack.cause(|other, standing| match other == broker {
+            true => format!("broker {broker} is to be replaced"),
+            false => standing.describe(other),
+        })
+    })
 }

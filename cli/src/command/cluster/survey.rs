@@ -1,8 +1,9 @@
 //! The combined reports of all brokers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use futures::future::join_all;
+use highwater_client::election::Election;
 use highwater_client::protocol::{Broker, ClusterMetadata, DescribeClusterResponse};
 use highwater_client::{Admin, TopicPartition};
 use highwater_diagnosis::question::{self, Silence, as_others_see_it, join_address};
@@ -19,7 +20,12 @@ pub(super) struct Cluster {
     pub(super) brokers: Vec<(Broker, Result<DescribeClusterResponse, Silence>)>,
     /// The partition leaders as seen by each reachable broker.
     views: HashMap<u32, Leaders>,
+    /// The partitions whose replicas all say that they have no leader.
+    elections: Elections,
 }
+
+/// What is known of each partition without a leader.
+type Elections = BTreeMap<TopicPartition, Election>;
 
 /// The leader of each partition.
 type Leaders = HashMap<TopicPartition, Option<u32>>;
@@ -30,11 +36,14 @@ impl Cluster {
         let admin = context.connect_soon(what).await?.admin();
         let metadata = context.overview(&admin, what).await?;
         let brokers = question::describe_brokers(&admin, &metadata.brokers);
-        let (brokers, views) = futures::join!(brokers, views(&admin, &metadata.brokers));
+        let elections = question::elections(&admin, &metadata.brokers);
+        let views = views(&admin, &metadata.brokers);
+        let (brokers, views, elections) = futures::join!(brokers, views, elections);
         Ok(Self {
             metadata,
             brokers: brokers.map_err(|error| explain(what, &error))?,
             views,
+            elections,
         })
     }
 
@@ -84,12 +93,20 @@ impl Cluster {
             .collect()
     }
 
+    /// The partitions that get no leader by themselves, each with why and what helps.
+    pub(super) fn stuck(&self) -> Vec<(&TopicPartition, String)> {
+        stuck(&self.elections)
+    }
+
     /// Whether a partition really has a leader, given that the metadata lists `named`.
     fn is_led(&self, topic: &str, partition: u32, named: Option<u32>) -> bool {
         let place = TopicPartition {
             topic: topic.into(),
             partition,
         };
+        if self.elections.get(&place).is_some_and(Election::is_stuck) {
+            return false;
+        }
         let leader_seen_by = |view: &Leaders| view.get(&place).copied().flatten();
         if let Some(named) = named {
             match self.views.get(&named) {
@@ -108,6 +125,20 @@ impl Cluster {
         let mut brokers = self.metadata.brokers.iter();
         brokers.any(|one| one.broker_id == broker && one.alive)
     }
+}
+
+/// The partitions without a leader, as far as brokers answer. It serves commands that have another
+/// job, which they do even if this is not known.
+pub(super) async fn elections(admin: &Admin) -> Elections {
+    let metadata = admin.raw().metadata(&[]).await.unwrap_or_default();
+    question::elections(admin, &metadata.brokers).await
+}
+
+/// Those that get no leader by themselves, each with why and what helps.
+pub(super) fn stuck(elections: &Elections) -> Vec<(&TopicPartition, String)> {
+    let all = elections.iter();
+    all.filter_map(|(place, election)| Some((place, election.why_stuck(&place.topic)?)))
+        .collect()
 }
 
 /// What each of the brokers that answer knows of leaders.
@@ -171,6 +202,7 @@ mod tests {
             metadata: metadata(named),
             brokers: Vec::new(),
             views: views.collect(),
+            elections: Elections::new(),
         }
     }
 

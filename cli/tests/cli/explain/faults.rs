@@ -11,9 +11,7 @@ use v1::fetch_service_client::FetchServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 use v1::subscribe_request::Request as Asked;
 
-use super::stage::{
-    Cluster, Member, Stage, attempt, of_group, of_topic, run, seek, topics, until, until_says,
-};
+use super::stage::{Cluster, Member, Stage, attempt, of_group, of_topic, run, seek, topics, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fails_under_one_log_or_under_all() {
@@ -46,7 +44,7 @@ async fn a_disk_that_fails_under_one_log_or_under_all() {
 }
 
 /// Tries once to append a record to the first partition of `t`.
-async fn is_stored(stage: &Stage, value: &[u8]) -> bool {
+pub(super) async fn is_stored(stage: &Stage, value: &[u8]) -> bool {
     let record = v1::Record {
         value: Some(value.to_vec().into()),
         ..Default::default()
@@ -132,19 +130,8 @@ async fn replicas_that_do_not_hear_each_other() {
         seek(async || admin.raw().describe_topic_on(&broker, "t").await.ok()).await;
     }
     drop(passages);
-    let words = [
-        "its replicas on brokers 1, 2, 3 elect one",
-        "has known no leader for ",
-    ];
-    let place = (Some("t"), Some(0));
-    until_says(
-        &addresses,
-        &["topic", "explain", "t"],
-        place,
-        "electing",
-        &words,
-    )
-    .await;
+    let said = of_topic(&addresses, 0, "election_overdue").await;
+    assert!(said.contains("they have elected no leader for "), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,3 +10,4 @@ mod silence;
 mod stage;
 mod topic;
 mod transaction;
+mod unwritable;

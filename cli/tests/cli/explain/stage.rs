@@ -1,6 +1,7 @@
 //! Brokers in this process, members that do what the test wants, and the command line asked about
 //! them.
 
+use std::net::SocketAddr;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 use v1::groups_service_client::GroupsServiceClient;
@@ -247,6 +249,8 @@ pub(crate) fn topics(names: &[&str]) -> v1::Subscription {
 /// as before.
 pub(crate) struct Passages {
     ports: Vec<u16>,
+    /// The brokers to which nothing is passed on.
+    closed: watch::Sender<Vec<usize>>,
     _serving: JoinSet<()>,
 }
 
@@ -255,32 +259,52 @@ impl Passages {
     async fn to(ports: &[u16]) -> Self {
         let mut passages = Self {
             ports: Vec::new(),
+            closed: watch::Sender::default(),
             _serving: JoinSet::new(),
         };
         for port in ports.iter().copied() {
             let entrance = TcpListener::bind("127.0.0.1:0").await.unwrap();
             passages.ports.push(entrance.local_addr().unwrap().port());
-            passages._serving.spawn(pass(entrance, port));
+            let (broker, closed) = (passages.ports.len(), passages.closed.subscribe());
+            passages
+                ._serving
+                .spawn(pass(entrance, port, broker, closed));
         }
         passages
     }
+
+    /// Passes on nothing to these brokers, and everything to the others.
+    pub(crate) fn close(&self, brokers: &[usize]) {
+        self.closed.send_replace(brokers.to_vec());
+    }
 }
 
-/// Passes on to this port what comes in.
-async fn pass(entrance: TcpListener, port: u16) {
+/// Passes on to this port of a broker what comes in.
+async fn pass(
+    entrance: TcpListener,
+    port: u16,
+    broker: usize,
+    closed: watch::Receiver<Vec<usize>>,
+) {
     let mut connections = JoinSet::new();
     loop {
         let (mut outside, _) = entrance.accept().await.unwrap();
+        let mut closed = closed.clone();
         connections.spawn(async move {
             // Whoever came in is cut off where nobody listens.
-            if let Ok(mut inside) = TcpStream::connect(("127.0.0.1", port)).await {
-                drop(copy_bidirectional(&mut outside, &mut inside).await);
+            let Ok(mut inside) = TcpStream::connect(("127.0.0.1", port)).await else {
+                return;
+            };
+            tokio::select! {
+                biased;
+                _ = closed.wait_for(|closed| closed.contains(&broker)) => {}
+                _ = copy_bidirectional(&mut outside, &mut inside) => {}
             }
         });
     }
 }
 
-/// Three brokers of one cluster.
+/// Brokers of one cluster: three, unless a number is given.
 pub(crate) struct Cluster {
     /// Where they listen for each other.
     ports: Vec<ReservedPort>,
@@ -304,7 +328,12 @@ impl Cluster {
 
     /// With passages from each broker to the others.
     pub(crate) async fn start_with_passages() -> (Self, Passages) {
-        let ports = reserved_ports();
+        Self::of(3).await
+    }
+
+    /// So many brokers, all of which are controllers, with passages.
+    pub(crate) async fn of(brokers: usize) -> (Self, Passages) {
+        let ports: Vec<_> = (0..brokers).map(|_| ReservedPort::new()).collect();
         let passages = Passages::to(&numbers(&ports)).await;
         let seeds = passages.ports.clone();
         (Self::start_at(ports, seeds, |_, _| ()).await, passages)
@@ -315,13 +344,14 @@ impl Cluster {
         seeds: Vec<u16>,
         change: impl Fn(usize, &mut Config),
     ) -> Self {
+        let all = 0..ports.len();
         let mut cluster = Self {
             ports,
             seeds,
-            directories: (0..3).map(|_| tempfile::tempdir().unwrap()).collect(),
+            directories: all.clone().map(|_| tempfile::tempdir().unwrap()).collect(),
             brokers: Vec::new(),
         };
-        let starts = (0..3).map(|at| {
+        let starts = all.map(|at| {
             let builder = cluster.builder(at);
             builder.configure(|config| change(at + 1, config)).start()
         });
@@ -338,6 +368,7 @@ impl Cluster {
             .broker_id(u32::try_from(at + 1).unwrap())
             .data_dir(self.directories[at].path().join("data"))
             .peer_address(self.ports[at].address())
+            .http_address("127.0.0.1:0")
             .seeds(seeds.collect::<Vec<_>>().join(","))
             .configure(|config| {
                 config.server.peer.advertised = format!("127.0.0.1:{}", self.seeds[at]);
@@ -345,6 +376,7 @@ impl Cluster {
                 config.groups.coordinators = 1;
                 // A busy machine must not move leaders.
                 config.cluster.missed_heartbeats = 15;
+                config.cluster.controller_voters = self.ports.len();
                 config.storage.journal_file_bytes = 1 << 20;
                 config.storage.reserve_bytes = 0;
                 config.storage.min_free_bytes = 0;
@@ -363,6 +395,23 @@ impl Cluster {
         let running = brokers.iter().map(|broker| &self.brokers[broker - 1]);
         let addresses: Vec<_> = running.flatten().map(Broker::address).collect();
         addresses.join(",")
+    }
+
+    /// Of the HTTP listeners of the brokers that run.
+    pub(crate) fn http_addresses(&self) -> Vec<SocketAddr> {
+        let running = self.brokers.iter().flatten();
+        running.filter_map(|one| one.addresses().http).collect()
+    }
+
+    /// How many logs of a topic are on a broker's disk.
+    pub(crate) fn logs_of(&self, broker: usize, topic_id: &str) -> usize {
+        let topics = self.directories[broker - 1].path().join("data/topics");
+        std::fs::read_dir(topics.join(topic_id)).unwrap().count()
+    }
+
+    /// Gives a stopped broker an empty disk.
+    pub(crate) fn lose_disk(&mut self, broker: usize) {
+        self.directories[broker - 1] = tempfile::tempdir().unwrap();
     }
 
     pub(crate) async fn stop(&mut self, broker: usize) {

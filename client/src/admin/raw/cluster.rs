@@ -3,6 +3,7 @@
 use futures::future::join_all;
 use highwater_proto::v1;
 use v1::cluster_service_client::ClusterServiceClient;
+use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::RawAdmin;
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
@@ -64,6 +65,19 @@ impl RawAdmin<'_> {
             .short_request(v1::GetMetadataRequest::default());
         let answer = client.get_metadata(request).await?.into_inner();
         Ok(answer.metadata.unwrap_or_default())
+    }
+
+    /// The partitions for which one broker cannot confirm a leader.
+    pub async fn leaderless_on(
+        self,
+        broker: &v1::Broker,
+        request: v1::DescribeLeaderlessRequest,
+    ) -> Result<v1::DescribeLeaderlessResponse, Error> {
+        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+        let mut client =
+            RecoveryServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let request = self.cluster.request(request);
+        Ok(client.describe_leaderless(request).await?.into_inner())
     }
 
     /// What [`Admin::cluster`](crate::Admin::cluster) is made from.

@@ -53,12 +53,7 @@ impl RawAdmin<'_> {
 
     /// What [`Admin::committed_offsets`](crate::Admin::committed_offsets) is made from.
     pub async fn group_offsets(self, group: &str) -> Result<Vec<v1::CommittedOffset>, Error> {
-        let request = v1::FetchOffsetsRequest {
-            group_id: group.to_owned(),
-            ..Default::default()
-        };
-        let answer = ask_coordinator!(self, group, fetch_offsets, request, Repeat::Safe)?;
-        let mut offsets = answer.offsets;
+        let mut offsets = self.fetch_all_offsets(group).await?.offsets;
         let place = |offset: &v1::CommittedOffset| {
             offset
                 .partition
@@ -67,5 +62,14 @@ impl RawAdmin<'_> {
         };
         offsets.sort_by_key(place);
         Ok(offsets)
+    }
+
+    /// All offsets of a group, and the partitions for which transactions have staged newer ones.
+    pub async fn fetch_all_offsets(self, group: &str) -> Result<v1::FetchOffsetsResponse, Error> {
+        let request = v1::FetchOffsetsRequest {
+            group_id: group.to_owned(),
+            ..Default::default()
+        };
+        ask_coordinator!(self, group, fetch_offsets, request, Repeat::Safe)
     }
 }

@@ -61,11 +61,19 @@ impl RawAdmin<'_> {
             for seen_there in described.partitions {
                 let mut partitions = topic.partitions.iter_mut();
                 let seen_here = partitions.find(|here| here.partition == seen_there.partition);
-                if let Some(seen_here) = seen_here
-                    && seen_there.leader_broker_id == Some(leader)
-                    && seen_there.leader_epoch >= seen_here.leader_epoch
-                {
+                let Some(seen_here) =
+                    seen_here.filter(|here| seen_there.leader_epoch >= here.leader_epoch)
+                else {
+                    continue;
+                };
+                if seen_there.leader_broker_id == Some(leader) {
                     *seen_here = seen_there;
+                } else if seen_there.leader_broker_id.is_none()
+                    && seen_here.leader_broker_id == Some(leader)
+                {
+                    // It has stepped down, which is not announced to other brokers.
+                    seen_here.leader_broker_id = None;
+                    seen_here.in_sync_broker_ids.clear();
                 }
             }
         }

@@ -55,8 +55,12 @@ impl Leader {
         let marker = Marker {
             producer,
             number: value("number").unwrap_or(0),
-            outcome: Outcome::commit_if(line.name == "commit"),
+            outcome: Outcome::commit_if(line.name.starts_with("commit")),
             ends_epoch: line.arguments.contains(&"bump"),
+        };
+        let orphan = || OpenTransaction {
+            producer,
+            first_offset: Offset(value("at").unwrap()),
         };
         match line.name {
             "plain" => produce(stamp, 1),
@@ -75,10 +79,8 @@ impl Leader {
                 abort: marker,
                 next_sequence: Sequence(sequence + 1),
             },
-            "orphan" => Command::AbortOrphan(OpenTransaction {
-                producer,
-                first_offset: Offset(value("at").unwrap()),
-            }),
+            "orphan" => Command::AbortOrphan(orphan()),
+            "commit-orphan" => Command::CommitOrphan(orphan(), marker),
             "trim" => Command::Trim {
                 to: TrimTo::Offset(Offset(value("to").unwrap())),
             },

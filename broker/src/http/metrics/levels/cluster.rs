@@ -38,9 +38,10 @@ impl ClusterLevels {
             ),
             leaderless: catalog.gauge(
                 "highwater_partitions_without_leader",
-                "Partitions of the whole cluster that cannot be written or read, as this broker \
-                 sees it: too few of their replicas are up, or they have had no leader for 5 s. \
-                 Includes the partitions of group coordinators",
+                "Partitions of the whole cluster that cannot get a leader, as this broker sees it: \
+                 too few of their replicas vote (one that is down, quarantined, lost or being \
+                 rebuilt does not), or they have had no leader for 5 s. Includes the partitions \
+                 of group coordinators",
             ),
             below_min_in_sync: catalog.gauge(
                 "highwater_partitions_below_min_insync",

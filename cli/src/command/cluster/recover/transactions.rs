@@ -1,0 +1,66 @@
+//! The transactions that a recovery interrupts, for people and for programs.
+
+use highwater_client::{InterruptedTransaction, OfflinePartition, TransactionFate};
+use highwater_terminal::Table;
+use serde::Serialize;
+
+/// A transaction, as JSON.
+#[derive(Debug, Serialize)]
+pub(super) struct TransactionRow {
+    /// Its transactional id or lane; null if that is not known.
+    owner: Option<String>,
+    producer_id: i64,
+    /// Null if the partition is its coordinator.
+    first_offset: Option<u64>,
+    fate: &'static str,
+}
+
+impl From<&InterruptedTransaction> for TransactionRow {
+    fn from(transaction: &InterruptedTransaction) -> Self {
+        Self {
+            owner: transaction.owner.as_ref().map(ToString::to_string),
+            producer_id: transaction.producer_id,
+            first_offset: transaction.first_offset,
+            fate: words(transaction.fate).0,
+        }
+    }
+}
+
+/// A table of the open transactions and of what becomes of each; `None` if there are none.
+pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
+    lost.iter().find(|lost| !lost.transactions.is_empty())?;
+    let mut table = Table::new([
+        "TOPIC",
+        "PARTITION",
+        "TRANSACTION",
+        "FROM OFFSET",
+        "AFTER THE RECOVERY",
+    ]);
+    for partition in lost {
+        for transaction in &partition.transactions {
+            let owner = transaction.owner.as_ref().map(ToString::to_string);
+            let first_offset = transaction.first_offset.map(|offset| offset.to_string());
+            table.row([
+                &partition.topic as &dyn std::fmt::Display,
+                &partition.partition,
+                &owner.unwrap_or_else(|| format!("of producer id {}", transaction.producer_id)),
+                &first_offset.unwrap_or_default(),
+                &words(transaction.fate).1,
+            ]);
+        }
+    }
+    Some(format!(
+        "these transactions are open in the replicas that are kept:\n{table}"
+    ))
+}
+
+/// The name of a fate in JSON, and what it means.
+fn words(fate: TransactionFate) -> (&'static str, &'static str) {
+    match fate {
+        TransactionFate::Open => ("open", "its coordinator ends it"),
+        TransactionFate::Committed => ("committed", "committed, as its coordinator knows it"),
+        TransactionFate::Aborted => ("aborted", "aborted, as its coordinator knows it"),
+        TransactionFate::Forgotten => ("forgotten", "aborted here; it may be committed elsewhere"),
+        _ => ("unknown", "not known while a coordinator has no leader"),
+    }
+}

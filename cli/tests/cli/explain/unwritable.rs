@@ -1,0 +1,529 @@
+//! What health, `topic explain`, `cluster recover` and the metric say of a partition that takes no
+//! records, and what a recovery makes of it.
+
+use std::net::SocketAddr;
+use std::process::Output;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_broker::Broker;
+use highwater_broker::fs::{Fault, FsOperation, SimFs};
+use highwater_client::{Admin, Client, Moves, Record, TransactionOwner, TransactionState};
+use highwater_proto::v1::ReplicaStanding;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use super::faults::is_stored;
+use super::stage::{Cluster, Passages, Stage, attempt, of_topic, run, seek};
+
+/// What is waited for takes less than this, or never comes.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A way in which partition 0 of `t` comes to take no records.
+#[derive(Clone, Copy, Debug)]
+enum Way {
+    DiskFull,
+    OnlyLogFailed,
+    TooFewInSync,
+    OnlyReplicaDown,
+    MajorityDown,
+    CutOff,
+    RebuildingAndDown,
+    RebuildingAndLost,
+    OnlyReplicaMovesToTheDead,
+    MajorityMovesToTheDead,
+}
+
+/// What the tools say.
+#[derive(Debug)]
+struct Row {
+    way: Way,
+    /// A critical finding of `cluster health`.
+    finding: &'static str,
+    /// The cause in `topic explain`, which is stuck.
+    cause: &'static str,
+    /// What both say.
+    words: &'static [&'static str],
+    /// The brokers that `recover --dry-run` counts as lost, and whether a replica is left.
+    recovery: Option<(&'static [u32], bool)>,
+    /// What it says besides.
+    note: &'static str,
+    /// Whether `highwater_partitions_without_leader` counts it.
+    is_counted: bool,
+}
+
+const LED: Row = Row {
+    way: Way::DiskFull,
+    finding: "DISK_FULL",
+    cause: "disk_floor",
+    words: &["storage.min_free_bytes"],
+    recovery: None,
+    note: "every partition has a leader",
+    is_counted: false,
+};
+
+const LEADERLESS: Row = Row {
+    way: Way::MajorityDown,
+    finding: "NO_LEADER",
+    cause: "no_quorum",
+    words: &["broker 2 is down, broker 3 is down", "brokers 2, 3 back"],
+    recovery: Some((&[2, 3], true)),
+    note: "",
+    is_counted: true,
+};
+
+const TABLE: &[Row] = &[
+    LED,
+    Row {
+        way: Way::TooFewInSync,
+        finding: "NOT_ENOUGH_REPLICAS",
+        cause: "not_enough_in_sync",
+        words: &["min.insync.replicas"],
+        ..LED
+    },
+    Row {
+        way: Way::OnlyLogFailed,
+        finding: "LOG_FAILED",
+        cause: "log_failed",
+        words: &["No other broker holds the partition"],
+        recovery: Some((&[1], false)),
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::OnlyReplicaDown,
+        words: &["its only replica is missing: broker 3 is down"],
+        recovery: Some((&[3], false)),
+        ..LEADERLESS
+    },
+    LEADERLESS,
+    Row {
+        way: Way::CutOff,
+        cause: "election_overdue",
+        words: &["check the network between their brokers"],
+        note: "a recovery is no help now",
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::RebuildingAndDown,
+        words: &["on broker 2 is being rebuilt", "bring broker 3 back"],
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::RebuildingAndLost,
+        words: &["on broker 3 was lost", "waiting does not help"],
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::OnlyReplicaMovesToTheDead,
+        words: &["its move", "broker 4 is down", "cluster recover t"],
+        recovery: Some((&[4], true)),
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::MajorityMovesToTheDead,
+        words: &["its move", "brokers 4, 5 back", "cluster recover t"],
+        recovery: Some((&[4, 5], true)),
+        ..LEADERLESS
+    },
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_tools_agree_on_each_way_in_which_a_partition_takes_no_records() {
+    for row in TABLE {
+        let scene = provoke(row.way).await;
+        let give_up_at = Instant::now() + PATIENCE;
+        while let Err(problem) = row.check(&scene).await {
+            assert!(Instant::now() < give_up_at, "{:?}: {problem}", row.way);
+        }
+    }
+}
+
+/// Brokers in trouble.
+enum Scene {
+    One(Box<Stage>),
+    Many(Cluster, #[expect(dead_code, reason = "kept open")] Passages),
+}
+
+impl Row {
+    /// What the tools do not say yet.
+    async fn check(&self, scene: &Scene) -> Result<(), String> {
+        let (address, pages) = match scene {
+            Scene::One(one) => (one.address(), Vec::from_iter(one.broker.addresses().http)),
+            Scene::Many(cluster, _) => (cluster.addresses(), cluster.http_addresses()),
+        };
+        let has_words = |text: &Value| {
+            let text = text.as_str().unwrap_or_default();
+            self.words.iter().all(|words| text.contains(words))
+        };
+        let explained = printed(&attempt(&address, &["topic", "explain", "t"]).await);
+        let line = &explained[0];
+        let is_stuck = line["progress"] == "stuck" && line["cause"] == self.cause;
+        require(is_stuck && has_words(&line["explanation"]), &explained)?;
+
+        let output = attempt(&address, &["cluster", "health"]).await;
+        let health = printed(&output);
+        let findings = || health["findings"].as_array().into_iter().flatten();
+        let is_it = |one: &Value| {
+            one["reason"] == self.finding
+                && one["state"] == "critical"
+                && has_words(&one["message"])
+        };
+        require(findings().any(is_it), &health)?;
+        require(output.status.code() == Some(1), &output)?;
+        let has = |reason: &str| findings().any(|one| one["reason"] == reason);
+        require(has("NO_LEADER") == self.is_counted, &health)?;
+        for soothing in ["no action is needed", "a second or two"] {
+            let said = format!("{explained}{health}");
+            require(!said.contains(soothing), &said)?;
+        }
+
+        let output = attempt(&address, &["cluster", "recover", "t", "--dry-run"]).await;
+        let plan = printed(&output);
+        let listed = plan.get(0).map(|one| {
+            let mut lost: Vec<u32> = serde_json::from_value(one["lost"].clone()).unwrap();
+            lost.sort_unstable();
+            (lost, !one["survivor"].is_null())
+        });
+        let expected = self
+            .recovery
+            .map(|(lost, is_left)| (lost.to_vec(), is_left));
+        let is_told = noted(&output).contains(self.note);
+        require(
+            output.status.success() && listed == expected && is_told,
+            &output,
+        )?;
+
+        // As in the alert, the highest value counts. The coordinator may be without a leader too.
+        let counts = futures::future::join_all(pages.into_iter().map(leaderless)).await;
+        let expected = u32::from(self.is_counted) + u32::from(has("NO_COORDINATOR"));
+        require(counts.iter().max() == Some(&expected), &counts)
+    }
+}
+
+fn require(holds: bool, seen: &impl std::fmt::Debug) -> Result<(), String> {
+    holds.then_some(()).ok_or_else(|| format!("{seen:?}"))
+}
+
+fn printed(output: &Output) -> Value {
+    serde_json::from_slice(&output.stdout).unwrap_or_default()
+}
+
+fn noted(output: &Output) -> String {
+    String::from_utf8(output.stderr.clone()).unwrap()
+}
+
+/// The metric of a broker.
+async fn leaderless(address: SocketAddr) -> u32 {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request = b"GET /metrics HTTP/1.1\r\nhost: b\r\nconnection: close\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut page = String::new();
+    stream.read_to_string(&mut page).await.unwrap();
+    let mut lines = page.lines();
+    let value = lines.find_map(|line| line.strip_prefix("highwater_partitions_without_leader "));
+    value.unwrap().parse().unwrap()
+}
+
+async fn provoke(way: Way) -> Scene {
+    let size = match way {
+        Way::DiskFull | Way::OnlyLogFailed => return Scene::One(Box::new(alone(way).await)),
+        Way::TooFewInSync | Way::OnlyReplicaDown | Way::MajorityDown | Way::CutOff => 3,
+        _ => 5,
+    };
+    let (mut cluster, passages) = Cluster::of(size).await;
+    match way {
+        Way::OnlyReplicaMovesToTheDead => move_to_the_dead(&mut cluster, &passages, "1", "4").await,
+        Way::MajorityMovesToTheDead => {
+            move_to_the_dead(&mut cluster, &passages, "1,2,3", "1,4,5").await;
+        }
+        Way::OnlyReplicaDown => create_on(&cluster, "t", "3").await,
+        _ => create_on(&cluster, "t", "1,2,3").await,
+    }
+    match way {
+        Way::TooFewInSync => {
+            let strict = ["topic", "alter", "t", "-c", "min.insync.replicas=3"];
+            insist(&cluster.addresses(), &strict).await;
+            cluster.stop(3).await;
+        }
+        Way::OnlyReplicaDown => cluster.stop(3).await,
+        Way::CutOff => passages.close(&[1, 2, 3]),
+        Way::MajorityDown | Way::RebuildingAndDown | Way::RebuildingAndLost => {
+            cluster.stop(2).await;
+            cluster.stop(3).await;
+        }
+        _ => {}
+    }
+    if matches!(way, Way::RebuildingAndDown | Way::RebuildingAndLost) {
+        let first = replace(&mut cluster, 2).await;
+        assert!(!first.contains("such as t-0"), "{first}");
+    }
+    if matches!(way, Way::RebuildingAndLost) {
+        let rebuilt = "the replica on broker 2 is being rebuilt";
+        seek(async || {
+            let check = ["cluster", "replace", "3", "--dry-run"];
+            let stranded = printed(&attempt(&cluster.addresses(), &check).await);
+            let mut stranded = stranded["needs_recovery"].as_array()?.iter();
+            let cause = stranded.find(|one| one["topic"] == "t")?["cause"].as_str()?;
+            cause.contains(rebuilt).then_some(())
+        })
+        .await;
+        let second = replace(&mut cluster, 3).await;
+        assert!(
+            second.contains("warning: the replacement leaves"),
+            "{second}"
+        );
+    }
+    Scene::Many(cluster, passages)
+}
+
+async fn alone(way: Way) -> Stage {
+    let (disk, is_full) = (SimFs::new(1), matches!(way, Way::DiskFull));
+    let builder = Broker::builder().file_system(Arc::new(disk.clone()));
+    let builder = builder.http_address("127.0.0.1:0").configure(|config| {
+        if is_full {
+            config.storage.min_free_bytes = 1 << 50;
+        }
+    });
+    let stage = Stage::start(builder).await;
+    stage.create(1).await;
+    if !is_full {
+        stage.produce(&["before"]).await;
+        of_topic(&stage.address(), 0, "serving").await;
+        disk.inject(Fault::new(FsOperation::Write, ".segment").lasting());
+    }
+    assert!(!is_stored(&stage, b"while").await);
+    stage
+}
+
+/// Repeats a command until it succeeds.
+async fn insist(address: &str, arguments: &[&str]) -> Output {
+    seek(async || Some(attempt(address, arguments).await).filter(|it| it.status.success())).await
+}
+
+async fn admin(cluster: &Cluster) -> Admin {
+    Client::connect(&cluster.addresses()).await.unwrap().admin()
+}
+
+/// Creates a topic of one partition on these brokers, and waits until all brokers know that.
+async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) {
+    let (address, count) = (cluster.addresses(), brokers.split(',').count().to_string());
+    run(
+        &address,
+        &["topic", "create", topic, "-p", "1", "-r", &count],
+    )
+    .await;
+    let place = ["cluster", "move", topic, "0", "--to", brokers, "--wait"];
+    insist(&address, &place).await;
+    // This creates the coordinator while all brokers are up.
+    insist(&address, &["transaction", "list"]).await;
+    let admin = admin(cluster).await;
+    for broker in admin.raw().metadata(&[]).await.unwrap().brokers {
+        seek(async || {
+            let described = admin.raw().describe_topic_on(&broker, topic).await.ok()?;
+            let placed = described.partitions[0].replica_broker_ids.iter();
+            let placed: Vec<_> = placed.map(u32::to_string).collect();
+            let coordinator = admin.raw().describe_topic_on(&broker, "__consumer_groups");
+            (placed.join(",") == brokers && coordinator.await.is_ok()).then_some(())
+        })
+        .await;
+    }
+}
+
+/// Starts a stopped broker with an empty disk. Returns what the command noted.
+async fn replace(cluster: &mut Cluster, broker: usize) -> String {
+    let number = broker.to_string();
+    let output = insist(&cluster.addresses(), &["cluster", "replace", &number]).await;
+    cluster.lose_disk(broker);
+    cluster.restart(broker).await;
+    noted(&output)
+}
+
+/// Moves `t` with one record, and lets the new brokers die after they have caught up and before
+/// they hear of their promotion. That moment is short, so a miss is undone and tried again.
+async fn move_to_the_dead(cluster: &mut Cluster, passages: &Passages, from: &str, to: &str) {
+    create_on(cluster, "t", from).await;
+    let address = cluster.addresses_of(&[1, 2, 3]);
+    let client = Client::connect(&address).await.unwrap();
+    let producer = client.producer().build().unwrap();
+    let delivery = producer.send(Record::to("t").value("kept")).await.unwrap();
+    delivery.await.unwrap();
+    let (admin, brokers) = (client.admin(), to.split(','));
+    let to_ids: Vec<u32> = brokers.map(|id| id.parse().unwrap()).collect();
+    let new: Vec<_> = to_ids
+        .iter()
+        .map(|id| *id as usize)
+        .filter(|id| *id > 3)
+        .collect();
+    let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
+    for _ in 0..20 {
+        let moves = Moves::new().partition("t", 0, &to_ids);
+        admin.reassign(moves).await.unwrap();
+        let give_up_at = Instant::now() + PATIENCE;
+        for broker in &new {
+            while !holds(&admin, &brokers[broker - 1], "t").await {
+                assert!(
+                    Instant::now() < give_up_at,
+                    "broker {broker} copies nothing"
+                );
+            }
+        }
+        passages.close(&new);
+        let is_hit = seek(async || {
+            let explained = printed(&attempt(&address, &["topic", "explain", "t"]).await);
+            let said = explained[0]["explanation"].as_str()?;
+            let plan = admin.lost_partitions(&["t".to_owned()]).await.ok()?;
+            let is_hit = plan.iter().any(|one| one.is_lossless);
+            let is_over = explained[0]["progress"] == "stuck" || said.contains("replicas move");
+            let metadata = admin.raw().metadata(&[]).await.ok()?;
+            let is_known = new.iter().all(|id| !metadata.brokers[id - 1].alive);
+            (is_hit || is_over && is_known).then_some(is_hit)
+        })
+        .await;
+        if is_hit {
+            for broker in new {
+                cluster.stop(broker).await;
+            }
+            return;
+        }
+        passages.close(&[]);
+        insist(
+            &address,
+            &["cluster", "move", "t", "0", "--to", from, "--wait"],
+        )
+        .await;
+    }
+    panic!("the new brokers never died at the right moment");
+}
+
+/// Whether a broker knows that a record of the topic's first partition is committed.
+async fn holds(admin: &Admin, broker: &highwater_proto::v1::Broker, topic: &str) -> bool {
+    let described = admin.raw().describe_topic_on(broker, topic).await;
+    described.is_ok_and(|described| described.partitions[0].high_watermark > 0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_to_dead_brokers_is_recovered_without_loss_and_leaves_nothing_behind() {
+    let (mut cluster, passages) = Cluster::of(5).await;
+    move_to_the_dead(&mut cluster, &passages, "1,2,3", "1,4,5").await;
+    let address = cluster.addresses();
+    for broker in ["4", "5"] {
+        insist(&address, &["cluster", "replace", broker]).await;
+    }
+    let described = run(&address, &["topic", "describe", "t"]).await;
+    assert_eq!(described[0]["partitions"][0]["leader"], Value::Null);
+    let cancelled = attempt(&address, &["cluster", "cancel", "t", "0"]).await;
+    assert_eq!(cancelled.status.code(), Some(1), "{cancelled:?}");
+    assert!(
+        noted(&cancelled).contains("cluster recover t"),
+        "{cancelled:?}"
+    );
+
+    let recovered = insist(&address, &["cluster", "recover", "t", "--yes"]).await;
+    assert_eq!(printed(&recovered)[0]["lossless"], true, "{recovered:?}");
+    seek(async || {
+        let described = printed(&attempt(&address, &["topic", "describe", "t"]).await);
+        let health = printed(&attempt(&address, &["cluster", "health"]).await).to_string();
+        let is_whole = described[0]["partitions"][0]["in_sync"] == json!([1, 2, 3]);
+        (is_whole && !health.contains("PARTITION_RECOVERED")).then_some(())
+    })
+    .await;
+    // A broker that runs a later replica has deleted its spare one, and a start removes the files.
+    insist(
+        &address,
+        &["topic", "create", "later", "-p", "1", "-r", "3"],
+    )
+    .await;
+    let admin = admin(&cluster).await;
+    for broker in &admin.raw().metadata(&[]).await.unwrap().brokers[..3] {
+        seek(async || {
+            let described = admin.raw().describe_topic_on(broker, "later").await.ok()?;
+            let standing = described.partitions[0].replica.as_ref()?.standing();
+            (standing != ReplicaStanding::Starting).then_some(())
+        })
+        .await;
+    }
+    let topic_id = described[0]["topic_id"].as_str().unwrap();
+    for broker in 1..=3 {
+        cluster.stop(broker).await;
+        cluster.restart(broker).await;
+        assert_eq!(cluster.logs_of(broker, topic_id), 1, "on broker {broker}");
+    }
+    let address = cluster.addresses();
+    let read = insist(&address, &["consume", "t", "-e"]).await;
+    assert_eq!(printed(&read)["value"], "kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_names_the_transactions_that_it_cuts_and_commits_the_committed() {
+    let (mut cluster, _passages) = Cluster::of(5).await;
+    create_on(&cluster, "t", "1,2,3").await;
+    let client = Client::connect(&cluster.addresses()).await.unwrap();
+    let admin = client.admin();
+    // The coordinator keeps its majority throughout.
+    let coordinator = admin
+        .raw()
+        .describe_topic("__consumer_groups")
+        .await
+        .unwrap();
+    let holders = &coordinator.partitions[0].replica_broker_ids;
+    let doomed: Vec<_> = (1..=5).filter(|id| !holders.contains(id)).collect();
+    let survivor = holders[0] as usize;
+    let far = format!("{},{},{survivor}", doomed[0], doomed[1]);
+    create_on(&cluster, "far", &far).await;
+
+    let mut open = Vec::new();
+    for id in ["moved-on", "teller"] {
+        let producer = client.producer().transaction_timeout(PATIENCE * 4);
+        let producer = producer.transactional(id).await.unwrap();
+        let transaction = producer.transaction().await.unwrap();
+        let delivery = transaction.send(Record::to("far").value(id)).await.unwrap();
+        delivery.await.unwrap();
+        open.push((producer, transaction));
+    }
+    let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
+    seek(async || {
+        let described = admin.raw().describe_topic_on(&brokers[survivor - 1], "far");
+        (described.await.ok()?.partitions[0].high_watermark == 2).then_some(())
+    })
+    .await;
+    cluster.stop(survivor).await;
+    for (_producer, transaction) in open {
+        transaction.commit().await.unwrap();
+    }
+    // A new producer of the id makes the coordinator forget the outcome.
+    drop(client.producer().transactional("moved-on").await.unwrap());
+    seek(async || {
+        let teller = admin
+            .transaction(&TransactionOwner::Id("teller".to_owned()))
+            .await;
+        (teller.ok()?.state == TransactionState::Committed).then_some(())
+    })
+    .await;
+    for broker in &doomed {
+        cluster.stop(*broker as usize).await;
+    }
+    cluster.restart(survivor).await;
+    let address = cluster.addresses();
+    for broker in &doomed {
+        insist(&address, &["cluster", "replace", &broker.to_string()]).await;
+    }
+
+    let fates = json!([["moved-on", 0, "forgotten"], ["teller", 1, "committed"]]);
+    let told = seek(async || {
+        let output = attempt(&address, &["cluster", "recover", "far", "--dry-run"]).await;
+        let plan = printed(&output);
+        let listed = plan[0]["transactions"].as_array()?.iter();
+        let listed = listed.map(|one| json!([one["owner"], one["first_offset"], one["fate"]]));
+        (listed.collect::<Value>() == fates).then(|| noted(&output))
+    })
+    .await;
+    assert!(told.contains("teller") && told.contains("may be committed elsewhere"));
+    insist(&address, &["cluster", "recover", "far", "--yes"]).await;
+    let read = seek(async || {
+        let read = attempt(&address, &["consume", "far", "-e"]).await;
+        (!read.stdout.is_empty()).then_some(read)
+    })
+    .await;
+    assert_eq!(printed(&read)["value"], "teller", "{read:?}");
+}

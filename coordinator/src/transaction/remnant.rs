@@ -1,0 +1,83 @@
+//! What a coordinator can tell about records and staged offsets that wait for a marker.
+//!
+//! A recovery can lose the marker at a participant, or the transaction at its coordinator. The
+//! coordinator keeps the outcome of an owner's last transaction until the next one begins.
+
+use highwater_proto::TopicIdPartition;
+use highwater_proto::transaction::{Marker, Outcome, Producer};
+
+use super::{Owner, Phase, Transaction};
+
+/// Records or staged offsets that wait for the end of their transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Remnant {
+    /// Their producer. The epoch of staged offsets is not known.
+    pub producer: Producer,
+    /// The partition of the records; `None` for staged offsets.
+    pub partition: Option<TopicIdPartition>,
+    /// The number of the transaction; for records, the lowest that it can be.
+    pub number: u64,
+}
+
+/// What a coordinator knows of a remnant whose producer id belongs to one of its owners.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Traced {
+    /// The position of the remnant in the question.
+    pub position: usize,
+    /// The owner.
+    pub owner: Owner,
+    /// Whether the coordinator has yet to complete the transaction.
+    pub is_unfinished: bool,
+    /// The end of the transaction, if it is decided and still known.
+    pub marker: Option<Marker>,
+}
+
+impl Traced {
+    /// The marker of a commit that is complete, and that nobody delivers again.
+    pub fn lost_commit(&self) -> Option<Marker> {
+        let commits = |marker: &Marker| marker.outcome == Outcome::Commit;
+        self.marker.filter(commits).filter(|_| !self.is_unfinished)
+    }
+}
+
+impl Transaction {
+    /// The producer id and epoch in the batches of the current or last transaction.
+    pub(crate) fn last_writer(&self) -> Producer {
+        match self.phase {
+            Phase::Empty | Phase::Ongoing => self.producer,
+            Phase::Staging | Phase::Prepare(_) | Phase::Complete(_) => self.writer,
+        }
+    }
+
+    /// Whether the remnant is part of the unfinished transaction.
+    pub(crate) fn is_going_to_end(&self, remnant: &Remnant) -> bool {
+        let writer = self.last_writer();
+        let is_part = match &remnant.partition {
+            None => writer.id == remnant.producer.id && self.number == remnant.number,
+            Some(at) => writer == remnant.producer && self.participants.partitions.contains(at),
+        };
+        self.phase.is_unfinished() && is_part
+    }
+
+    /// The marker of the last decided transaction, if the remnant is certain to be part of it.
+    pub(crate) fn marker_for(&self, remnant: &Remnant) -> Option<Marker> {
+        let marker = match self.phase {
+            Phase::Prepare(outcome) => self.marker(outcome),
+            Phase::Complete(outcome) => Marker {
+                number: self.number.checked_sub(1)?,
+                ..self.marker(outcome)
+            },
+            Phase::Empty | Phase::Ongoing | Phase::Staging => return None,
+        };
+        let has_number = marker.number == remnant.number;
+        if remnant.partition.is_none() {
+            return (has_number && self.writer.id == remnant.producer.id).then_some(marker);
+        }
+        // With version 1 of Kafka's protocol, transactions share an epoch. Their number tells them
+        // apart, unless a recovery has retired the producer and may have lost later ones.
+        let ended_epoch = marker.outcome == Outcome::Commit && self.previous == Some(self.writer);
+        let is_certain =
+            self.is_native || ended_epoch || has_number && !self.producer.is_exhausted();
+        (is_certain && self.writer == remnant.producer).then_some(marker)
+    }
+}
