@@ -117,6 +117,14 @@ impl NamedProducer {
         self.open.insert(transaction).send(record).await.map(drop)
     }
 
+    /// Lets the next commit succeed without the records for which `send` has returned an error so
+    /// far. See [`Transaction::skip_failed_sends`].
+    pub fn skip_failed_sends(&mut self) {
+        if let Some(transaction) = &mut self.open {
+            transaction.skip_failed_sends();
+        }
+    }
+
     /// Stores the records sent since the last commit and `position`, all or nothing.
     ///
     /// # Errors

@@ -3,7 +3,8 @@
 mod session;
 mod state;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use highwater_proto::batch::BatchBuilder;
@@ -183,7 +184,8 @@ impl TransactionalProducer {
         Ok(Transaction {
             session: Some(session),
             member: self.member.clone(),
-            offsets: None,
+            offsets: BTreeMap::new(),
+            failed_send: OnceLock::new(),
             runtime: Handle::current(),
         })
     }
@@ -205,7 +207,10 @@ pub struct Transaction {
     /// Taken only by `drop`.
     session: Option<OwnedMutexGuard<Session>>,
     member: Option<MemberHandle>,
-    offsets: Option<(String, Vec<OffsetCommit>)>,
+    /// By group and partition.
+    offsets: BTreeMap<String, BTreeMap<TopicPartition, OffsetCommit>>,
+    /// Why the first record that could not be added was refused.
+    failed_send: OnceLock<Error>,
     runtime: Handle,
 }
 
@@ -214,9 +219,11 @@ impl Transaction {
     /// if the record fails, so does [`Transaction::commit`].
     ///
     /// # Errors
-    /// As [`Producer::send`]. The record is then not part of the transaction.
+    /// As [`Producer::send`]. The transaction then lacks the record, so
+    /// [`Transaction::commit`] aborts it, unless [`Transaction::skip_failed_sends`] is called.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
-        self.session().producer().send(record).await
+        let sent = self.session().producer().send(record).await;
+        sent.inspect_err(|error| self.note_failed_send(error))
     }
 
     /// Adds a whole batch, as [`Producer::send_batch`] does.
@@ -229,22 +236,35 @@ impl Transaction {
         partition: u32,
         batch: BatchBuilder,
     ) -> Result<Delivery, Error> {
-        self.session()
-            .producer()
-            .send_batch(topic, partition, batch)
-            .await
+        let producer = self.session().producer();
+        let sent = producer.send_batch(topic, partition, batch).await;
+        sent.inspect_err(|error| self.note_failed_send(error))
     }
 
-    /// Sets the offsets that are committed with the transaction, replacing any set before. For a
-    /// [lane](MemberHandle::lane), `group` is the member's group. Otherwise it must have no
-    /// members, as for [`Admin::set_group_offsets`](crate::Admin::set_group_offsets).
+    /// Lets the transaction commit without the records for which `send` or `send_batch` has
+    /// returned an error so far. A record whose [`Delivery`] fails still aborts it.
+    pub fn skip_failed_sends(&mut self) {
+        self.failed_send.take();
+    }
+
+    /// Adds offsets that are committed with the transaction. Of several for one partition, the last
+    /// counts. For a [lane](MemberHandle::lane), `group` is the member's group. Otherwise it must
+    /// have no members, as for [`Admin::set_group_offsets`](crate::Admin::set_group_offsets).
+    ///
+    /// A transaction holds the offsets of one group. With a second, [`Transaction::commit`] aborts.
     pub fn commit_offsets(
         &mut self,
         group: &str,
         offsets: impl IntoIterator<Item = impl Into<OffsetCommit>>,
     ) {
-        let offsets: Vec<_> = offsets.into_iter().map(Into::into).collect();
-        self.offsets = (!offsets.is_empty()).then(|| (group.to_owned(), offsets));
+        let mut offsets = offsets
+            .into_iter()
+            .map(Into::<OffsetCommit>::into)
+            .peekable();
+        if offsets.peek().is_some() {
+            let added = self.offsets.entry(group.to_owned()).or_default();
+            added.extend(offsets.map(|offset| (offset.partition.clone(), offset)));
+        }
     }
 
     /// Commits, and returns once all records and the decision are durable.
@@ -267,7 +287,10 @@ impl Transaction {
     }
 
     async fn commit_with(mut self, items: Vec<v1::ProduceItem>) -> Result<(), Error> {
-        let flushed = self.session().producer().flush_transaction().await;
+        let flushed = match self.failed_send.take() {
+            Some(cause) => Err(cause),
+            None => self.session().producer().flush_transaction().await,
+        };
         match flushed.and_then(|()| self.offsets_request()) {
             Ok(offsets) => self.session_mut().commit(offsets, items).await,
             Err(cause) => {
@@ -285,10 +308,22 @@ impl Transaction {
         self.session_mut().finish().await
     }
 
+    fn note_failed_send(&self, error: &Error) {
+        self.failed_send.get_or_init(|| error.clone());
+    }
+
     fn offsets_request(&mut self) -> Result<Option<v1::CommitOffsetsRequest>, Error> {
-        let Some((group_id, offsets)) = self.offsets.take() else {
+        let Some((group_id, offsets)) = self.offsets.pop_first() else {
             return Ok(None);
         };
+        if let Some((other, _)) = self.offsets.first_key_value() {
+            let problem = format!(
+                "a transaction holds the offsets of one group, and this one has those of \
+                 {group_id} and {other}; use a transaction for each"
+            );
+            return Err(Error::config("commit_offsets", problem));
+        }
+        let offsets = Vec::from_iter(offsets.into_values());
         let request = match (&self.member, self.session().owner()) {
             (Some(member), TransactionOwner::Member { member_id, .. }) => {
                 member.commit_request(member_id, offsets)?

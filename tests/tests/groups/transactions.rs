@@ -130,6 +130,62 @@ async fn a_refused_record_aborts_its_transaction_and_no_other() {
     assert_eq!(stage.settled(TOPIC).await, "kept");
 }
 
+fn offset_in(partition: u32, offset: u64) -> [(TopicPartition, Offset); 1] {
+    let topic = TOPIC.into();
+    [(TopicPartition { topic, partition }, Offset(offset))]
+}
+
+#[tokio::test]
+async fn every_offset_that_was_added_is_committed() {
+    let stage = Stage::new(2).await;
+    for partition in 0..2 {
+        stage.produce(partition, &["a", "b"]).await;
+    }
+    let mut transaction = stage.teller().await.transaction().await.unwrap();
+    transaction.commit_offsets(GROUP, offset_in(0, 2));
+    transaction.commit_offsets(GROUP, offset_in(1, 1));
+    transaction.commit_offsets(GROUP, offset_in(1, 2));
+    transaction.commit_offsets("none", offset_in(0, 0).into_iter().take(0));
+    transaction.commit().await.unwrap();
+    assert_eq!(stage.committed().await, [(0, 2), (1, 2)]);
+}
+
+#[tokio::test]
+async fn offsets_of_a_second_group_abort_the_transaction() {
+    let stage = Stage::filled(1, &["a"]).await;
+    let mut transaction = open(&stage.teller().await, "lost").await;
+    transaction.commit_offsets(GROUP, offset_in(0, 1));
+    transaction.commit_offsets("second", offset_in(0, 1));
+    let error = transaction.commit().await.unwrap_err();
+    assert!(matches!(error, Error::Aborted(_)), "{error}");
+    assert!(error.to_string().contains("of one group"), "{error}");
+    assert_eq!(stage.settled(TOPIC).await, "x");
+}
+
+#[tokio::test]
+async fn a_failed_send_aborts_its_transaction_unless_it_is_skipped() {
+    let stage = Stage::new(1).await;
+    let (producer, large) = (stage.teller().await, vec![0; 20 << 20]);
+    for record in [Record::to(TOPIC).value(&large), Record::to("missing")] {
+        let transaction = open(&producer, "half").await;
+        let refused = transaction.send(record).await.unwrap_err();
+        let error = transaction.commit().await.unwrap_err();
+        assert!(matches!(error, Error::Aborted(_)), "{error}");
+        assert_eq!(error.reason(), refused.reason());
+    }
+    let transaction = open(&producer, "half").await;
+    let refused = transaction.send_batch(TOPIC, 0, BatchBuilder::new()).await;
+    let error = transaction.commit().await.unwrap_err();
+    assert_eq!(error.reason(), refused.unwrap_err().reason());
+
+    let mut transaction = open(&producer, "kept").await;
+    let refused = transaction.send(Record::to(TOPIC).value(&large)).await;
+    assert_eq!(refused.unwrap_err().reason(), Reason::MessageTooLarge);
+    transaction.skip_failed_sends();
+    transaction.commit().await.unwrap();
+    assert_eq!(stage.settled(TOPIC).await, "kept");
+}
+
 #[tokio::test]
 async fn a_new_producer_fences_the_old_one() {
     let stage = Stage::new(1).await;
