@@ -49,8 +49,9 @@ pub enum Error {
 
     /// So many records fail that the program is probably wrong.
     #[error(
-        "more than half of the 1,000 records up to offset {offset} of {topic}/{partition} cannot \
-         be processed; the last: {cause}. Check the topic's codec and its key and value types"
+        "too many of the 1,000 records up to offset {offset} of {topic}/{partition} cannot be \
+         processed; the last: {cause}. Check the topic's codec and its key and value types. If \
+         the records are at fault, raise `App::max_dead_per_thousand`"
     )]
     MostlyPoison {
         /// The topic.
@@ -63,7 +64,7 @@ pub enum Error {
         cause: String,
     },
 
-    /// A step failed in a way that skipping a record does not repair.
+    /// A step failed in a way that skipping a record does not repair, as on a window's result.
     #[error("step `{step}` failed: {cause}. Correct the program and start it again")]
     Step {
         /// The step's name.

@@ -40,7 +40,8 @@ pub mod topics {
 /// The headers that late and dead records get in addition to their own. All values are text.
 ///
 /// `TOPIC`, `PARTITION` and `OFFSET` are present if key and value are those of the record at that
-/// place. Otherwise the app computed the event, and the value is JSON or missing.
+/// place. Otherwise the app computed the event, and it is late, and the value is JSON. An
+/// input record that is too large to copy has a JSON string that names its place instead.
 pub mod headers {
     /// The start of all these names.
     pub const PREFIX: &str = "highwater.app.";
@@ -54,6 +55,10 @@ pub mod headers {
     pub const PARTITION: &str = "highwater.app.partition";
     /// Its offset there.
     pub const OFFSET: &str = "highwater.app.offset";
+    /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB.
+    pub const JSON: &str = "highwater.app.json";
+    /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
+    pub const ENCODING: &str = "highwater.app.encoding";
     /// The time of a late event, in milliseconds since 1970.
     pub const TIME: &str = "highwater.app.time";
     /// The watermark that a late event met, in milliseconds since 1970.
@@ -69,12 +74,23 @@ pub const PLAN_KEY: &str = "plan";
 /// The key of a list of the inputs that are tables. A reset writes it when it removes the plan.
 pub const TABLES_KEY: &str = "tables";
 
+/// The [`StepState::definition`] of the step that makes a table of a stream.
+pub const LATEST: &str = "latest";
+
 /// The start of every [`task_key`].
 pub const TASK_KEY_PREFIX: &str = "task/";
 
 /// The key of a [`TaskStatus`].
 pub fn task_key(stage: &str, partition: u32) -> String {
     format!("{TASK_KEY_PREFIX}{stage}/{partition}")
+}
+
+/// The [`Input::moved_format`] of the value of a record in a moved topic. `None` if it is no event.
+pub fn moved_format(value: &[u8]) -> Option<u32> {
+    // An event begins with a zero, its time as a varint, and the format.
+    let rest = value.strip_prefix(&[0])?;
+    let time_bytes = rest.iter().position(|byte| *byte < 0x80)? + 1;
+    Some(u32::from_be_bytes(*rest[time_bytes..].first_chunk()?))
 }
 
 /// How the copy that started last divides the app's work.
@@ -95,6 +111,19 @@ impl Plan {
             .iter()
             .flat_map(|stage| &stage.inputs)
             .find(|input| input.topic == topic)
+    }
+
+    /// Whether a record of this input replaces the earlier ones of its key: the input is a table,
+    /// or its stage makes one with `latest`.
+    pub fn keeps_last_value(&self, topic: &str) -> bool {
+        let is_latest = |step: &String| {
+            let state = self.state.get(step);
+            state.is_some_and(|state| state.definition == LATEST)
+        };
+        self.stages.iter().any(|stage| {
+            let mut inputs = stage.inputs.iter().filter(|input| input.topic == topic);
+            inputs.any(|input| input.is_table || stage.steps.iter().any(is_latest))
+        })
     }
 }
 

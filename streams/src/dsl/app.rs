@@ -1,5 +1,6 @@
 //! An app: its inputs, its settings, and the ways to run it.
 
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::{Everywhere, SharedGraph, Stream, Table};
@@ -9,10 +10,14 @@ use crate::topology::{Graph, Node};
 use crate::{Backend, Client, Delivery, Error, Key, Running, Summary, TestDriver, Topic, Value};
 
 /// What happens to a record that cannot be decoded, or for which a function fails or panics.
+///
+/// Some events have no record: results of windows, matches, changes of a table, and events that
+/// wait for the watermark. If a function fails for one of them, the app always ends with
+/// [`Error::Step`], and the corrected program gets the event again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnUnreadable {
-    /// It goes to the topic `<app>-dead`. The app ends only if more than half of 1,000 consecutive
-    /// records of a partition go there.
+    /// It goes to the topic `<app>-dead`. The app ends only if more records go there than
+    /// [`App::max_dead_per_thousand`] allows.
     Dead,
     /// The app ends with an error that names the record.
     Stop,
@@ -89,7 +94,15 @@ impl App {
 
     /// What happens to records that cannot be processed. [`OnUnreadable::Dead`] unless set.
     pub fn unreadable(mut self, on_unreadable: OnUnreadable) -> Self {
-        self.settings.on_unreadable = on_unreadable;
+        self.settings.tolerance.on_unreadable = on_unreadable;
+        self
+    }
+
+    /// How many of 1,000 consecutive records of a partition may go to the dead topic. One more ends
+    /// the app, because the program is then probably wrong. 500 unless set; 1,000 is no limit.
+    /// Null values that a stream cannot read do not count.
+    pub fn max_dead_per_thousand(mut self, records: usize) -> Self {
+        self.settings.tolerance.max_dead_per_thousand = records;
         self
     }
 
@@ -97,8 +110,16 @@ impl App {
     ///
     /// Steps that work by key expect the topic to be partitioned by key, as producers do by
     /// default. If it is not, call [`Stream::key_by`] first.
+    ///
+    /// A record whose value is null goes to the dead topic, unless the topic has
+    /// [`Topic::skip_nulls`].
     pub fn stream<K: Key, V: Value>(&self, topic: &Topic<K, V>) -> Stream<K, V> {
         self.read(topic, source::stream(topic))
+    }
+
+    /// Like [`App::stream`], but a record whose value is null is an event with the value `None`.
+    pub fn stream_with_nulls<K: Key, V: Value>(&self, topic: &Topic<K, V>) -> Stream<K, Option<V>> {
+        self.read(topic, source::stream_with_nulls(topic))
     }
 
     /// Reads a topic as a table. The last record of a key wins, and a null value deletes the key.
@@ -117,8 +138,8 @@ impl App {
         let is_table = |node: &Node| node.reading().map(|reading| reading.is_table);
         if let Some((index, earlier)) = graph.sources.get(topic.name()) {
             let is_same = earlier
-                .downcast_ref()
-                .is_some_and(|earlier| topic.is_same(earlier));
+                .downcast_ref::<(Topic<K, V>, PhantomData<E>)>()
+                .is_some_and(|(earlier, _)| topic.is_same(earlier));
             if is_same && is_table(&graph.nodes[*index]) == is_table(&node) {
                 return Stream::new(&self.graph, *index);
             }
@@ -129,9 +150,10 @@ impl App {
             ));
         }
         let index = graph.add(node);
+        let typed = Box::new((topic.clone(), PhantomData::<E>));
         graph
             .sources
-            .insert(topic.name().to_owned(), (index, Box::new(topic.clone())));
+            .insert(topic.name().to_owned(), (index, typed));
         Stream::new(&self.graph, index)
     }
 
@@ -170,7 +192,7 @@ impl App {
         TestDriver::new(
             self.take_graph(),
             self.settings.name,
-            self.settings.on_unreadable,
+            self.settings.tolerance,
         )
     }
 

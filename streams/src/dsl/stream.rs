@@ -4,6 +4,8 @@ use std::fmt::Display;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use highwater_streams_plan::LATEST;
+
 use super::{Everywhere, Found, Join, SharedGraph, Table, Windowing};
 use crate::error::Result;
 use crate::state::Upgrade;
@@ -49,7 +51,9 @@ impl<K: Key, V: Value> Stream<K, V> {
     }
 
     /// Replaces each value. On an error the event ends here, and its record goes to the dead topic.
-    /// What other steps made of that record stays.
+    /// What other steps made of that record stays. For an event without a record, such as the
+    /// result of a window, an error ends the app. See
+    /// [`OnUnreadable`](crate::OnUnreadable).
     pub fn try_map<W: Value, E: Display>(
         &self,
         map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static,
@@ -168,7 +172,7 @@ impl<K: Key, V: Value> Stream<K, V> {
         V: Stored,
     {
         // Keyed, so that one task decides which value of a key is the last.
-        let node = stateless::node("latest", vec![self.movable(false)], |pass| {
+        let node = stateless::node(LATEST, vec![self.movable(false)], |pass| {
             stateless::each(
                 pass,
                 |_: &Event<K, ()>, value: V| Ok(Some(Some(value))),

@@ -47,12 +47,7 @@ impl Deployment {
             .iter()
             .map(|(name, (_, size))| (name.clone(), *size))
             .collect();
-        let mut plan = Plan::new(
-            app,
-            &instance.graph,
-            &sizes,
-            instance.settings.on_unreadable,
-        )?;
+        let mut plan = Plan::new(app, &instance.graph, &sizes, instance.settings.tolerance)?;
         let mut stored = plan.succeed(&old)?;
         leftovers::check(instance, &plan, &old, &existing).await?;
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {

@@ -87,7 +87,7 @@ impl<'a> EverywhereReader<'a> {
                             &topic,
                             partition,
                             &record,
-                            settings.on_unreadable,
+                            settings.tolerance.on_unreadable,
                         )?
                     {
                         let offset = record.offset;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::OnUnreadable;
 use crate::error::{Error, Result};
+use crate::task::Tolerance;
 
 const MAX_WORKERS: usize = 256;
 
@@ -37,7 +38,7 @@ pub(crate) struct Settings {
     pub(crate) session_timeout: Duration,
     pub(crate) instance_id: Option<String>,
     pub(crate) delivery: Delivery,
-    pub(crate) on_unreadable: OnUnreadable,
+    pub(crate) tolerance: Tolerance,
 }
 
 impl Settings {
@@ -54,7 +55,10 @@ impl Settings {
             session_timeout: Duration::from_secs(10),
             instance_id: None,
             delivery: Delivery::ExactlyOnce,
-            on_unreadable: OnUnreadable::Dead,
+            tolerance: Tolerance {
+                on_unreadable: OnUnreadable::Dead,
+                max_dead_per_thousand: 500,
+            },
         }
     }
 

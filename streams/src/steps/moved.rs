@@ -1,7 +1,7 @@
 //! Both ends of a moved topic, which takes events to the partitions of their keys.
 //!
 //! A record has the event's key. Its value is an `Envelope` in postcard, followed for an event by
-//! the value as `Format` writes it.
+//! the value as `Format` writes it. `highwater_streams_plan::moved_format` knows this layout too.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -43,6 +43,7 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
                 })
             })
         }),
+        to_json: to_json::<V>,
         format: Format::<V>::new(&[]).id,
         is_table,
     }
@@ -53,6 +54,11 @@ pub(crate) fn is_event(record: &Record) -> bool {
         record.value.as_deref().map(postcard::from_bytes),
         Some(Ok(Envelope::Event(_)))
     )
+}
+
+fn to_json<V: Stored>(record: &Record) -> Option<String> {
+    let (_, value) = postcard::take_from_bytes::<Envelope>(record.value.as_deref()?).ok()?;
+    serde_json::to_string(&Format::<V>::new(&[]).read(value).ok()?).ok()
 }
 
 fn decode<K: Key, V: Stored>(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_proto::batch::Record;
 
 use crate::error::Result;
-use crate::task::{Decoded, Event, Events, Origin, Source};
+use crate::task::{Decoded, Event, Events, NULL_VALUE, Origin, Source};
 use crate::topology::{BuildSource, Node, Reading, Work};
 use crate::{Key, Time, Topic, Value};
 
@@ -61,6 +61,10 @@ pub(crate) fn stream<K: Key, V: Value>(topic: &Topic<K, V>) -> Node {
     node(topic, false, |value| value)
 }
 
+pub(crate) fn stream_with_nulls<K: Key, V: Value>(topic: &Topic<K, V>) -> Node {
+    node(topic, false, Some)
+}
+
 pub(crate) fn table<K: Key, V: Value>(topic: &Topic<K, V>) -> Node {
     node(topic, true, Some)
 }
@@ -72,6 +76,9 @@ fn node<K: Key, V: Value, W: Value>(
 ) -> Node {
     let (settings, topic) = (topic.settings.clone(), topic.clone());
     let decode = move |record: &Record, head: &mut Option<(K, W)>| {
+        if record.value.is_none() && topic.settings.skips_nulls && accept(None).is_none() {
+            return Ok(Decoded::Skipped);
+        }
         let (key, value) = match topic.decode(record) {
             Ok(decoded) => decoded,
             Err(cause) => return Ok(Decoded::Unreadable(cause)),
@@ -83,7 +90,7 @@ fn node<K: Key, V: Value, W: Value>(
         *head = accept(value).map(|value| (key, value));
         Ok(match head {
             Some(_) => Decoded::Event(time),
-            None => Decoded::Unreadable("the value is null, which only a table accepts".into()),
+            None => Decoded::Unreadable(NULL_VALUE.into()),
         })
     };
     let source: BuildSource = Arc::new(move |_| source(decode.clone()));
@@ -92,6 +99,7 @@ fn node<K: Key, V: Value, W: Value>(
         source,
         is_table,
         moved_format: None,
+        to_json: None,
     };
     Node {
         scatters_keys: !K::DECIDES_PARTITION,

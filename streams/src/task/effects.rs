@@ -6,15 +6,25 @@ use std::sync::Arc;
 use highwater_proto::batch::{Header, NewRecord, Record};
 use highwater_streams_plan::{headers, topics};
 
+use super::input::{Input, NULL_VALUE};
 use super::outbox::Outbox;
 use crate::error::{Error, Result};
 use crate::topology::Plan;
 use crate::{LateReason, OnUnreadable, Time};
 
-/// The app ends if more than half of this many consecutive offsets are dead.
+/// The number of consecutive offsets in which dead records are counted.
 const POISON_SPAN: u64 = 1000;
 /// An error may quote a whole record.
 const MAX_REASON_BYTES: usize = 1000;
+/// The JSON of a moved record is only for reading, and must leave room for the record.
+const MAX_JSON_BYTES: usize = 64 << 10;
+
+/// Which failed records an app goes on after.
+#[derive(Clone, Copy)]
+pub(crate) struct Tolerance {
+    pub(crate) on_unreadable: OnUnreadable,
+    pub(crate) max_dead_per_thousand: usize,
+}
 
 #[derive(Default)]
 pub(crate) struct Counts {
@@ -37,14 +47,16 @@ pub(crate) struct Quarantine {
 }
 
 /// What goes to the late or the dead topic.
+#[derive(Clone, Copy)]
 pub(super) enum Letter<'a> {
     Read {
-        topic: &'a str,
+        input: &'a Input,
         record: &'a Record,
     },
+    /// Only late events: a dead one must have a record that can be sent back.
     Computed {
         key: Option<&'a [u8]>,
-        json: Option<&'a [u8]>,
+        value: &'a [u8],
         time: Time,
     },
 }
@@ -58,87 +70,76 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
+    /// Sends a record that failed to the dead topic, unless too many have.
     pub(super) fn dead(
         &mut self,
         step: &str,
-        letter: &Letter<'_>,
+        input: &Input,
+        record: &Record,
         cause: &str,
         now: Time,
     ) -> Result<()> {
         let cause = &cause[..cause.floor_char_boundary(MAX_REASON_BYTES)];
-        let must_stop = self.plan.on_unreadable == OnUnreadable::Stop;
-        if let Letter::Read { topic, record } = *letter {
-            let (topic, cause) = (topic.to_owned(), format!("step `{step}`: {cause}"));
-            let (partition, offset) = (self.partition, record.offset.0);
-            if must_stop {
-                return Err(Error::Poison {
-                    topic,
-                    partition,
-                    offset,
-                    cause,
-                });
-            }
-            let recent = self
-                .quarantine
-                .recently_dead
-                .entry(topic.clone())
-                .or_default();
+        let (topic, partition, offset) = (input.topic.to_string(), self.partition, record.offset.0);
+        let in_step = || format!("step `{step}`: {cause}");
+        let tolerance = self.plan.tolerance;
+        if tolerance.on_unreadable == OnUnreadable::Stop {
+            return Err(Error::Poison {
+                topic,
+                partition,
+                offset,
+                cause: in_step(),
+            });
+        }
+        // Change-capture topics have long runs of null values, which say nothing about the program.
+        if record.value.is_some() || cause != NULL_VALUE {
+            let recent = self.quarantine.recently_dead.entry(topic.clone());
+            let recent = recent.or_default();
             recent.insert(offset);
             *recent = recent.split_off(&(offset + 1).saturating_sub(POISON_SPAN));
-            if recent.len() as u64 > POISON_SPAN / 2 {
+            if recent.len() > tolerance.max_dead_per_thousand {
                 return Err(Error::MostlyPoison {
                     topic,
                     partition,
                     offset,
-                    cause,
+                    cause: in_step(),
                 });
             }
-        } else if must_stop {
-            return Err(Error::step(step, cause));
         }
         self.counts.dead += 1;
-        self.set_aside(
-            &topics::dead(&self.plan.app),
-            step,
-            letter,
-            cause,
-            Vec::new(),
-            now,
-        )
+        let json = input.json_of(record);
+        let json = json.filter(|json| json.len() <= MAX_JSON_BYTES);
+        let notes = Vec::from_iter(json.map(|json| header(headers::JSON, json)));
+        let (target, letter) = (topics::dead(&self.plan.app), Letter::Read { input, record });
+        self.set_aside(&target, step, letter, cause, notes, now)
     }
 
+    /// Writes a letter. One that does not fit ends the app, unless its input topic still has it.
     pub(super) fn set_aside(
         &mut self,
         target: &str,
         step: &str,
-        letter: &Letter<'_>,
+        letter: Letter<'_>,
         reason: &str,
         mut notes: Vec<Header>,
         now: Time,
     ) -> Result<()> {
         notes.extend([header(headers::REASON, reason), header(headers::STEP, step)]);
         let mut all = Vec::new();
-        let (key, value, time) = match *letter {
-            Letter::Computed { key, json, time } => (key, json, time),
-            Letter::Read { topic, record } => {
-                all.extend(
-                    record
-                        .headers
-                        .iter()
-                        .filter(|own| !own.key.starts_with(headers::PREFIX))
-                        // With the notes that is too many already, so the rest need no memory.
-                        .take(super::outbox::MAX_HEADERS),
-                );
+        let (key, value, time) = match letter {
+            Letter::Computed { key, value, time } => (key, Some(value), time),
+            Letter::Read { input, record } => {
+                let own = record.headers.iter();
+                let own = own.filter(|own| !own.key.starts_with(headers::PREFIX));
+                // With the notes that is too many already, so the rest need no memory.
+                all.extend(own.take(super::outbox::MAX_HEADERS));
                 all.extend([
-                    header(headers::TOPIC, topic),
+                    header(headers::TOPIC, &input.topic),
                     header(headers::PARTITION, self.partition),
                     header(headers::OFFSET, record.offset.0),
                 ]);
-                (
-                    record.key.as_deref(),
-                    record.value.as_deref(),
-                    Time::from_millis(record.timestamp_ms),
-                )
+                let time = Time::from_millis(record.timestamp_ms);
+                (record.key.as_deref(), record.value.as_deref(), time)
             }
         };
         all.extend_from_slice(&notes);
@@ -147,26 +148,24 @@ impl Effects {
 
         let writer = self.outbox.topic(&self.plan, target);
         let timestamp_ms = writer.timestamp(time, now).as_millis();
-        if writer
-            .append(
-                0,
-                &NewRecord {
-                    timestamp_ms,
-                    key,
-                    value,
-                    headers: &all,
-                },
-            )
-            .is_ok()
-        {
+        let copy = NewRecord {
+            timestamp_ms,
+            key,
+            value,
+            headers: &all,
+        };
+        let Err(error) = writer.append(0, &copy) else {
             return Ok(());
-        }
-        let note = match *letter {
-            Letter::Read { topic, record } => format!(
-                "\"too large to copy: offset {} of {topic}/{}\"",
-                record.offset, self.partition
+        };
+        let note = match letter {
+            Letter::Read { input, record } if !input.is_moved() => format!(
+                "\"too large to copy: offset {} of {}/{}\"",
+                record.offset, input.topic, self.partition
             ),
-            Letter::Computed { .. } => "\"too large to copy\"".to_owned(),
+            _ => {
+                let cause = format!("an event cannot be kept in {target} ({reason}): {error}");
+                return Err(Error::step(step, cause));
+            }
         };
         let record = NewRecord {
             timestamp_ms,

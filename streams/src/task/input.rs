@@ -12,7 +12,7 @@ use super::{MAX_BATCH_BYTES, Progress, Setup, StateLog};
 use crate::error::{Error, Result, catch_panic};
 use crate::time::{Bounds, Mark, Now, PartitionTime, Senders};
 use crate::topic::Clock;
-use crate::topology::{Plan, Reading};
+use crate::topology::{Plan, Reading, ToJson};
 use crate::{BoxError, Time};
 
 /// An input asks for more batches while it holds less than this.
@@ -20,6 +20,10 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// A key must fit the state log's key even if each of its bytes is escaped there.
 const MAX_STATE_KEY_BYTES: usize = 16 << 10;
+
+/// Why a stream cannot read a record without a value.
+pub(crate) const NULL_VALUE: &str = "the value is null. `Topic::skip_nulls` leaves such records \
+                                     out, and `App::stream_with_nulls` reads them";
 
 /// Turns records into typed events.
 pub(crate) trait Source: Send {
@@ -33,8 +37,13 @@ pub(crate) trait Source: Send {
 
 pub(crate) enum Decoded {
     Event(Time),
-    Mark { sender: u16, mark: Mark },
+    Mark {
+        sender: u16,
+        mark: Mark,
+    },
     Unreadable(String),
+    /// The program leaves it out.
+    Skipped,
 }
 
 enum Timing {
@@ -55,6 +64,7 @@ pub(crate) struct Input {
     pub(super) step: usize,
     pub(super) is_table: bool,
     pub(super) source: Box<dyn Source>,
+    to_json: Option<ToJson>,
     keeps_state: bool,
     is_timed_by_value: bool,
     timing: Timing,
@@ -106,6 +116,7 @@ impl Input {
             step,
             is_table: reading.is_table,
             source: (reading.source)(setup),
+            to_json: reading.to_json,
             timing,
             is_timed_by_value: topic.is_timed_by_value,
             keeps_state: plan
@@ -124,6 +135,12 @@ impl Input {
 
     pub(crate) fn is_moved(&self) -> bool {
         matches!(self.timing, Timing::Moved { .. })
+    }
+
+    /// The value of a record of a moved topic, for people to read.
+    pub(super) fn json_of(&self, record: &Record) -> Option<String> {
+        let to_json = self.to_json?;
+        catch_panic(|| to_json(record)).ok()?
     }
 
     pub(crate) fn received(&self) -> u64 {

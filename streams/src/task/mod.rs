@@ -19,9 +19,9 @@ use highwater_streams_plan::Hold;
 
 use self::chunk::Arrival;
 pub(crate) use self::chunk::{Event, Events, Origin, Side, interleave};
-pub(crate) use self::effects::{Counts, Quarantine};
-use self::effects::{Effects, Letter};
-pub(crate) use self::input::{Decoded, Input, Source, read_records};
+use self::effects::Effects;
+pub(crate) use self::effects::{Counts, Quarantine, Tolerance};
+pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, read_records};
 use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
 pub(crate) use self::progress::Progress;
@@ -229,20 +229,19 @@ impl Task {
         let input = &mut self.inputs[index];
         let (record, decoded) = input.pop();
         self.effects.counts.records += u64::from(!input.is_moved());
-        let letter = Letter::Read {
-            topic: &input.topic,
-            record: &record,
-        };
         let panic = self
             .effects
             .quarantine
             .panics
             .get(&(index, record.offset.0));
         if let Some((step, cause)) = panic.cloned() {
-            return self.effects.dead(&step, &letter, &cause, now.wall);
+            return self.effects.dead(&step, input, &record, &cause, now.wall);
         }
         match decoded {
-            Decoded::Unreadable(cause) => self.effects.dead("read", &letter, &cause, now.wall)?,
+            Decoded::Unreadable(cause) => self
+                .effects
+                .dead("read", input, &record, &cause, now.wall)?,
+            Decoded::Skipped => {}
             Decoded::Mark { sender, mark } => {
                 input.observe_mark(sender, mark);
                 if mark.is_idle {

@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
+use highwater_proto::batch::Header;
 use highwater_streams_plan::{headers, topics};
 
 use super::chunk::{Arrival, Event, Events, Origin};
 use super::effects::{Effects, Letter, header};
 use super::input::Input;
 use super::outbox::TopicWriter;
-use crate::error::{Result, catch_panic};
+use crate::error::{Error, Result, catch_panic};
 use crate::state::{Persist, Store, Upgrade};
 use crate::time::{Now, Timers};
 use crate::topic::key_bytes;
 use crate::topology::PlannedStep;
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
+
+/// How much of a key an error quotes.
+const SHOWN_KEY_BYTES: usize = 100;
 
 pub(crate) trait Step: Send + 'static {
     /// Handles the events of a chunk, then the timers that the new watermark makes due.
@@ -202,7 +206,7 @@ impl<'a> Pass<'a> {
         (self.effects.outbox.topic(plan, topic), plan.outputs[topic])
     }
 
-    /// Writes events to the target topic. Those that cannot be written go to the dead topic.
+    /// Writes events to the target topic. For those that cannot be written, see [`Pass::fail`].
     pub(crate) fn write_each<K: Key, V>(
         &mut self,
         events: &[Event<K, V>],
@@ -219,11 +223,7 @@ impl<'a> Pass<'a> {
                 ))
             });
             if let Some((event, error)) = failed {
-                self.dead(
-                    event,
-                    None,
-                    &format!("the result cannot be written: {error}"),
-                )?;
+                self.fail(event, &format!("the result cannot be written: {error}"))?;
             }
         }
         Ok(())
@@ -233,8 +233,8 @@ impl<'a> Pass<'a> {
         self.effects.counts.marks += 1;
     }
 
-    /// Calls a user function that changes no state. If it fails, the event goes to the dead topic.
-    /// A panic is caught here only if there is no record that the task could skip instead.
+    /// Calls a user function that changes no state. If it fails, see [`Pass::fail`]. A panic is
+    /// caught here only if there is no record that the task could skip instead.
     pub(crate) fn attempt<K: Key, V, T>(
         &mut self,
         event: &Event<K, V>,
@@ -248,35 +248,27 @@ impl<'a> Pass<'a> {
         };
         match result {
             Ok(value) => Ok(Some(value)),
-            Err(cause) => self.dead(event, None, &cause).map(|()| None),
+            Err(cause) => self.fail(event, &cause).map(|()| None),
         }
     }
 
-    /// Sends an event's record to the dead topic, or `json` if it has none.
-    pub(crate) fn dead<K: Key, V>(
-        &mut self,
-        event: &Event<K, V>,
-        json: Option<&[u8]>,
-        cause: &str,
-    ) -> Result<()> {
+    /// Sends an event's record to the dead topic. An event that was computed or held has none, and
+    /// exists only in the state of the last commit. So the app ends, which keeps that state.
+    fn fail<K: Key, V>(&mut self, event: &Event<K, V>, cause: &str) -> Result<()> {
+        let step = &self.step().node.name;
+        if let Some(Arrival { input, record, .. }) = self.arrivals.get(event.origin.0) {
+            let input = &self.inputs[*input];
+            return self.effects.dead(step, input, record, cause, self.now.wall);
+        }
         let mut buffer = Vec::new();
-        let letter = match self.arrivals.get(event.origin.0) {
-            Some(arrival) => self.letter(arrival),
-            None => Letter::Computed {
-                key: key_bytes(&event.key, &mut buffer),
-                json,
-                time: event.time,
-            },
-        };
-        self.effects
-            .dead(&self.step().node.name, &letter, cause, self.now.wall)
-    }
-
-    fn letter(&self, arrival: &'a Arrival) -> Letter<'a> {
-        Letter::Read {
-            topic: &self.inputs[arrival.input].topic,
-            record: &arrival.record,
-        }
+        let key = key_bytes(&event.key, &mut buffer).unwrap_or_default();
+        let key = String::from_utf8_lossy(&key[..key.len().min(SHOWN_KEY_BYTES)]);
+        let cause = format!(
+            "{cause}. The event (key {key:?}, time {}) was computed or held back, so it has no \
+             record to set aside; it comes again at the next start",
+            event.time
+        );
+        Err(Error::step(step, cause))
     }
 
     /// Sends a late event to an output, or to the late topic if the program does not read that.
@@ -299,24 +291,39 @@ impl<'a> Pass<'a> {
             );
             return Ok(());
         }
-        let (mut buffer, json);
+        let step = &self.step().node.name;
+        let mut notes = vec![
+            header(headers::TIME, event.time.as_millis()),
+            header(headers::WATERMARK, watermark.as_millis()),
+        ];
+        let mut buffer = Vec::new();
+        let value;
         let letter = match self.arrivals.get(event.origin.0) {
-            Some(arrival) if !self.inputs[arrival.input].is_moved() => self.letter(arrival),
+            Some(Arrival { input, record, .. }) if !self.inputs[*input].is_moved() => {
+                let input = &self.inputs[*input];
+                Letter::Read { input, record }
+            }
             _ => {
-                (buffer, json) = (Vec::new(), serde_json::to_vec(&event.value).ok());
+                value = encode_late(&event.value, &mut notes).map_err(|error| {
+                    Error::step(step, format!("a late event cannot be kept: {error}"))
+                })?;
                 Letter::Computed {
                     key: key_bytes(&event.key, &mut buffer),
-                    json: json.as_deref(),
+                    value: &value,
                     time: event.time,
                 }
             }
         };
-        let notes = vec![
-            header(headers::TIME, event.time.as_millis()),
-            header(headers::WATERMARK, watermark.as_millis()),
-        ];
-        let (topic, step) = (topics::late(&self.effects.plan.app), &self.step().node.name);
+        let topic = topics::late(&self.effects.plan.app);
         self.effects
-            .set_aside(&topic, step, &letter, reason.as_str(), notes, self.now.wall)
+            .set_aside(&topic, step, letter, reason.as_str(), notes, self.now.wall)
     }
+}
+
+/// JSON, or MessagePack for what JSON cannot hold, such as a map whose keys are pairs.
+fn encode_late<V: Stored>(value: &V, notes: &mut Vec<Header>) -> Result<Vec<u8>, BoxError> {
+    serde_json::to_vec(value).or_else(|_| {
+        notes.push(header(headers::ENCODING, "msgpack"));
+        Ok(rmp_serde::to_vec_named(value)?)
+    })
 }

@@ -13,11 +13,11 @@ use highwater_streams_plan::{headers, topics};
 
 use self::simulation::Simulation;
 use crate::error::Result;
-use crate::task::TopicWriter;
+use crate::task::{Tolerance, TopicWriter};
 use crate::time::Now;
 use crate::topic::key_bytes;
 use crate::topology::{Graph, Plan, Work};
-use crate::{Key, OnUnreadable, Time, Topic, Value};
+use crate::{Key, Time, Topic, Value};
 
 /// A time for tests: `"10:00"`, `"10:00:05"` or `"10:04:59.999"` on 2025-01-01 in UTC, or a whole
 /// RFC 3339 timestamp.
@@ -46,7 +46,7 @@ pub fn at(time: &str) -> Time {
 pub struct TestDriver {
     name: String,
     graph: Graph,
-    on_unreadable: OnUnreadable,
+    tolerance: Tolerance,
     partitions: u32,
     state: RefCell<State>,
 }
@@ -61,11 +61,11 @@ struct State {
 }
 
 impl TestDriver {
-    pub(crate) fn new(graph: Graph, name: String, on_unreadable: OnUnreadable) -> Self {
+    pub(crate) fn new(graph: Graph, name: String, tolerance: Tolerance) -> Self {
         Self {
             name,
             graph,
-            on_unreadable,
+            tolerance,
             partitions: 1,
             state: RefCell::default(),
         }
@@ -206,7 +206,7 @@ impl TestDriver {
         or_panic(act(match simulation {
             Some(simulation) => simulation,
             None => {
-                let plan = Plan::new(&self.name, &self.graph, &self.topics(), self.on_unreadable);
+                let plan = Plan::new(&self.name, &self.graph, &self.topics(), self.tolerance);
                 let now = Now {
                     wall: Time::from_millis(0),
                     elapsed: Duration::ZERO,
@@ -257,6 +257,7 @@ impl<K: Key, V: Value> TestInput<'_, K, V> {
             (state.sent % self.partitions, state.is_clock_set)
         };
         let (name, graph) = (self.topic.name(), &self.driver.graph);
+        let on_unreadable = self.driver.tolerance.on_unreadable;
         let partition = key.map_or(turn, |key| partition_of_key(key, self.partitions));
         self.driver.run(|simulation| {
             if !is_clock_set {
@@ -266,7 +267,7 @@ impl<K: Key, V: Value> TestInput<'_, K, V> {
             or_panic(writer.write(partition, time, key, value));
             for batch in writer.take() {
                 let record = simulation.append(batch);
-                graph.update_everywhere(name, partition, record, self.driver.on_unreadable)?;
+                graph.update_everywhere(name, partition, record, on_unreadable)?;
             }
             simulation.work()
         });

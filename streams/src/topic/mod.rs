@@ -46,6 +46,7 @@ pub(crate) struct TopicSettings {
     pub(crate) clock: Clock,
     pub(crate) is_timed_by_value: bool,
     pub(crate) disorder: Duration,
+    pub(crate) skips_nulls: bool,
     pub(crate) start: Start,
     pub(crate) partitions: Option<u32>,
 }
@@ -57,6 +58,7 @@ impl TopicSettings {
             clock: Clock::Event,
             is_timed_by_value: false,
             disorder: Duration::from_secs(1),
+            skips_nulls: false,
             start: Start::Earliest,
             partitions: None,
         }
@@ -143,6 +145,14 @@ impl<K: Key, V: Value> Topic<K, V> {
     /// the newest event. One second unless set.
     pub fn disorder(mut self, disorder: Duration) -> Self {
         self.settings.disorder = disorder;
+        self
+    }
+
+    /// Lets [`App::stream`](crate::App::stream) leave out records whose value is null, such as the
+    /// tombstones of a change-capture topic. Otherwise they go to the dead topic. A table takes
+    /// them as deletes in either case.
+    pub fn skip_nulls(mut self) -> Self {
+        self.settings.skips_nulls = true;
         self
     }
 

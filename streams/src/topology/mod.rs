@@ -20,12 +20,13 @@ use crate::topic::TopicSettings;
 pub(crate) type BuildStep = Arc<dyn Fn(&Setup<'_>) -> Result<Box<dyn Step>> + Send + Sync>;
 pub(crate) type BuildSource = Arc<dyn Fn(&Setup<'_>) -> Box<dyn Source> + Send + Sync>;
 pub(crate) type ApplyRecord = Arc<dyn Fn(&Record) -> Result<(), String> + Send + Sync>;
+pub(crate) type ToJson = fn(&Record) -> Option<String>;
 
 /// Invariant: a node's inputs come before it.
 #[derive(Default)]
 pub(crate) struct Graph {
     pub(crate) nodes: Vec<Node>,
-    /// The source node and the `Topic` of each topic that is read.
+    /// The source node of each topic that is read, and its `Topic` with the type of its events.
     pub(crate) sources: BTreeMap<String, (usize, Box<dyn Any + Send + Sync>)>,
     /// The topics that each copy reads whole.
     pub(crate) everywhere: Vec<(TopicSettings, ApplyRecord)>,
@@ -98,6 +99,7 @@ pub(crate) struct Edge {
 pub(crate) struct Mover {
     pub(crate) sink: BuildStep,
     pub(crate) source: BuildSource,
+    pub(crate) to_json: ToJson,
     pub(crate) format: u32,
     pub(crate) is_table: bool,
 }
@@ -109,6 +111,8 @@ pub(crate) struct Reading {
     pub(crate) source: BuildSource,
     pub(crate) is_table: bool,
     pub(crate) moved_format: Option<u32>,
+    /// For a moved topic, whose records only the app can read.
+    pub(crate) to_json: Option<ToJson>,
 }
 
 #[derive(Clone)]

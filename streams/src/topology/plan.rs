@@ -7,9 +7,8 @@ use highwater_streams_plan::topics;
 
 use super::planner::{self, Placed};
 use super::{Graph, Node, Reading};
-use crate::OnUnreadable;
 use crate::error::{Error, Result};
-use crate::task::{Limits, TaskId};
+use crate::task::{Limits, TaskId, Tolerance};
 
 const MAX_NAME_BYTES: usize = 100;
 
@@ -20,7 +19,7 @@ pub(crate) struct Plan {
     pub(crate) outputs: BTreeMap<Arc<str>, u32>,
     /// What the brokers accept in each topic that is written. The test driver has no limits.
     pub(crate) limits: BTreeMap<Arc<str>, Limits>,
-    pub(crate) on_unreadable: OnUnreadable,
+    pub(crate) tolerance: Tolerance,
 }
 
 pub(crate) struct Stage {
@@ -47,7 +46,7 @@ impl Plan {
         app: &str,
         graph: &Graph,
         existing: &BTreeMap<String, u32>,
-        on_unreadable: OnUnreadable,
+        tolerance: Tolerance,
     ) -> Result<Self> {
         Self::check(app, graph)?;
         let mut placed = planner::place(app, graph, existing)?;
@@ -76,7 +75,7 @@ impl Plan {
             stages: stages.collect(),
             outputs,
             limits: BTreeMap::new(),
-            on_unreadable,
+            tolerance,
         })
     }
 

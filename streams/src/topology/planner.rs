@@ -226,6 +226,7 @@ impl Planner<'_> {
             source: mover.source,
             is_table: mover.is_table,
             moved_format: Some(mover.format),
+            to_json: Some(mover.to_json),
         };
         let mut source = Node::new("read", Work::Read(reading), Vec::new());
         source.upgrades.clone_from(&reader.upgrades);

@@ -1,9 +1,14 @@
 //! Bad records, failing functions, and programs that cannot run.
 
-use highwater_streams::aggregate::{count, sum};
-use highwater_streams::{App, OnUnreadable, Pattern, Sliding, Tumbling, at};
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::fixture::{Fixture, minutes, text};
+use highwater_streams::aggregate::{count, sum};
+use highwater_streams::{
+    App, OnUnreadable, Pattern, Sliding, TestDriver, Topic, Tumbling, Within, at,
+};
+
+use crate::fixture::{Fixture, Texts, minutes, text};
 
 #[test]
 fn unreadable_and_refused_records_are_dead() {
@@ -39,26 +44,161 @@ fn a_record_that_panics_leaves_no_trace_in_state() {
     assert!(first.reason.starts_with("panicked: a number"));
 }
 
-#[test]
-fn a_panic_on_the_result_of_a_window_costs_only_that_result() {
-    let test = Fixture::new(|events| {
-        events
-            .window(Tumbling::of(minutes(1)))
-            .count()
-            .map(|window| 6 / (window.value - 1))
-    });
-    for time in ["10:00", "10:01", "10:01"] {
-        test.send("x", time);
-    }
-    assert_eq!(test.finish(), [6]);
-    assert_eq!(test.driver.dead().len(), 1);
+/// Sends an event to `in`, and returns the error with which the app ends.
+fn end_of(build: impl FnOnce(&App, Texts) -> Texts) -> String {
+    let test = Fixture::of(|app| build(app, app.stream(&text("in"))));
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        test.send("x", "10:00");
+        test.finish()
+    }));
+    *ended.unwrap_err().downcast().unwrap()
 }
 
 #[test]
-#[should_panic = "more than half of the 1,000 records up to offset 500 of in/0"]
+fn a_failure_on_an_event_without_a_record_ends_the_app() {
+    fn bug<T>() -> T {
+        panic!("a bug")
+    }
+    let windows = |events: Texts| events.window(Tumbling::of(minutes(1))).count();
+    let any = || Pattern::first("a", |_: &String| true);
+    let errors = [
+        ("map", end_of(|_, events| windows(events).map(|_| bug()))),
+        (
+            "try_map",
+            end_of(|_, events| windows(events).try_map(|_| Err("a bug"))),
+        ),
+        (
+            "map",
+            end_of(|_, events| events.count().changes().map(|_| bug())),
+        ),
+        (
+            "with_table",
+            end_of(|app, events| {
+                let rows = app.table(&text("rows")).versioned(minutes(1));
+                events.with_table(&rows, |_, _| bug())
+            }),
+        ),
+        (
+            "left",
+            end_of(|app, events| {
+                let join = events.join(&app.stream(&text("right")), Within::after(minutes(1)));
+                join.left(|_, _| bug())
+            }),
+        ),
+        (
+            "map",
+            end_of(|_, events| events.find(any()).map(|_, _| bug())),
+        ),
+        (
+            "find",
+            end_of(|_, events| {
+                let found = events.find(Pattern::first("a", |_| bug()));
+                found.map(|key, _| key.clone())
+            }),
+        ),
+    ];
+    for (step, error) in errors {
+        assert!(
+            error.starts_with(&format!("step `{step}` failed")),
+            "{error}"
+        );
+        assert!(
+            error.contains("a bug. The event (key \"k\", time 2025-01-01T10:0"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+#[should_panic = "step `to` failed: the result cannot be written"]
+fn a_computed_result_that_cannot_be_written_ends_the_app() {
+    let test = Fixture::new(|events| {
+        let windows = events.window(Tumbling::of(minutes(1))).count();
+        windows.map(|window| BTreeMap::from([((1, 2), window.value)]))
+    });
+    test.send("x", "10:00");
+    test.finish();
+}
+
+#[test]
+fn a_late_event_that_json_cannot_hold_keeps_its_value() {
+    let test = Fixture::new(|events| {
+        let maps = events.map(|text| BTreeMap::from([((1, 2), text)]));
+        let moved = maps.key_by(|_| "all".to_owned());
+        moved.window(Tumbling::of(minutes(1))).count()
+    });
+    test.send("first", "10:05");
+    test.driver.commit();
+    test.send("late", "10:00");
+    let [late] = test.driver.late().try_into().unwrap();
+    let value: BTreeMap<(i32, i32), String> = rmp_serde::from_slice(&late.value.unwrap()).unwrap();
+    assert_eq!(value, BTreeMap::from([((1, 2), "late".to_owned())]));
+}
+
+#[test]
+#[should_panic = "too many of the 1,000 records up to offset 500 of in/0"]
 fn the_app_ends_if_most_records_are_dead() {
     let test = Fixture::new(|events| events.try_map(|text| text.parse::<u8>()));
     (0..600).for_each(|_| test.send("x", "10:00"));
+}
+
+/// Sends a number, 1,500 times `between`, and another number.
+fn around_a_run(app: App, input: &Topic<String, String>, between: Option<&[u8]>) -> TestDriver {
+    let test = app.test();
+    let input = test.input(input);
+    input.send("k".into(), "1".into(), at("10:00"));
+    (0..1500).for_each(|_| input.send_bytes(Some(b"k"), between, at("10:00")));
+    input.send("k".into(), "2".into(), at("10:00"));
+    test
+}
+
+#[test]
+fn an_app_gets_past_a_run_of_bad_records_or_null_values() {
+    let out = Topic::<String, u8>::json("out");
+    for (app, input, between, dead) in [
+        (
+            App::new("test").max_dead_per_thousand(1000),
+            text("in"),
+            Some(&b"x"[..]),
+            1500,
+        ),
+        (App::new("test"), text("in"), None, 1500),
+        (
+            App::new("test").unreadable(OnUnreadable::Stop),
+            text("in").skip_nulls(),
+            None,
+            0,
+        ),
+    ] {
+        app.stream(&input).try_map(|text| text.parse()).to(&out);
+        let test = around_a_run(app, &input, between);
+        assert_eq!(test.output(&out).take(), [("k".into(), 1), ("k".into(), 2)]);
+        assert_eq!(test.dead().len(), dead);
+    }
+}
+
+#[test]
+fn a_stream_can_see_null_values_and_a_table_always_does() {
+    let input = text("in").skip_nulls();
+    let stream = Fixture::of(|app| app.stream_with_nulls(&input));
+    let table = Fixture::of(|app| app.table(&input).changes());
+    for test in [stream, table] {
+        test.send("a", "10:00");
+        assert_eq!(test.take(), [Some("a".to_owned())]);
+        test.driver.input(&input).delete("k".into(), at("10:01"));
+        assert_eq!(test.take(), [None]);
+    }
+}
+
+#[test]
+#[should_panic = "it reads the topic in in two ways"]
+fn a_topic_is_not_read_both_with_and_without_nulls() {
+    let input = text("in");
+    let both = |app: &App| {
+        app.stream_with_nulls(&input);
+        app.stream(&input)
+    };
+    Fixture::of(both).take();
 }
 
 #[test]

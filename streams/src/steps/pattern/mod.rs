@@ -9,7 +9,7 @@ pub use self::definition::{Match, Pattern};
 use self::search::{Attempt, Search};
 use super::reorder::Reorder;
 use super::{LATE, RESULTS};
-use crate::error::{Result, catch_panic};
+use crate::error::Result;
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Step};
 use crate::time::Timers;
@@ -56,16 +56,14 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
             Some((attempts, events)) => (&attempts[..], &events[..]),
             None => (&[][..], &[][..]),
         };
-        let next = match catch_panic(|| {
-            self.pattern
-                .advance(attempts, events, &event.value, event.time)
-        }) {
-            Ok(next) if next.is_empty() && attempts.is_empty() => return Ok(()),
-            Ok(next) => next,
-            Err(cause) => {
-                let json = serde_json::to_vec(&event.value).ok();
-                return pass.dead(&event, json.as_deref(), &cause);
-            }
+        let advance = || {
+            Ok(self
+                .pattern
+                .advance(attempts, events, &event.value, event.time))
+        };
+        let next = pass.attempt(&event, advance)?;
+        let Some(next) = next.filter(|next| !next.is_empty() || !attempts.is_empty()) else {
+            return Ok(());
         };
         let Event {
             key, value, time, ..

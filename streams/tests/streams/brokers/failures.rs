@@ -5,11 +5,11 @@ use std::net::TcpListener;
 use highwater_broker::Broker;
 use highwater_client::NewTopic;
 use highwater_streams::aggregate::max;
-use highwater_streams::{Client, Topic, at};
+use highwater_streams::{Client, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
 
 use super::{Cluster, app, in_time, runs, until, word_count};
-use crate::fixture::{seconds, text};
+use crate::fixture::{minutes, seconds, text};
 
 #[tokio::test]
 async fn poison_records_and_results_that_are_too_large_are_dead() {
@@ -29,6 +29,35 @@ async fn poison_records_and_results_that_are_too_large_are_dead() {
         .iter()
         .find(|header| header.key == headers::OFFSET);
     assert_eq!(offset.unwrap().value.unwrap(), "1");
+}
+
+#[tokio::test]
+async fn the_corrected_program_gives_the_result_that_a_function_panicked_on() {
+    let cluster = Cluster::new(1).await;
+    for (key, time) in [
+        ("a", "10:00"),
+        ("b", "10:00"),
+        ("b", "10:00"),
+        ("c", "10:05"),
+    ] {
+        cluster.send_to("in", key, "x", at(time)).await;
+    }
+    let program = |has_bug: bool| {
+        let app = app();
+        let windows = app.stream(&text("in")).window(Tumbling::of(minutes(1)));
+        let counts = windows.count().map(move |window| {
+            assert!(!has_bug || window.value != 2, "a bug");
+            window.value
+        });
+        counts.to(&Topic::json("out"));
+        app
+    };
+    cluster
+        .assert_refused(program(true), "a bug. The event (key \"b\"")
+        .await;
+    assert_eq!(cluster.run(program(false)).await.dead, 0);
+    assert_eq!(cluster.shown("out").await, "a=1 b=2 c=1");
+    assert_eq!(cluster.records("out").await.len(), 3);
 }
 
 #[tokio::test]
