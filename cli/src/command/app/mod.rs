@@ -5,6 +5,7 @@ mod describe;
 mod list;
 mod replay;
 mod reset;
+mod rows;
 mod set_aside;
 mod stored;
 
@@ -31,7 +32,8 @@ pub(crate) enum Command {
         options: set_aside::Options,
 
         /// Append each record to the partition that it came from, once. Other readers of that topic
-        /// see it again too
+        /// see it again too. A row of a table or a compacted topic is skipped if its key has a
+        /// newer one
         #[arg(long, conflicts_with = "count")]
         replay: bool,
     },

@@ -32,7 +32,7 @@ pub(crate) struct Options {
 pub(super) struct Origin {
     pub(super) topic: String,
     pub(super) partition: u32,
-    offset: u64,
+    pub(super) offset: u64,
 }
 
 impl Origin {
@@ -94,7 +94,7 @@ async fn read_last(
             step: header(&record, headers::STEP).unwrap_or_default(),
             reason: header(&record, headers::REASON).unwrap_or_default(),
             key: record.key.as_deref().map(lossy),
-            value: record.value.as_deref().map(lossy),
+            value: header(&record, headers::JSON).or_else(|| record.value.as_deref().map(lossy)),
         });
         if last.len() > count {
             last.pop_front();

@@ -1,8 +1,10 @@
 //! `highwater app`, on an app that runs in this process.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_client::{Client, Record};
+use highwater_client::{Client, Record, StartOffset};
+use highwater_streams::aggregate::sum;
 use highwater_streams::{App, Backend, Topic, Tumbling, at};
 use serde_json::{Value, json};
 
@@ -110,4 +112,144 @@ async fn a_reset_to_the_end_skips_events_but_no_rows_of_a_table() {
         run(address, &["app", "reset", "lookup", "--to", "latest"]);
     }
     assert_eq!(records_read().await, 1);
+}
+
+/// Runs `app dead APP --replay`, and returns how many were replayed, replaced and skipped.
+fn replay(address: &str, app: &str) -> [u64; 3] {
+    let words = ["app", "dead", app, "--replay", "--format", "json"];
+    let counts: Value = serde_json::from_slice(&run(address, &words).stdout).unwrap();
+    ["replayed", "replaced", "skipped"].map(|field| counts[field].as_u64().unwrap())
+}
+
+/// Sends `KEY=VALUE`, or only a key for a null value.
+async fn send(cluster: &Client, topic: &str, rows: &[&str]) {
+    let producer = cluster.producer().build().unwrap();
+    for row in rows {
+        let record = match row.split_once('=') {
+            Some((key, value)) => Record::to(topic).key(key).value(value),
+            None => Record::to(topic).key(row),
+        };
+        drop(producer.send(record).await.unwrap());
+    }
+    producer.close().await.unwrap();
+}
+
+/// The last value of each key, as `send` takes them.
+async fn rows(cluster: &Client, topic: &str) -> String {
+    let reader = cluster.consumer().topic(topic, StartOffset::Earliest);
+    let (mut reader, mut rows) = (reader.build().await.unwrap(), BTreeMap::new());
+    settle(cluster).await;
+    while let Some(record) = reader.next_until_end().await.unwrap() {
+        let [key, value] = [record.key, record.value]
+            .map(|bytes| String::from_utf8(bytes.unwrap_or_default().to_vec()).unwrap());
+        rows.insert(key, value);
+    }
+    Vec::from_iter(rows.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
+}
+
+/// Waits until all partitions know the outcome of their transactions.
+async fn settle(cluster: &Client) {
+    while !cluster
+        .admin()
+        .open_transactions()
+        .await
+        .unwrap()
+        .is_empty()
+    {}
+}
+
+/// Copies the topic `name` to `NAME-copy`. The first version fails for values that begin with `!`.
+async fn copy(cluster: &Client, name: &str, has_bug: bool) {
+    let app = App::new(name).workers(1).state(Backend::Memory);
+    let (input, output) = (Topic::<String, _>::text(name), format!("{name}-copy"));
+    let check = move |value: &String| {
+        assert!(!has_bug || !value.starts_with('!'), "a bug");
+        value.clone()
+    };
+    let output = Topic::text(&output);
+    match name {
+        "table" => app.table(&input).map(move |_, row| check(row)).to(&output),
+        "latest" => app
+            .stream(&input)
+            .map(move |row| check(&row))
+            .latest()
+            .to(&output),
+        _ => app.stream(&input).map(move |row| check(&row)).to(&output),
+    }
+    app.run_to_end_on(cluster).await.unwrap();
+    settle(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_overwrites_no_newer_row() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    for (name, policy, counts) in [
+        ("table", "delete", [2, 2, 0]),
+        ("latest", "delete", [2, 3, 0]),
+        ("compacted", "compact", [2, 3, 0]),
+    ] {
+        let policy = format!("cleanup.policy={policy}");
+        run(address, &["topic", "create", name, "-c", &policy]);
+        let sent = ["a=!old", "b=!only", "c", "d=!1", "a=new", "c=back", "d=!2"];
+        send(&cluster, name, &sent).await;
+        copy(&cluster, name, true).await;
+        assert_eq!(replay(address, name), counts, "{name}");
+        assert_eq!(replay(address, name), [0, 0, 0], "{name}");
+        settle(&cluster).await;
+        copy(&cluster, name, false).await;
+        for topic in [name, &format!("{name}-copy")] {
+            assert_eq!(rows(&cluster, topic).await, "a=new b=!only c=back d=!2");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_does_not_overwrite_a_row_that_is_not_committed_yet() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    run(address, &["topic", "create", "table"]);
+    send(&cluster, "table", &["a=!old"]).await;
+    copy(&cluster, "table", true).await;
+
+    let other = cluster.producer().transactional("other").await.unwrap();
+    let open = other.transaction().await.unwrap();
+    let sent = open.send(Record::to("table").key("a").value("new")).await;
+    sent.unwrap().await.unwrap();
+    let refused = client(address, &["app", "dead", "table", "--replay"]).output();
+    let told = String::from_utf8(refused.unwrap().stderr).unwrap();
+    assert!(told.contains("are writing the same keys"), "{told}");
+    open.commit().await.unwrap();
+    settle(&cluster).await;
+    assert_eq!(replay(address, "table"), [0, 1, 0]);
+    assert_eq!(rows(&cluster, "table").await, "a=new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_fails_after_a_key_by_is_shown_and_replayed() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    run(address, &["topic", "create", "amounts"]);
+    send(&cluster, "amounts", &["a=1", "b=0x2", "c=4"]).await;
+    let total = async |radix_prefix: &'static str| {
+        let app = App::new("total").workers(1).state(Backend::Memory);
+        let number =
+            move |text: &String| -> u32 { text.trim_start_matches(radix_prefix).parse().unwrap() };
+        app.stream(&Topic::<String, _>::text("amounts"))
+            .key_by(|_| "all".to_owned())
+            .aggregate(sum(number))
+            .to(&Topic::json("sum"));
+        app.run_to_end_on(&cluster).await.unwrap();
+        rows(&cluster, "sum").await
+    };
+    assert_eq!(total("+").await, "all=5");
+    let dead = run(address, &["app", "dead", "total", "--format", "json"]);
+    let dead: Value = serde_json::from_slice(&dead.stdout).unwrap();
+    assert_eq!(dead[0]["value"], "\"0x2\"");
+    assert_eq!(replay(address, "total"), [1, 0, 0]);
+    settle(&cluster).await;
+    assert_eq!(total("0x").await, "all=7");
 }
