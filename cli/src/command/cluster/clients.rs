@@ -11,6 +11,7 @@ use highwater_diagnosis::question::{self, Silence};
 use highwater_terminal::{Table, human_bytes};
 use serde::Serialize;
 
+use super::answers;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
@@ -37,13 +38,7 @@ pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect_soon(what).await?.admin();
     let brokers = context.overview(&admin, what).await?.brokers;
     let answers = join_all(brokers.iter().map(|broker| measure(&admin, broker))).await;
-    let mut clients = Vec::new();
-    for (broker, answer) in brokers.iter().zip(answers) {
-        match answer {
-            Ok(found) => clients.extend(found),
-            Err(silence) => context.note(&format!("broker {} {silence}", broker.broker_id)),
-        }
-    }
+    let mut clients = answers::join(context, what, &brokers, answers)?;
     clients.sort_by_key(|client| Reverse(client.bytes_in_per_second + client.bytes_out_per_second));
     context.answer(|| text(&clients), || &clients)
 }

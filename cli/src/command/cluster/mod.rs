@@ -1,6 +1,7 @@
 //! `highwater cluster`: init, info, health, brokers, clients, slowlog, move, moves, cancel,
 //! transfer-leader, decommission, replace, recover, trust-clock.
 
+mod answers;
 mod brokers;
 mod cancel;
 mod clients;

@@ -12,6 +12,7 @@ use highwater_terminal::{Table, Time};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::answers;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
@@ -50,13 +51,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect_soon(what).await?.admin();
     let brokers = context.overview(&admin, what).await?.brokers;
     let asked = brokers.iter().map(|one| ask(&admin, one, options.last.0));
-    let mut entries = Vec::new();
-    for (broker, answer) in brokers.iter().zip(join_all(asked).await) {
-        match answer {
-            Ok(found) => entries.extend(found),
-            Err(silence) => context.note(&format!("broker {} {silence}", broker.broker_id)),
-        }
-    }
+    let mut entries = answers::join(context, what, &brokers, join_all(asked).await)?;
     entries.sort_by_key(|entry| Reverse(entry.duration_ms));
     let is_any = !entries.is_empty();
     entries.truncate(options.count);
