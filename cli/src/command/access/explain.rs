@@ -4,12 +4,13 @@ use std::net::IpAddr;
 
 use clap::Args;
 use highwater_client::access::{
-    Explanation, Login, Operation, Pattern, Principal, Resource, ResourceType, Rule, Verdict,
+    Effect, Explanation, Host, Login, Operation, Pattern, Principal, Resource, ResourceType, Rule,
+    Verdict,
 };
 use serde_json::json;
 
 use super::words::{self, RuleText};
-use super::{ask, report};
+use super::{ask, doubts, report, rules};
 use crate::context::CommandContext;
 use crate::exit_status::ExitStatus;
 use crate::failure::Failure;
@@ -48,8 +49,18 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         address: options.from,
         ..Login::of(options.principal)
     };
-    let answer = ask(context, what, async |admin| {
-        admin.explain_access(&login, operation, resource).await
+    let (answer, by_address, notes) = ask(context, what, async |admin| {
+        let answer = admin.explain_access(&login, operation, resource).await?;
+        let (mut by_address, mut notes) = (Vec::new(), Vec::new());
+        if login.address.is_none() {
+            by_address = rules::binding(&admin, &login, resource.kind()).await;
+            keep_deciding(&mut by_address, &answer, operation, resource);
+        }
+        // A no for a mistyped name says nothing about the user that was meant.
+        if !answer.verdict.allows() && login.groups.is_empty() {
+            notes = doubts::of_principals(&admin, [&login.principal]).await;
+        }
+        Ok((answer, by_address, notes))
     })
     .await?;
     let json = || {
@@ -59,12 +70,19 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
             "rule": answer.rule.as_ref().map(RuleText::from),
             "closest": report::texts(&answer.closest),
             "enforced": answer.is_enforced,
+            "by_address": report::texts(&by_address),
         })
     };
-    context.answer(
-        || text(&answer, &login.principal, operation, resource),
-        json,
-    )?;
+    let mut text = text(&answer, &login.principal, operation, resource);
+    if !by_address.is_empty() {
+        let rules = String::from_iter(by_address.iter().map(|rule| format!("  {rule}\n")));
+        text =
+            format!("it depends on the address; give one with --from\n{rules}without it, {text}");
+    }
+    context.answer(|| text, json)?;
+    for note in notes {
+        context.note(&format!("note: {note}"));
+    }
     if !answer.verdict.allows() {
         context.end_with(ExitStatus::Different);
         if !answer.is_enforced {
@@ -72,6 +90,32 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Keeps the rules with a host that apply, if any of them could change the answer.
+fn keep_deciding(
+    rules: &mut Vec<Rule>,
+    answer: &Explanation,
+    operation: Operation,
+    resource: Resource<'_>,
+) {
+    rules.retain(|rule| {
+        rule.host != Host::ANY && rule.covers(operation) && rule.pattern.matches(resource.name())
+    });
+    let has = |effect| rules.iter().any(|rule| rule.effect == effect);
+    // A caller that asks about itself is judged by its own address, so a host may have decided.
+    let is_by_host = answer
+        .rule
+        .as_ref()
+        .is_some_and(|rule| rule.host != Host::ANY);
+    let could_change = match answer.verdict {
+        Verdict::Allowed => is_by_host || has(Effect::Deny),
+        Verdict::NoRule => has(Effect::Allow),
+        _ => is_by_host,
+    };
+    if !could_change {
+        rules.clear();
+    }
 }
 
 fn text(

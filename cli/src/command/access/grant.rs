@@ -3,13 +3,17 @@
 use clap::Args;
 use highwater_client::Admin;
 use highwater_client::access::{
-    Effect, Login, Operation, ResourceType, Rule, RuleFilter, RulesChange,
+    Effect, Host, Login, Operation, Pattern, ResourceType, Rule, RuleFilter, RulesChange, Verdict,
 };
 
+use super::doubts::{self, Doubts};
 use super::rules;
 use super::words::{self, RuleText};
 use crate::context::CommandContext;
 use crate::failure::Failure;
+
+/// How many of the rules that still allow something `revoke` names.
+const SHOWN_RULES: usize = 5;
 
 /// Options of both commands.
 #[derive(Debug, Args)]
@@ -68,7 +72,7 @@ pub(super) async fn grant(options: Options, context: &CommandContext) -> Result<
         checked.map_err(|error| Failure::misuse(what, error))?;
     }
     let admin = context.connect(what).await?.admin();
-    rules::alter(context, &admin, what, &change, options.dry_run).await?;
+    rules::add(context, &admin, what, &change, options.dry_run).await?;
     for rule in change
         .add
         .iter()
@@ -110,16 +114,17 @@ pub(super) async fn revoke(options: Options, context: &CommandContext) -> Result
         add: Vec::new(),
     };
     let admin = context.connect(what).await?.admin();
-    rules::alter(context, &admin, what, &change, options.dry_run).await?;
-    if options.deny || options.dry_run {
-        return Ok(());
+    let outcome = rules::alter(&admin, what, &change, options.dry_run).await?;
+    let mut notes = Vec::new();
+    if outcome.removed_rules.is_empty() {
+        notes = doubts::of_principals(&admin, named.iter().map(|rule| &rule.principal)).await;
+        notes.extend(doubts::of_resources(&admin, &named).await);
     }
-    for rule in &named {
-        if let Some(note) = still_allowed(&admin, rule).await {
-            context.note(&note);
-        }
+    if !options.deny {
+        notes.extend(still_allowed(&admin, &named, &outcome.removed_rules).await);
     }
-    Ok(())
+    let doubts = Doubts::with(&admin, notes).await;
+    rules::print(context, &outcome, &doubts, options.dry_run)
 }
 
 async fn has_no_group(admin: &Admin, rule: &Rule) -> bool {
@@ -133,20 +138,50 @@ async fn has_no_group(admin: &Admin, rule: &Rule) -> bool {
         .is_ok_and(|rules| rules.is_empty())
 }
 
-async fn still_allowed(admin: &Admin, revoked: &Rule) -> Option<String> {
-    let (kind, login) = (revoked.resource_type, Login::of(revoked.principal.clone()));
-    let operations = kind.operations().iter().copied();
-    for operation in operations.filter(|one| [*one, Operation::All].contains(&revoked.operation)) {
-        let asking = admin.explain_access(&login, operation, kind.named(&revoked.pattern.name));
-        let answer = asking.await.ok()?;
-        if answer.verdict.allows() {
-            let ground = answer
-                .rule
-                .map_or("the user is an administrator".to_owned(), |rule| {
-                    rule.to_string()
-                });
-            return Some(format!("note: {operation} is still allowed: {ground}"));
-        }
+/// Notes on what still allows a part of what `revoked` names. These differ only in the operation.
+async fn still_allowed(admin: &Admin, revoked: &[Rule], removed: &[Rule]) -> Vec<String> {
+    let Some(named) = revoked.first() else {
+        return Vec::new();
+    };
+    let (who, kind) = (&named.principal, named.resource_type);
+    match doubts::standing(admin, who).await {
+        Some(Verdict::Blocked) => return Vec::new(),
+        Some(_) => return vec![format!("{who} is an administrator, and needs no rule")],
+        None => {}
     }
-    None
+    let mut left = rules::binding(admin, &Login::of(who.clone()), kind).await;
+    left.retain(|rule| !removed.contains(rule));
+    let (allowing, denying): (Vec<_>, Vec<_>) =
+        left.iter().partition(|rule| rule.effect == Effect::Allow);
+    let note = |rule: &Rule| {
+        let shared = match includes(&rule.pattern, &named.pattern) {
+            true => &named.pattern,
+            false => Some(&rule.pattern).filter(|own| includes(&named.pattern, own))?,
+        };
+        let is_denied = |operation| {
+            denying.iter().any(|denial| {
+                denial.covers(operation)
+                    && includes(&denial.pattern, shared)
+                    && [Host::ANY, rule.host].contains(&denial.host)
+            })
+        };
+        let operation = kind.operations().iter().copied().find(|one| {
+            let is_named = |named: &Rule| [*one, Operation::All].contains(&named.operation);
+            revoked.iter().any(is_named) && rule.covers(*one) && !is_denied(*one)
+        })?;
+        Some(format!("{operation} is still allowed: {rule}"))
+    };
+    let mut notes = Vec::from_iter(allowing.into_iter().filter_map(note));
+    if notes.len() > SHOWN_RULES {
+        let more = notes.split_off(SHOWN_RULES).len();
+        let who = words::quoted(who.as_str());
+        notes.push(format!("and {more} more; see: highwater rules {who}"));
+    }
+    notes
+}
+
+/// Whether every name of `inner` is one of `outer`.
+fn includes(outer: &Pattern, inner: &Pattern) -> bool {
+    let is_one_name = !inner.is_prefix && !inner.is_wildcard();
+    outer.is_wildcard() || outer.matches(&inner.name) && (outer.is_prefix || is_one_name)
 }

@@ -1,5 +1,6 @@
 //! `highwater user`, `grant`, `revoke`, `rules`, `explain` and `quota`.
 
+mod doubts;
 mod explain;
 mod grant;
 mod password;

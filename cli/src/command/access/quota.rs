@@ -6,6 +6,7 @@ use highwater_client::access::{Limit, Quota, QuotaChange, QuotaEntity, QuotaKind
 use highwater_terminal::{Size, Table, human_bytes};
 use serde_json::{Map, Value, json};
 
+use super::doubts::{self, Doubts};
 use super::{ask, report, words};
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -99,14 +100,21 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
         client_id: entity.client_id.map(stored),
         ip: entity.ip.map(stored),
     };
-    let outcome = ask(context, "cannot change the quota", async |admin| {
-        admin.alter_quota(&change).await
+    let (outcome, doubts) = ask(context, "cannot change the quota", async |admin| {
+        let (outcome, mut doubts) = (admin.alter_quota(&change).await?, Doubts::default());
+        if let Some(name) = &change.set.entity.user
+            && !change.set.limits.is_empty()
+        {
+            doubts.notes = doubts::of_user(&admin, name).await;
+        }
+        Ok((outcome, doubts))
     })
     .await?;
     report::print(
         context,
         &format!("quota of {} {done}", change.set.entity),
         &outcome,
+        &doubts,
         None,
     )
 }

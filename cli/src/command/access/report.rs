@@ -5,18 +5,22 @@ use highwater_client::access::{Outcome, Rule};
 use highwater_terminal::counted;
 use serde_json::json;
 
+use super::doubts::Doubts;
 use super::words::RuleText;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
 /// Prints the rules that changed, then `summary` and where it holds, then a generated password.
+/// The warnings of the broker and the doubts go to stderr.
 pub(super) fn print(
     context: &CommandContext,
     summary: &str,
     outcome: &Outcome,
+    doubts: &Doubts,
     generated: Option<&Secret>,
 ) -> Result<(), Failure> {
     let password = generated.map(Secret::expose);
+    let warnings = Vec::from_iter(outcome.warnings.iter().chain(&doubts.notes));
     let text = || {
         let mut text = String::new();
         text.extend(
@@ -26,7 +30,7 @@ pub(super) fn print(
                 .map(|rule| format!("- {rule}\n")),
         );
         text.extend(outcome.added_rules.iter().map(|rule| format!("+ {rule}\n")));
-        text += &format!("{summary}{}\n", reach(outcome));
+        text += &format!("{summary}{}\n", reach(outcome, doubts));
         text.extend(password.map(|password| format!("password, shown only now: {password}\n")));
         text
     };
@@ -37,10 +41,11 @@ pub(super) fn print(
             "in_force_on": outcome.in_force_on,
             "pending_on": outcome.pending_on,
             "password": password,
+            "warnings": warnings,
         })
     };
     context.answer(text, json)?;
-    for warning in &outcome.warnings {
+    for warning in warnings {
         context.note(&format!("note: {warning}"));
     }
     Ok(())
@@ -52,13 +57,18 @@ pub(super) fn texts(rules: &[Rule]) -> Vec<RuleText> {
 }
 
 /// Says which brokers have applied the change; empty for a dry run.
-fn reach(outcome: &Outcome) -> String {
+fn reach(outcome: &Outcome, doubts: &Doubts) -> String {
     let (applied, pending) = (outcome.in_force_on.len(), &outcome.pending_on);
     if applied == 0 {
         return String::new();
     }
     let brokers = counted((applied + pending.len()) as u64, "broker");
-    let mut text = format!(", in force on {applied} of {brokers}");
+    let state = if doubts.is_empty() {
+        "in force"
+    } else {
+        "stored"
+    };
+    let mut text = format!(", {state} on {applied} of {brokers}");
     text.extend(
         pending
             .iter()

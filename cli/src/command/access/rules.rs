@@ -5,9 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use highwater_client::Admin;
-use highwater_client::access::{Principal, ResourceType, RuleFilter, RulesChange};
+use highwater_client::access::{
+    Login, Outcome, Principal, ResourceType, Rule, RuleFilter, RulesChange,
+};
 use highwater_terminal::{Table, counted};
 
+use super::doubts::Doubts;
 use super::words::{self, RuleText};
 use super::{ask, report};
 use crate::context::CommandContext;
@@ -64,31 +67,48 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         Some(Command::List(selection)) => list(selection, context).await,
         Some(Command::Apply { file, dry_run }) => {
             let (what, change) = ("cannot apply the rules", read(&file)?);
-            // Kafka's tools store such rules, so a list of rules may hold them.
-            for rule in &change.add {
-                if let Err(error) = words::check_operation(rule.operation, rule.resource_type) {
-                    context.note(&format!("`{rule}` has no effect: {error}"));
-                }
-            }
             let admin = context.connect(what).await?.admin();
-            alter(context, &admin, what, &change, dry_run).await
+            add(context, &admin, what, &change, dry_run).await
         }
     }
 }
 
-/// Makes or plans a change, and prints it.
-pub(super) async fn alter(
+/// Makes or plans a change that adds rules, and prints it with the doubts about them.
+pub(super) async fn add(
     context: &CommandContext,
     admin: &Admin,
     what: &str,
     change: &RulesChange,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    let (outcome, tense) = match dry_run {
-        true => (admin.plan_rules(change).await, "would be "),
-        false => (admin.alter_rules(change).await, ""),
+    // First, because the change may take away the right to ask.
+    let doubts = Doubts::of_rules(admin, &change.add).await;
+    let outcome = alter(admin, what, change, dry_run).await?;
+    print(context, &outcome, &doubts, dry_run)
+}
+
+/// Makes or plans a change.
+pub(super) async fn alter(
+    admin: &Admin,
+    what: &str,
+    change: &RulesChange,
+    dry_run: bool,
+) -> Result<Outcome, Failure> {
+    let outcome = match dry_run {
+        true => admin.plan_rules(change).await,
+        false => admin.alter_rules(change).await,
     };
-    let outcome = outcome.map_err(|error| explain(what, &error))?;
+    outcome.map_err(|error| explain(what, &error))
+}
+
+/// Prints what a change did or would do.
+pub(super) fn print(
+    context: &CommandContext,
+    outcome: &Outcome,
+    doubts: &Doubts,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let tense = if dry_run { "would be " } else { "" };
     let parts = [
         (&outcome.removed_rules, "removed"),
         (&outcome.added_rules, "added"),
@@ -103,7 +123,21 @@ pub(super) async fn alter(
     } else {
         parts.join(", ")
     };
-    report::print(context, &summary, &outcome, None)
+    report::print(context, &summary, outcome, doubts, None)
+}
+
+/// The rules for one type of resource that bind a login, as far as the caller may list them.
+pub(super) async fn binding(admin: &Admin, login: &Login, kind: ResourceType) -> Vec<Rule> {
+    let everybody = words::principal("*").ok();
+    let mut rules = Vec::new();
+    for principal in BTreeSet::from_iter(login.principals().chain(&everybody)) {
+        let filter = RuleFilter {
+            resource_type: Some(kind),
+            ..RuleFilter::of(principal.clone())
+        };
+        rules.extend(admin.rules(&filter).await.unwrap_or_default());
+    }
+    rules
 }
 
 async fn list(selection: Selection, context: &CommandContext) -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use highwater_terminal::Table;
 use jiff::{Span, SpanRelativeTo, Timestamp};
 use serde::Serialize;
 
+use super::doubts::{self, Doubts};
 use super::password::Source;
 use super::{ask, report, words};
 use crate::confirm::Consent;
@@ -107,11 +108,18 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
         }
     };
     let what = format!("cannot {} user \"{name}\"", action.name());
-    let outcome = ask(context, &what, async |admin| {
-        admin.alter_user(&name, action).await
+    let (outcome, doubts) = ask(context, &what, async |admin| {
+        let doubts = match action {
+            UserAction::SetBlocked(true) => {
+                Doubts::with(&admin, doubts::of_user(&admin, &name).await).await
+            }
+            _ => Doubts::default(),
+        };
+        Ok((admin.alter_user(&name, action).await?, doubts))
     })
     .await?;
-    report::print(context, &format!("user {name} {done}"), &outcome, None)
+    let summary = format!("user {name} {done}");
+    report::print(context, &summary, &outcome, &doubts, None)
 }
 
 async fn create(options: Create, context: &CommandContext) -> Result<(), Failure> {
@@ -127,6 +135,7 @@ async fn create(options: Create, context: &CommandContext) -> Result<(), Failure
         context,
         &format!("user {name} created"),
         &outcome,
+        &Doubts::default(),
         generated.as_ref(),
     )
 }
@@ -152,6 +161,7 @@ async fn set_password(
         context,
         &format!("password of {name} {done}"),
         &outcome,
+        &Doubts::default(),
         generated.as_ref(),
     )
 }

@@ -1,0 +1,167 @@
+//! What the commands about access say, on a broker that enforces its rules.
+
+use highwater_broker::Broker;
+use serde_json::Value;
+use tempfile::NamedTempFile;
+
+use crate::support::highwater;
+
+const PASSWORD: &str = "correct horse battery";
+
+/// A broker with the users `admin` and `ada`, and the topics `secret` and `orders`.
+struct Guarded {
+    broker: Broker,
+    adas_password: String,
+    _first_admin: NamedTempFile,
+}
+
+impl Guarded {
+    async fn start() -> Self {
+        let first_admin = NamedTempFile::new().unwrap();
+        std::fs::write(&first_admin, format!("admin:{PASSWORD}")).unwrap();
+        let builder = Broker::builder().in_memory().configure(|config| {
+            config.auth.methods = "scram".into();
+            config.auth.first_admin_file = first_admin.path().to_owned();
+        });
+        let mut guarded = Self {
+            broker: builder.start().await.unwrap(),
+            adas_password: String::new(),
+            _first_admin: first_admin,
+        };
+        let (_, created, _) = guarded.run("user create ada --format json");
+        let created: Value = serde_json::from_str(&created).unwrap();
+        guarded.adas_password = created["password"].as_str().unwrap().to_owned();
+        for topic in ["secret", "orders"] {
+            assert_eq!(guarded.run(&format!("topic create {topic}")).0, 0);
+        }
+        guarded
+    }
+
+    /// The exit status, stdout and stderr of a command line. `_` in it stands for a space.
+    fn run_as(&self, user: &str, password: &str, line: &str) -> (i32, String, String) {
+        let output = highwater()
+            .env("HIGHWATER_PASSWORD", password)
+            .args(["--brokers", self.broker.address(), "--user", user])
+            .args(line.split(' ').map(|word| word.replace('_', " ")))
+            .output()
+            .unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        let status = output.status.code().unwrap();
+        (status, text(output.stdout), text(output.stderr))
+    }
+
+    fn run(&self, line: &str) -> (i32, String, String) {
+        self.run_as("admin", PASSWORD, line)
+    }
+
+    #[track_caller]
+    fn assert_in_force(&self, line: &str) {
+        let (status, said, notes) = self.run(line);
+        assert_eq!(status, 0, "{line}: {notes}");
+        assert!(said.contains("in force on 1"), "{line}: {said}{notes}");
+    }
+
+    /// The command is accepted, with this note and without a claim of protection.
+    #[track_caller]
+    fn assert_doubted(&self, line: &str, note: &str) {
+        let (status, said, notes) = self.run(line);
+        assert_eq!(status, 0, "{line}: {notes}");
+        assert!(said.contains("stored on 1"), "{line}: {said}");
+        assert!(!said.contains("in force"), "{line}: {said}");
+        assert!(notes.contains(note), "{line}: {notes}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_block_or_rule_is_not_called_in_force() {
+    let guarded = Guarded::start().await;
+    for (line, note) in [
+        ("user block Ada", "did you mean ada?"),
+        ("user block Ada", "did you mean ada?"),
+        ("user block user:ada", "did you mean User:ada?"),
+        ("quota set Ada --requests 5", "did you mean ada?"),
+        ("revoke Ada read topic secret", "did you mean ada?"),
+    ] {
+        guarded.assert_doubted(line, note);
+    }
+    for (rule, note) in [
+        ("user:ada read topic secret", "did you mean User:ada?"),
+        ("group:ops all topic secret", "did you mean Group:ops?"),
+        ("ada,bob read topic secret", "a comma does not separate"),
+        ("Group:a,b read topic secret", "a comma does not separate"),
+        ("ad* read topic secret", "only by itself"),
+        ("ada_ read topic secret", "the space is part of the name"),
+        ("ada read topic secret,orders", "no topic can be called"),
+        ("ada read topic secrte", "did you mean secret?"),
+        ("ada read group a,b", "a comma does not separate"),
+        ("admin read topic secret", "whom no deny rule binds"),
+    ] {
+        guarded.assert_doubted(&format!("grant {rule} --deny"), note);
+    }
+    let (status, _, notes) = guarded.run("explain adda read topic secret");
+    assert_eq!(status, 3);
+    assert!(notes.contains("did you mean ada?"), "{notes}");
+    for line in [
+        "grant ada read topic secret --deny",
+        "grant * write topic future-* --deny",
+        "grant Group:cn=ops,o=example all topic * --deny",
+        "revoke user:ada read topic secret --deny",
+        "user block ada",
+    ] {
+        guarded.assert_in_force(line);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revoke_names_the_rules_that_still_allow() {
+    let guarded = Guarded::start().await;
+    for rule in ["* --host 127.0.0.0/8", "secret", "orders"] {
+        guarded.assert_in_force(&format!("grant ada read topic {rule}"));
+    }
+    guarded.assert_doubted(
+        "revoke ada read topic secret",
+        "read is still allowed: allow User:ada read topic * from 127.0.0.0/8",
+    );
+    guarded.assert_doubted(
+        "revoke ada all topic *",
+        "read is still allowed: allow User:ada read topic orders",
+    );
+    guarded.assert_in_force("grant * read topic ord*");
+    guarded.assert_doubted("revoke ada read topic orders", "User:* read topic ord*");
+    guarded.assert_in_force("grant ada all topic orders --deny");
+    guarded.assert_in_force("revoke ada read topic orders");
+    guarded.assert_doubted("revoke admin read topic orders", "is an administrator");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_says_when_the_answer_depends_on_the_address() {
+    let guarded = Guarded::start().await;
+    for rule in [
+        "read topic secret --host 127.0.0.0/8",
+        "write topic secret",
+        "write topic secret --host 10.0.0.0/8 --deny",
+    ] {
+        guarded.assert_in_force(&format!("grant ada {rule}"));
+    }
+    for (question, expected, beginning, rule) in [
+        ("read topic secret", 3, "it depends", "from 127.0.0.0/8"),
+        ("write topic secret", 0, "it depends", "from 10.0.0.0/8"),
+        ("write topic secret --from 10.0.0.1", 3, "no,", "deny"),
+        ("read topic secret --from 127.0.0.1", 0, "yes,", "allow"),
+        ("delete topic secret", 3, "no:", "no rule"),
+    ] {
+        let (status, said, _) = guarded.run(&format!("explain ada {question}"));
+        assert_eq!(status, expected, "{question}");
+        assert!(said.starts_with(beginning) && said.contains(rule), "{said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_that_every_broker_refuses_is_a_failure() {
+    let guarded = Guarded::start().await;
+    for line in ["cluster clients", "cluster slowlog"] {
+        let (status, said, notes) = guarded.run_as("ada", &guarded.adas_password, line);
+        assert_eq!((status, &*said), (1, ""), "{line}: {notes}");
+        assert!(notes.contains("broker 1 refuses"), "{line}: {notes}");
+    }
+}
