@@ -269,9 +269,9 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
     }
 }
 
-/// The API's form of a failed partition read. If the local replica is damaged, the client is sent
-/// to another replica, if there is one.
-pub(crate) fn of_read(error: &storage::Error, is_sole_replica: bool) -> ApiError {
+/// The API's form of a failed partition read. If the local replica is damaged, the client is told
+/// to retry, unless the damage is final: no other replica has the records.
+pub(crate) fn of_read(error: &storage::Error, is_damage_final: bool) -> ApiError {
     use storage::Error;
     match error {
         Error::OffsetOutOfRange { start, end, .. } => {
@@ -279,9 +279,9 @@ pub(crate) fn of_read(error: &storage::Error, is_sole_replica: bool) -> ApiError
                 .with("log_start_offset", start)
                 .with("high_watermark", end)
         }
-        Error::Damaged { from_offset, .. } if !is_sole_replica => ApiError::new(
+        Error::Damaged { from_offset, .. } if !is_damage_final => ApiError::new(
             Reason::NotLeaderOrFollower,
-            format!("{error}: another replica takes over, refresh the metadata and ask its leader"),
+            format!("{error}: it is repaired from another replica; refresh the metadata and retry"),
         )
         .with("offset", from_offset)
         .retry_after(RETRY_SOON),

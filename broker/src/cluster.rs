@@ -6,6 +6,7 @@ mod leaders;
 mod member_owners;
 mod partitions;
 mod producer_ids;
+mod ranges;
 mod transaction_commands;
 mod transaction_completion;
 mod transaction_remnants;
@@ -19,6 +20,7 @@ pub(crate) use leaders::Leaders;
 pub(crate) use member_owners::MemberOwners;
 pub(crate) use partitions::{Partitions, UnderReplicated};
 pub(crate) use producer_ids::ProducerIds;
+pub(crate) use ranges::{Ranges, fetch_range};
 pub(crate) use transaction_commands::{
     COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction,
 };

@@ -3,6 +3,7 @@
 mod certificate;
 mod first_found;
 mod log_finding;
+mod range_finding;
 mod repair;
 mod secret_files;
 
@@ -20,6 +21,7 @@ use crate::mutex::lock;
 use crate::tls::Tls;
 
 pub(crate) use log_finding::{Help, LogFinding, Trouble};
+pub(crate) use range_finding::{Prospect, RangeFinding};
 pub(crate) use repair::repair_command;
 pub(crate) use secret_files::{SecretFiles, close_if_empty};
 
@@ -65,10 +67,12 @@ pub(crate) struct Health {
     data_dir: String,
     /// Findings from startup, kept until the next restart.
     found: Vec<HealthFinding>,
-    /// Logs found damaged at start, and how. Those deleted since are no longer here.
+    /// Logs found damaged at start, and how. Those deleted or resumed since are not here.
     found_damaged: Mutex<BTreeMap<LogId, String>>,
     /// The repair status of failed replicas, as of the last check.
     failed_replicas: Mutex<BTreeMap<LogId, HealthFinding>>,
+    /// Findings about replicas that run with damaged ranges, as of the last check.
+    damaged_ranges: Mutex<Vec<HealthFinding>>,
     /// Findings about unclean recoveries and the controller replica, as of the last check.
     told: Mutex<Vec<HealthFinding>>,
     /// Set once the cluster has removed this broker.
@@ -108,6 +112,7 @@ impl Health {
             found,
             found_damaged: Mutex::new(damaged),
             failed_replicas: Mutex::default(),
+            damaged_ranges: Mutex::default(),
             told: Mutex::default(),
             removed: Mutex::default(),
             strangers: Mutex::default(),
@@ -144,6 +149,11 @@ impl Health {
         *lock(&self.failed_replicas) = findings;
     }
 
+    /// Replaces the findings about replicas that run with damaged ranges.
+    pub(crate) fn set_damaged_ranges(&self, findings: Vec<HealthFinding>) {
+        *lock(&self.damaged_ranges) = findings;
+    }
+
     /// Replaces the findings about unclean recoveries and the controller replica.
     pub(crate) fn set_told(&self, findings: Vec<HealthFinding>) {
         *lock(&self.told) = findings;
@@ -176,6 +186,11 @@ impl Health {
 
     /// A log was deleted: nothing is wrong with it any more.
     pub(crate) fn log_deleted(&self, log: LogId) {
+        lock(&self.found_damaged).remove(&log);
+    }
+
+    /// A replica runs although its log was found damaged at the start.
+    pub(crate) fn log_resumed(&self, log: LogId) {
         lock(&self.found_damaged).remove(&log);
     }
 
@@ -296,6 +311,7 @@ impl Health {
         findings.extend(lock(&self.removed).clone());
         findings.extend(lock(&self.clock).clone());
         findings.extend(self.look_at_store());
+        findings.extend(lock(&self.damaged_ranges).iter().cloned());
         findings.extend(lock(&self.told).iter().cloned());
         let now = u64::try_from(now_ms() / 1000).unwrap_or_default();
         if let Some(tls) = self.tls.get() {

@@ -3,6 +3,7 @@
 //! All machines share one type, because a shard owns groups of every kind.
 
 mod hosted;
+mod scrub;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub(crate) use hosted::{
     Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic, PartitionName,
     no_topic, unknown_topic, unknown_topic_id,
 };
+pub(crate) use scrub::scrub_step;
 
 /// A replica of some group.
 #[derive(Debug)]
@@ -250,6 +252,11 @@ impl Machine for GroupMachine {
 
     fn snapshot_replaces_log(&self) -> bool {
         each!(self, machine => machine.snapshot_replaces_log())
+    }
+
+    /// Nothing repairs the controller's log: a start replaces it.
+    fn tolerates_damage(&self) -> bool {
+        !matches!(self, Self::Controller(_))
     }
 
     fn role_changed(&mut self, role: Role) {

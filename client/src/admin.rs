@@ -45,7 +45,7 @@ use crate::{Error, Isolation};
 ///   [`recommission_broker`](Self::recommission_broker), [`replace_broker`](Self::replace_broker),
 ///   [`trust_clock`](Self::trust_clock).
 /// - Recovery: [`lost_partitions`](Self::lost_partitions),
-///   [`recover_partition`](Self::recover_partition).
+///   [`recover_partition`](Self::recover_partition), [`scrub`](Self::scrub).
 ///
 /// Calls that only read are repeated until they succeed or the request timeout has passed. Calls
 /// that change something are repeated only if the failed attempt certainly had no effect.
@@ -91,6 +91,7 @@ mod raw;
 mod reassignment;
 mod records;
 mod recovery;
+mod scrub;
 mod slow_log;
 mod topic;
 mod topic_changes;
@@ -104,6 +105,7 @@ pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};
 pub use moves::Moves;
 pub use raw::RawAdmin;
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
+pub use scrub::{DamagedRange, ScrubReport};
 pub use slow_log::SlowOperation;
 pub use topic::{PartitionDescription, TopicDescription, TopicSummary};
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};

@@ -82,10 +82,10 @@ mod watch;
 pub use admin::RawAdmin;
 pub use admin::{
     Admin, BrokerDescription, BrokerStatus, ClientConnection, ClusterDescription, ConfigChanges,
-    CopyProgress, CreatedTopic, Finding, GroupDescription, GroupState, GroupSummary,
+    CopyProgress, CreatedTopic, DamagedRange, Finding, GroupDescription, GroupState, GroupSummary,
     MemberDescription, Moves, NewTopic, OngoingMove, PartitionDescription, PartitionPlacement,
-    PlannedMove, Reassignment, SlowOperation, TopicDescription, TopicPlacement, TopicSummary,
-    Topology, TransactionDescription, TransactionState,
+    PlannedMove, Reassignment, ScrubReport, SlowOperation, TopicDescription, TopicPlacement,
+    TopicSummary, Topology, TransactionDescription, TransactionState,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{

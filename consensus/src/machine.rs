@@ -322,6 +322,12 @@ pub trait Machine: Send + 'static {
         false
     }
 
+    /// Whether the replica stays in its group when applied entries of its log are damaged. Its
+    /// owner must then repair them: until it does, followers that lack them get no further.
+    fn tolerates_damage(&self) -> bool {
+        false
+    }
+
     /// The role changed. Called in the turn in which it did, after [`Machine::retract`] where that
     /// applies.
     fn role_changed(&mut self, _role: Role) {}

@@ -11,6 +11,7 @@
 mod acks;
 mod capture;
 mod change;
+mod damage;
 mod decide;
 mod execute;
 mod fetch;
@@ -383,20 +384,6 @@ impl<M: Machine> GroupReplica<M> {
             Consensus::Running(group) => Some(group.log_mut()),
             Consensus::Quarantined { log, .. } => log.as_deref_mut(),
         }
-    }
-
-    /// Fails if a reader found damage: committed data is missing, so nothing more may be appended.
-    fn check_readers(&self) -> Result<(), Error> {
-        let met = match &self.consensus {
-            Consensus::Running(group) => group.log().damage_met(),
-            Consensus::Quarantined { .. } => None,
-        };
-        met.map_or(Ok(()), |reason| {
-            Err(Error::Damaged {
-                replica: self.id,
-                reason: reason.to_owned(),
-            })
-        })
     }
 
     fn next_effects(&mut self) -> Result<Option<Effects>, Error> {

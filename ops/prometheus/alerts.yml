@@ -32,6 +32,14 @@ groups:
           summary: "{{ $value }} logs of {{ $labels.instance }} failed or are damaged"
           description: "Those partitions take no records. `highwater cluster health` says which they are and what to do."
 
+      - alert: HighwaterDamageNotRepaired
+        expr: highwater_damaged_ranges > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} ranges of stored data on {{ $labels.instance }} are damaged"
+          description: "They could not be fetched from other replicas. `highwater cluster health` says why, and what to do."
+
       # Each broker reports on the whole cluster, so one remaining broker is enough.
       - alert: HighwaterPartitionsWithoutLeader
         expr: max by (job) (highwater_partitions_without_leader) > 0

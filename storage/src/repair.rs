@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::config::Config;
 use crate::error::Result;
-use crate::fs::Fs;
+use crate::fs::{Fs, OverlayFs};
 use crate::log::MissingFrames;
 use crate::store::{Opened, Store};
 use crate::{AppliedState, LogId, RaftIndex};
@@ -74,6 +74,22 @@ impl Repair {
             });
         }
         Ok(Self { opened, findings })
+    }
+
+    /// The findings of [`Repair::plan`], without the changes that opening a directory makes.
+    ///
+    /// # Errors
+    /// As [`Repair::plan`].
+    pub fn preview(
+        fs: Arc<dyn Fs>,
+        random: Box<dyn FnMut() -> u64 + Send>,
+        config: Config,
+    ) -> Result<Vec<Finding>> {
+        let config = Config {
+            reserve_bytes: 0,
+            ..config
+        };
+        Ok(Self::plan(Arc::new(OverlayFs::new(fs)), random, config)?.findings)
     }
 
     /// What is lost; nothing to repair when empty.

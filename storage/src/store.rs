@@ -79,7 +79,7 @@ pub struct Health {
     pub poisoned: Option<Arc<str>>,
     /// The logs that take no more writes, and why.
     pub poisoned_logs: Vec<(LogId, Arc<str>)>,
-    /// The logs in which readers found damage, each with the first error. They reject appends. For
+    /// The logs that reject appends because readers found damage, each with the first error. For
     /// damage found by recovery, see [`RecoveredLog::damage`].
     pub damaged_logs: Vec<(LogId, Arc<str>)>,
 }
@@ -413,8 +413,8 @@ impl Store {
             if let Some(reason) = registered.shared.poison_reason() {
                 health.poisoned_logs.push((*log, reason));
             }
-            if let Some(met) = registered.shared.damage_met() {
-                health.damaged_logs.push((*log, Arc::clone(&met.reason)));
+            if let Some(met) = registered.shared.damage().blocking() {
+                health.damaged_logs.push((*log, met.reason));
             }
         }
         health

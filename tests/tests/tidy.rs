@@ -352,6 +352,7 @@ const PURE: &[&str] = &[
     "broker/src/health/log_finding.rs",
     "broker/src/node/copies/verdict.rs",
     "broker/src/node/founding/decision.rs",
+    "broker/src/node/replica_repair/prospect.rs",
     "broker/src/node/replica_repair/repair_plan.rs",
     "broker/src/peer/liveness.rs",
     "broker/src/peer/wire.rs",

@@ -140,6 +140,7 @@ pub(crate) const METHODS: &[(&str, Access)] = &[
         "/highwater.v1.RecoveryService/RecoverPartition",
         Cluster(Alter),
     ),
+    ("/highwater.v1.ScrubService/Scrub", Cluster(Alter)),
     (
         "/highwater.v1.SlowLogService/ListSlowOperations",
         Cluster(Describe),

@@ -24,6 +24,7 @@ mod named_listener;
 mod otlp;
 mod reference;
 mod requests;
+mod scrub;
 mod server;
 mod setting;
 mod tls;
@@ -46,6 +47,7 @@ pub(crate) use named_listener::{CLIENT_LISTENER, default_listener};
 pub use otlp::OtlpConfig;
 pub use reference::reference;
 pub use requests::{AdminConfig, FetchConfig, OffsetsConfig, ProduceConfig, RequestsConfig};
+pub use scrub::ScrubConfig;
 pub use server::{
     Http2Config, HttpListenerConfig, KafkaListenerConfig, ListenerConfig, LogConfig, LogFormat,
     PeerListenerConfig, ServerConfig,
@@ -103,6 +105,8 @@ settings! {
         pub shards: ShardsConfig = ShardsConfig::default();
         /// The data directory.
         pub storage: StorageConfig = StorageConfig::default();
+        /// Reading stored data through in the background.
+        pub scrub: ScrubConfig = ScrubConfig::default();
         /// The cleaner of compacted topics.
         pub compaction: CompactionConfig = CompactionConfig::default();
         /// What happens by the clock.

@@ -12,6 +12,7 @@ mod logins;
 mod peers;
 mod records;
 mod requests;
+mod scrub;
 mod transactions;
 mod users;
 
@@ -25,6 +26,7 @@ pub(crate) use logins::Logins;
 pub(crate) use peers::Peers;
 pub(crate) use records::Records;
 pub(crate) use requests::{OpenStream, Requests};
+pub(crate) use scrub::Scrub;
 pub(crate) use transactions::Transactions;
 pub(crate) use users::UserCounters;
 
@@ -41,6 +43,8 @@ pub(crate) struct Metrics {
     pub(crate) transactions: Transactions,
     /// The cleaner.
     pub(crate) compaction: Compaction,
+    /// Scrubbing and repairs.
+    pub(crate) scrub: Scrub,
     /// The shards, the journal and checkpoints.
     pub(crate) raft: Instruments,
     /// The other brokers.
@@ -65,6 +69,7 @@ impl Metrics {
             access: access::Access::new(catalog),
             transactions,
             compaction: Compaction::new(catalog),
+            scrub: Scrub::new(catalog),
             raft,
             peers,
             logins: Logins::new(catalog),

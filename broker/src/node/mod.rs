@@ -23,6 +23,7 @@ mod reconciler;
 mod removal;
 mod replica_repair;
 mod room;
+mod scrubber;
 mod stale_directory;
 mod start;
 mod strangers;

@@ -1,12 +1,15 @@
 //! Rebuilds this broker's damaged or lost replicas from the other replicas.
 //!
 //! Damage is found when a log is opened or read, or when its leader expects entries that are
-//! missing. The replica is then quarantined. One task examines this broker's quarantined replicas,
+//! missing. If only applied entries are damaged, the replica goes on and [`range_repair`] fetches
+//! them. Otherwise it is quarantined. One task examines this broker's quarantined replicas,
 //! chooses a remedy with [`repair_plan`], asks the controller to replace those that can be rebuilt,
 //! and reports all of them to [`Health`]. The reassignment does the rest, and finally deletes the
 //! remains of the old replica.
 
 mod lost_cache;
+mod prospect;
+mod range_repair;
 mod repair_plan;
 
 use std::collections::BTreeMap;
@@ -17,6 +20,7 @@ use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_storage::LogId;
 use tracing::{debug, error, info, warn};
 
+pub(super) use self::range_repair::RangeRepairs;
 use self::repair_plan::{Case, RepairPlan};
 use super::tasks::every;
 use crate::cluster::{ControllerClient, Partitions};
@@ -35,6 +39,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const AT_ONCE: usize = 16;
 
 /// See the module's documentation.
+#[derive(Clone)]
 pub(super) struct ReplicaRepair {
     pub(super) me: BrokerId,
     pub(super) shards: Shards<GroupMachine>,
@@ -155,13 +160,14 @@ impl ReplicaRepair {
         findings
     }
 
-    /// Stops replicas in whose logs a reader found damage, if other replicas can continue: a
-    /// damaged leader would keep clients from their data.
+    /// Stops replicas whose logs refuse appends because a reader found damage, if other replicas
+    /// can continue: a damaged leader would keep clients from their data.
     fn stop_damaged(&self, image: &ClusterImage) {
-        let damaged: BTreeMap<_, _> = self.health.damaged_logs().into_iter().collect();
-        if damaged.is_empty() {
+        if self.health.damaged_logs().is_empty() {
             return;
         }
+        let damaged = self.health.store().health().damaged_logs;
+        let damaged: BTreeMap<_, _> = damaged.into_iter().collect();
         for hosted in self.hosted.load().replicas() {
             let Some((_, partition)) = placed(image, hosted.topic.id, hosted.index) else {
                 continue;
@@ -170,6 +176,7 @@ impl ReplicaRepair {
             let Some(here) = partition.replica_on(self.me).filter(|_| is_running) else {
                 continue;
             };
+            self.health.log_resumed(hosted.reader.id());
             let reason = damaged.get(&LogId(here.id.0));
             if let Some(reason) = reason.filter(|_| partition.replicas.len() > 1) {
                 let operation = ShardOperation::Fail {

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use highwater_consensus::Clock;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
+use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
 use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
 use highwater_storage::{Part, Store};
@@ -24,8 +25,9 @@ use super::data_directory::Recovered;
 use super::engine::Engine;
 use super::reassignment::Reassigner;
 use super::reconciler::{self, Reconciler};
-use super::replica_repair::ReplicaRepair;
+use super::replica_repair::{RangeRepairs, ReplicaRepair};
 use super::room::Room;
+use super::scrubber::Scrubber;
 use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::transaction_upkeep::TransactionUpkeep;
@@ -35,7 +37,7 @@ use super::{
 };
 use crate::api_error::REMOVED_BROKER;
 use crate::cluster::{
-    ControllerClient, Coordination, MemberOwners, Partitions, TransactionSteps, Watermarks,
+    ControllerClient, Coordination, MemberOwners, Partitions, Ranges, TransactionSteps, Watermarks,
 };
 use crate::config::Config;
 use crate::controller::{ClusterImage, ClusterView, LATEST_FEATURE_LEVEL, Registration};
@@ -65,6 +67,7 @@ pub(super) struct Running {
     store: Arc<Store>,
     transaction_metrics: metrics::Transactions,
     compaction_metrics: metrics::Compaction,
+    scrub_metrics: metrics::Scrub,
     tasks: Tasks,
     engine: Engine,
 }
@@ -120,6 +123,7 @@ impl Running {
             clock: trusted_clock,
             transaction_metrics: metrics.transactions.clone(),
             compaction_metrics: metrics.compaction.clone(),
+            scrub_metrics: metrics.scrub.clone(),
             shards,
             store,
         };
@@ -142,6 +146,10 @@ impl Running {
             .services(self.shards.clone())
             .add_service(ControllerServiceServer::new(answering))
             .add_service(transactions)
+            .add_service(RangeServiceServer::new(Ranges {
+                hosted: Arc::clone(&self.hosted),
+                cluster: Arc::clone(&self.cluster),
+            }))
             .add_service(WatermarkServiceServer::new(Watermarks {
                 hosted: Arc::clone(&self.hosted),
                 cluster: Arc::clone(&self.cluster),
@@ -312,6 +320,7 @@ impl Running {
             controller: self.controller.clone(),
             health: Arc::clone(health),
         };
+        self.look_for_damage(replica_repair.clone());
         self.tasks.spawn(replica_repair.run());
         self.tasks.spawn(upkeep::run(
             Arc::clone(&self.config),
@@ -320,6 +329,23 @@ impl Running {
             self.shards.clone(),
             Arc::clone(&self.clock),
         ));
+    }
+
+    fn look_for_damage(&self, replicas: ReplicaRepair) {
+        let scrubber = Scrubber {
+            config: self.config.scrub.clone(),
+            hosted: Arc::clone(&self.hosted),
+            metrics: self.scrub_metrics.clone(),
+        };
+        self.tasks.spawn(scrubber.run());
+        self.tasks.spawn_until(|stop| {
+            let repairs = RangeRepairs {
+                replicas,
+                metrics: self.scrub_metrics.clone(),
+                stop,
+            };
+            repairs.run()
+        });
     }
 
     fn transaction_steps(&self) -> TransactionSteps {

@@ -29,6 +29,7 @@ mod reader;
 mod records;
 mod recovery;
 mod screening;
+mod scrub;
 #[cfg(target_os = "linux")]
 mod sendfile;
 mod timestamps;
@@ -71,6 +72,7 @@ pub(crate) use recovery::{
     Fate, InterruptedTransaction, LeaderlessPartition, Recovery, RemainingReplica,
 };
 pub(crate) use screening::Lanes;
+pub(crate) use scrub::Scrubbing;
 pub(crate) use topics::{
     ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, ReplicaStanding,
     TopicDescription, Topics,

@@ -138,7 +138,7 @@ impl Reader {
         let log = partition.reader.clone();
         let held = partition.shared.log_start()..partition.shared.high_watermark();
         let found = self.reads.run(move || search(&log, held)).await?;
-        found.map_err(|error| api_error::of_read(&error, partition.is_sole_replica))
+        found.map_err(|error| api_error::of_read(&error, partition.is_damage_final()))
     }
 
     async fn after_last_record(
@@ -187,7 +187,7 @@ impl Reader {
         let found = reading.await?;
         found.map_err(|error| match error {
             record_time::Error::Read(error) => {
-                api_error::of_read(&error, partition.is_sole_replica)
+                api_error::of_read(&error, partition.is_damage_final())
             }
             record_time::Error::Header(error) => ApiError::new(Reason::DataLoss, error.to_string()),
             record_time::Error::Batch(bad) => api_error::of_bad_batch(&bad),
@@ -211,10 +211,10 @@ impl Reader {
         let log_start = partition.shared.log_start();
         let high_watermark = partition.shared.high_watermark();
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        let is_sole_replica = partition.is_sole_replica;
+        let is_damage_final = partition.is_damage_final();
         self.reads
             .run(move || {
-                let unreadable = |error| api_error::of_read(&error, is_sole_replica);
+                let unreadable = |error| api_error::of_read(&error, is_damage_final);
                 let found = reader.offset_for_timestamp(timestamp_ms, high_watermark);
                 let Some((base_offset, _)) = found.map_err(unreadable)? else {
                     return Ok(None);

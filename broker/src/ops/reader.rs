@@ -357,7 +357,7 @@ impl Reader {
         };
         found
             .map(|found| StoredBatches::of(found, offset))
-            .map_err(|error| api_error::of_read(&error, partition.is_sole_replica))
+            .map_err(|error| api_error::of_read(&error, partition.is_damage_final()))
     }
 }
 

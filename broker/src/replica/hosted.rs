@@ -48,6 +48,11 @@ impl HostedPartition {
         }
     }
 
+    /// Whether no other replica has what is damaged here.
+    pub(crate) fn is_damage_final(&self) -> bool {
+        self.is_sole_replica || self.reader.is_damage_lost()
+    }
+
     /// Sends a command of `bytes` bytes to the shard, which answers `reply` according to `acks`.
     pub(crate) fn send(
         &self,

@@ -143,6 +143,13 @@ impl Services<'_> {
         }
     }
 
+    fn scrubbing(&self) -> ops::Scrubbing {
+        ops::Scrubbing {
+            partitions: self.partitions.clone(),
+            metrics: self.metrics.scrub.clone(),
+        }
+    }
+
     /// The operations that both protocols share, with their limits.
     pub(super) fn operations(&self) -> Operations {
         let access = self.access();
@@ -183,6 +190,7 @@ impl Services<'_> {
         use v1::placement_service_server::PlacementServiceServer;
         use v1::produce_service_server::ProduceServiceServer;
         use v1::recovery_service_server::RecoveryServiceServer;
+        use v1::scrub_service_server::ScrubServiceServer;
         use v1::slow_log_service_server::SlowLogServiceServer;
         use v1::transactions_service_server::TransactionsServiceServer;
         const ANY: usize = usize::MAX;
@@ -207,6 +215,7 @@ impl Services<'_> {
         };
         let placement = grpc::Placement(shared.placement.clone());
         let recovery = grpc::Recovery(self.recovery());
+        let scrub = grpc::Scrub(self.scrubbing());
         let slow_log = grpc::SlowLog(cluster.clone());
         let clock = grpc::Clock(cluster.clone());
         let connections = grpc::Connections(cluster.clone());
@@ -225,6 +234,7 @@ impl Services<'_> {
             .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))
             .add_service(SlowLogServiceServer::new(slow_log).max_decoding_message_size(ANY))
             .add_service(RecoveryServiceServer::new(recovery).max_decoding_message_size(ANY))
+            .add_service(ScrubServiceServer::new(scrub).max_decoding_message_size(ANY))
             .add_service(ConnectionsServiceServer::new(connections).max_decoding_message_size(ANY))
             .add_service(ClockServiceServer::new(clock).max_decoding_message_size(ANY))
     }

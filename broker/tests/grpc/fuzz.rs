@@ -255,6 +255,14 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             .encode_to_vec(),
         ),
         (
+            "/highwater.v1.ScrubService/Scrub",
+            v1::ScrubRequest {
+                topic: fuzzed(),
+                ..Default::default()
+            }
+            .encode_to_vec(),
+        ),
+        (
             "/highwater.v1.SlowLogService/ListSlowOperations",
             v1::ListSlowOperationsRequest { after_id: 1 }.encode_to_vec(),
         ),

@@ -116,6 +116,7 @@ impl<M: Machine> GroupReplica<M> {
         let cached = match group.log().read_cached(read.from, read.to, read.max_bytes) {
             // The read on a disk thread may succeed where this one failed.
             Err(error) if error.is_retriable() => Ok(None),
+            Err(StorageError::Damaged { .. }) => Ok(None),
             cached => cached,
         };
         match or_gone(cached)? {
@@ -135,8 +136,8 @@ impl<M: Machine> GroupReplica<M> {
     /// Handles a finished read. If the log start has advanced, Raft detects that itself.
     ///
     /// # Errors
-    /// A read error stops the replica, unless it is transient. Raft then asks again at the
-    /// follower's next message.
+    /// A read error stops the replica, unless it is transient or damage that is being repaired.
+    /// Raft then asks again at the follower's next message.
     pub(crate) fn fetched(&mut self, finished: FinishedRead) -> Result<(), Error> {
         if finished.replica != self.id {
             return Ok(());
@@ -145,8 +146,12 @@ impl<M: Machine> GroupReplica<M> {
         if contexts.is_empty() {
             return Ok(());
         }
+        let is_damaged = matches!(finished.frames, Err(StorageError::Damaged { .. }));
+        if is_damaged {
+            self.check_readers()?;
+        }
         if let Err(error) = &finished.frames
-            && error.is_retriable()
+            && (error.is_retriable() || is_damaged && self.machine.tolerates_damage())
         {
             tracing::debug!(
                 group = self.group_id.0,

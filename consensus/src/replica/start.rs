@@ -8,6 +8,7 @@ use highwater_storage::{
     AppliedState, Damage, Log, LogId, LogReader, RaftIndex, RecoveredLog, Store, Term, Turn,
 };
 
+use super::damage::resume;
 use super::fetch::DiskReads;
 use super::read::Reads;
 use super::unclean_recovery::recover_as_sole_voter;
@@ -34,10 +35,9 @@ pub(crate) struct Start<M: Machine> {
 }
 
 impl<M: Machine> Start<M> {
-    /// Creates or takes over the log, builds the machine, joins the group. A damaged log makes a
-    /// quarantined replica, which readers can still use. What is known to be committed is applied
-    /// by the first
-    /// [`drive`](GroupReplica::drive).
+    /// Creates or takes over the log, builds the machine, joins the group. Damage that it cannot
+    /// continue with makes a quarantined replica, which readers can still use. What is known to be
+    /// committed is applied by the first [`drive`](GroupReplica::drive).
     ///
     /// # Errors
     /// [`Error::Storage`] when the log cannot be created, [`Error::Members`], [`Error::Machine`]
@@ -68,6 +68,7 @@ impl<M: Machine> Start<M> {
             }
         };
         machine.log_opened(log.log_start());
+        let damage = damage.filter(|_| !resume(&machine, &mut log, &applied));
         let damaged = |reason| Error::Damaged {
             replica: self.replica,
             reason,

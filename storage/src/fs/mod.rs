@@ -24,6 +24,7 @@ mod discard;
 mod error;
 mod memory;
 mod mmap;
+mod overlay;
 mod real;
 #[cfg(target_os = "linux")]
 mod sendfile;
@@ -45,6 +46,7 @@ use crate::SlowLog;
 pub use error::FsOperation as Operation;
 pub use error::{Error, FsOperation, Shortage};
 pub use memory::MemoryFs;
+pub(crate) use overlay::OverlayFs;
 pub use real::RealFs;
 #[cfg(target_os = "linux")]
 pub use sendfile::FileRegion;

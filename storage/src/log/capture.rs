@@ -2,7 +2,7 @@
 
 use super::log::{Active, Log, Sealed};
 use super::shared::Frontier;
-use super::{AppliedState, Damage};
+use super::{AppliedState, Damage, DamageKind};
 use crate::checkpoint::{
     Applied, CapturedLog, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snapshot,
 };
@@ -16,7 +16,6 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
         log.cleaned.rewritten_below <= applied.index.next(),
         "rewritten entries cannot be applied again"
     );
-    note_damage_met(log);
     drop_front(log, applied.index);
     let synced = log
         .heads
@@ -51,27 +50,29 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     }
 }
 
-/// Marks the damage that a reader found. It stays marked until it is repaired.
-fn note_damage_met(log: &mut Log) {
-    let Some(met) = log.shared.damage_met().cloned() else {
-        return;
-    };
-    let damage = log.damage.get_or_insert_with(|| Damage {
-        missing: vec![],
-        unknown_tail: false,
-        hard_state_in_doubt: false,
-        reason: met.reason.to_string(),
-    });
-    if met.missing.to > log.start.index && !damage.missing.contains(&met.missing) {
-        damage.missing.push(met.missing);
-        damage.missing.sort_by_key(|hole| hole.from);
+/// The damage that recovery or a reader found. It stays marked until it is repaired.
+fn marked_damage(log: &Log) -> Option<Damage> {
+    let mut marked = log.damage.clone();
+    let ranges = log.shared.damage().all().into_iter();
+    for range in ranges.filter(|range| range.kind != DamageKind::Scrubbed) {
+        let damage = marked.get_or_insert_with(|| Damage {
+            missing: vec![],
+            unknown_tail: false,
+            hard_state_in_doubt: false,
+            reason: range.reason.to_string(),
+        });
+        if range.missing.to > log.start.index && !damage.missing.contains(&range.missing) {
+            damage.missing.push(range.missing);
+            damage.missing.sort_by_key(|hole| hole.from);
+        }
     }
+    marked
 }
 
 /// A poisoned log that is journaled has lost nothing: the journal has any data that its segments
 /// lack. Data that was only cached stays in doubt permanently.
 fn damage(log: &Log) -> Option<Damage> {
-    let mut damage = log.damage.clone();
+    let mut damage = marked_damage(log);
     if let Some(reason) = log
         .shared
         .poison_reason()
@@ -189,4 +190,5 @@ fn move_start(log: &mut Log, index: RaftIndex, offset: Offset) {
     if let Some(damage) = &mut log.damage {
         damage.missing.retain(|hole| hole.to > index);
     }
+    log.shared.forget_damage(|range| range.missing.to <= index);
 }

@@ -78,6 +78,7 @@ impl Log {
         self.heads.clear();
         self.cleaned = Cleaned::default();
         self.shared.forget_checkpointed();
+        self.shared.forget_damage(|_| true);
         self.terms.clear();
         self.start = LogStart {
             index: index.next(),

@@ -7,7 +7,9 @@ use super::head::Head;
 use super::lost_tail::LostTail;
 use super::next_file::NextFile;
 use super::shared::{Frontier, LogShared, View};
-use super::{AppliedState, Cleaned, Damage, HardState, LogReader, LogSpec, SegmentInfo};
+use super::{
+    AppliedState, Cleaned, Damage, DamagedRange, HardState, LogReader, LogSpec, SegmentInfo,
+};
 use crate::checkpoint::{CapturedLog, LogStart};
 use crate::directory::{Deleted, Directory};
 use crate::error::{Error, Result};
@@ -176,15 +178,9 @@ impl Log {
         &self.spec
     }
 
-    /// Damage found by recovery or, as of the last checkpoint, by readers. A damaged log rejects
-    /// appends.
+    /// Damage found by recovery, unless the log was resumed with it. Such a log rejects appends.
     pub fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()
-    }
-
-    /// Damage that a reader has found since startup. A damaged log rejects appends.
-    pub fn damage_met(&self) -> Option<&str> {
-        self.shared.damage_met().map(|met| &*met.reason)
     }
 
     /// Sets the hard state. A change of term or vote must be durable before anything is sent in
@@ -301,14 +297,7 @@ impl Log {
     pub(super) fn check_writable(&self) -> Result<()> {
         self.directory.check()?;
         self.shared.check()?;
-        if let Some(met) = self.shared.damage_met() {
-            return Err(Error::Damaged {
-                log: self.id(),
-                from: met.missing.from,
-                from_offset: met.missing.from_offset,
-                reason: met.reason.to_string(),
-            });
-        }
+        self.check_undamaged(self.shared.damage().blocking().as_ref())?;
         match &self.damage {
             None => Ok(()),
             Some(damage) => Err(Error::Damaged {
@@ -324,6 +313,17 @@ impl Log {
                 reason: damage.reason.clone(),
             }),
         }
+    }
+
+    pub(super) fn check_undamaged(&self, range: Option<&DamagedRange>) -> Result<()> {
+        range.map_or(Ok(()), |range| {
+            Err(Error::Damaged {
+                log: self.id(),
+                from: range.missing.from,
+                from_offset: range.missing.from_offset,
+                reason: range.reason.to_string(),
+            })
+        })
     }
 
     /// The hard state to persist. Its commit index covers only frames that are durable by the time
@@ -368,10 +368,8 @@ impl Log {
         let sealed = self.sealed.iter().map(|sealed| sealed.segment.segment());
         let active = self.active.iter().map(|active| active.segment.segment());
         let segments: Vec<Arc<Segment>> = sealed.chain(active).map(Arc::clone).collect();
-        let holes = self
-            .damage
-            .as_ref()
-            .map_or(vec![], |damage| damage.missing.clone());
+        let found = self.damage.iter().flat_map(|damage| &damage.missing);
+        let holes = found.copied().chain(self.gaps()).collect();
         self.shared.show(View {
             segments,
             holes,

@@ -146,6 +146,8 @@ impl Log {
     /// The places of the sealed segments that hold exactly `indexes`.
     fn rewritable(&self, indexes: &Range<RaftIndex>) -> Result<Range<usize>> {
         self.check_writable()?;
+        // A copy would not have the place of the damaged frames, in which they are repaired.
+        self.check_undamaged(self.shared.damage().all().first())?;
         let segments = || self.sealed.iter().map(|sealed| &sealed.segment);
         let first = segments().position(|one| one.spec().first_index == indexes.start);
         let last = segments().position(|one| one.end().next_index == indexes.end);
@@ -383,7 +385,7 @@ impl Drop for Output {
 }
 
 /// A failure of a copy is no damage of the log.
-fn of_copy(error: segment::Error) -> Error {
+pub(super) fn of_copy(error: segment::Error) -> Error {
     match error {
         segment::Error::Io(error) => error.into(),
         segment::Error::Damaged { reason, .. } => Error::invalid(reason),

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
 
-use super::{Cleaned, LostTail, MissingFrames};
+use super::damaged_ranges::DamagedRanges;
+use super::{Cleaned, DamageKind, DamagedRange, LostTail, MissingFrames};
 use crate::error::{Error, Result, Scope};
 use crate::mutex::lock;
 use crate::poison::Poison;
@@ -19,19 +20,11 @@ pub(crate) struct LogShared {
     id: LogId,
     view: ArcSwap<View>,
     poison: Poison,
-    /// The first damage that a reader met.
-    damage: OnceLock<DamageMet>,
+    damage: DamagedRanges,
     /// Counts what the log wrote, so that a checkpoint knows which logs it can leave as they were.
     changes: AtomicU64,
     /// The clean offset in each of the two checkpoints that are kept.
     checkpointed_clean: Mutex<[Offset; 2]>,
-}
-
-/// Durable frames that a reader could not get, and why.
-#[derive(Clone, Debug)]
-pub(crate) struct DamageMet {
-    pub(crate) missing: MissingFrames,
-    pub(crate) reason: Arc<str>,
 }
 
 /// The segments of a log as they are now. Frames that are appended to the last one show by
@@ -54,7 +47,7 @@ impl LogShared {
             id,
             view: ArcSwap::default(),
             poison: Poison::default(),
-            damage: OnceLock::new(),
+            damage: DamagedRanges::default(),
             changes: AtomicU64::new(1),
             checkpointed_clean: Mutex::default(),
         }
@@ -109,19 +102,25 @@ impl LogShared {
         self.poison.reason()
     }
 
-    pub(crate) fn damage_met(&self) -> Option<&DamageMet> {
-        self.damage.get()
+    pub(crate) fn damage(&self) -> &DamagedRanges {
+        &self.damage
     }
 
-    /// Converts a failed segment read into the caller's error. Damage is recorded for the owner,
-    /// and the log accepts no more frames. A failed log is an exception: its unsynced bytes are in
-    /// an unknown state.
+    /// Forgets damage that is repaired or has left the log.
+    pub(super) fn forget_damage(&self, is_gone: impl Fn(&DamagedRange) -> bool) {
+        if self.damage.remove(is_gone) {
+            self.note_change();
+        }
+    }
+
+    /// Converts a failed segment read into the caller's error. Damage is recorded for the owner. A
+    /// failed log is an exception: its unsynced bytes are in an unknown state.
     pub(crate) fn read_error(&self, error: segment::Error) -> Error {
         match error {
             segment::Error::Io(error) => error.into(),
             segment::Error::Damaged { hole, reason } => {
                 if self.poison.reason().is_none() {
-                    self.note_damage(&hole, &reason);
+                    self.note_damage(&hole, &reason, DamageKind::Met);
                 }
                 Error::Damaged {
                     log: self.id,
@@ -144,23 +143,20 @@ impl LogShared {
         }
     }
 
-    fn note_damage(&self, hole: &segment::Hole, reason: &str) {
-        self.damage.get_or_init(|| {
-            let reason = format!(
-                "offsets {} to {}: {reason}",
-                hole.from_offset, hole.to_offset
-            );
-            tracing::error!(
-                log = %self.id,
-                reason,
-                "a reader met damage: the log takes no more records"
-            );
+    pub(super) fn note_damage(&self, hole: &segment::Hole, reason: &str, kind: DamageKind) {
+        let reason = format!(
+            "offsets {} to {}: {reason}",
+            hole.from_offset, hole.to_offset
+        );
+        let range = DamagedRange {
+            missing: MissingFrames::from(*hole),
+            reason: reason.as_str().into(),
+            kind,
+        };
+        if self.damage.add(range) {
+            tracing::error!(log = %self.id, reason, "stored data is damaged");
             self.note_change();
-            DamageMet {
-                missing: MissingFrames::from(*hole),
-                reason: reason.into(),
-            }
-        });
+        }
     }
 
     /// The error for a read that starts in a hole.

@@ -31,6 +31,8 @@ impl Log {
         self.shorten_file(first_removed)?;
         self.next_offset = self.cut(first_removed);
         self.next_index = first_removed;
+        self.shared
+            .forget_damage(|range| range.missing.from >= first_removed);
         self.terms.retain(|(index, _)| *index < first_removed);
         self.note_truncated(turn, first_removed);
         Ok(())
@@ -83,7 +85,14 @@ impl Log {
         }
         while let Some(last) = self.sealed.last_mut() {
             if last.segment.spec().first_index < first_removed {
-                return last.segment.end().next_offset;
+                let end = last.segment.end();
+                // Behind a gap, the offset is that of the first frame removed.
+                let is_before_gap = end.next_index < first_removed;
+                return if is_before_gap {
+                    next_offset
+                } else {
+                    end.next_offset
+                };
             }
             next_offset = last.segment.spec().base_offset;
             self.retired.extend(self.sealed.pop());

@@ -17,6 +17,8 @@ pub(super) struct Build {
     /// The last index in the applied state.
     pub(super) applied: RaftIndex,
     pub(super) known_terms: Vec<(RaftIndex, Term)>,
+    /// The holes among the applied entries that the checkpoint knows.
+    known_holes: Vec<MissingFrames>,
     pub(super) start: LogStart,
     pub(super) next_generation: Generation,
     pub(super) next_index: RaftIndex,
@@ -32,7 +34,10 @@ pub(super) struct Build {
 
 impl Build {
     pub(super) fn new(replay: &LogReplay) -> Self {
+        let holes = replay.damage.iter().flat_map(|damage| &damage.missing);
+        let holes = holes.filter(|hole| hole.to <= replay.applied.index.next());
         Self {
+            known_holes: holes.copied().collect(),
             log: replay.log,
             directory: PathBuf::from(&replay.spec.directory),
             was_cached: replay.was_cached,
@@ -149,7 +154,19 @@ impl Build {
         }
     }
 
+    /// Notes the hole that comes next, if an earlier start found it. No segment stands for it any
+    /// more, and it must not be taken for the end of the log.
+    pub(super) fn recall_hole(&mut self) {
+        let next = self.next_index;
+        let mut holes = self.known_holes.iter().copied();
+        if let Some(hole) = holes.find(|hole| hole.from <= next && next < hole.to) {
+            self.lose_until(hole.to, hole.to_offset);
+        }
+    }
+
     pub(super) fn miss_until(&mut self, index: RaftIndex, offset: Offset) {
+        // No later record has replaced an applied entry, so the checkpoint has its term.
+        self.add_known_terms(self.next_index, index.min(self.applied.next()));
         self.missing.push(MissingFrames {
             from: self.next_index,
             to: index,
@@ -160,6 +177,7 @@ impl Build {
     }
 
     pub(super) fn close_last_hole(&mut self) {
+        self.recall_hole();
         if let Some((index, offset)) = self
             .lost_until
             .filter(|(until, _)| *until > self.next_index)

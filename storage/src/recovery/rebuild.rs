@@ -393,6 +393,7 @@ impl Rebuilder<'_> {
         if index <= build.next_index {
             return Reach::Joined;
         }
+        build.recall_hole();
         let is_lost = build
             .lost_until
             .is_some_and(|(until, _)| until > build.next_index);

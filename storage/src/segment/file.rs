@@ -97,6 +97,10 @@ impl Segment {
         }
     }
 
+    pub(super) fn log(&self) -> LogId {
+        self.log
+    }
+
     /// What the segment was opened with.
     pub(crate) fn spec(&self) -> &SegmentSpec {
         &self.spec
@@ -173,7 +177,7 @@ impl Segment {
         self.has_unused_tail() && !self.is_whole.load(Ordering::Acquire)
     }
 
-    fn has_unused_tail(&self) -> bool {
+    pub(super) fn has_unused_tail(&self) -> bool {
         self.spec.file_bytes - self.end().position >= UNUSED_TAIL_BYTES
     }
 
@@ -379,6 +383,26 @@ impl Segment {
         self.files.fs().rename(&place.path, &path)?;
         place.path = path;
         place.opened = None;
+        Ok(())
+    }
+
+    /// Puts the file at `copy` in the place of its own, unless that has moved from `original`.
+    pub(super) fn rename_over(&self, copy: &Path, original: &Path) -> fs::Result<()> {
+        let mut place = lock(&self.place);
+        if place.path != original {
+            let reason = std::io::Error::other("the segment has left its log");
+            return Err(fs::Error::new(FsOperation::Rename, original, reason));
+        }
+        self.files.fs().rename(copy, original)?;
+        let opened = place.opened.take();
+        drop(place);
+        drop(opened);
+        self.is_whole.store(false, Ordering::Release);
+        // Places that were found behind a hole lack the timestamps of its frames.
+        let mut frames = lock(&self.frames);
+        let end = frames.end;
+        frames.index = SparseIndex::new(self.spec.start());
+        frames.index.add(vec![end]);
         Ok(())
     }
 

@@ -17,6 +17,7 @@
 //! both.
 
 mod active;
+mod check;
 mod error;
 mod file;
 mod files;
@@ -25,6 +26,7 @@ mod index;
 mod open_files;
 mod read;
 mod repair;
+mod replacement;
 mod sealed;
 mod spec;
 #[cfg(test)]
@@ -33,9 +35,11 @@ mod verified;
 mod walk;
 
 pub(crate) use active::ActiveSegment;
+pub(crate) use check::Lost;
 pub(crate) use error::{Error, Hole, Result};
 pub(crate) use file::Segment;
 pub(crate) use files::{Limits, SegmentFiles, next_file_bytes, path_of};
 pub(crate) use repair::lost_frames;
+pub(crate) use replacement::Replacement;
 pub(crate) use sealed::SealedSegment;
 pub(crate) use spec::{Generation, SegmentEnd, SegmentSpec};

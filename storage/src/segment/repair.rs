@@ -1,23 +1,15 @@
 //! Replaces unreadable frames with placeholders. The segment must have no readers or writers.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{Error, Hole, Result};
+use super::check::Lost;
+use super::error::{Hole, Result};
 use super::file::Segment;
-use super::walk::{Step, Touch, Walk};
 use crate::frame::{self, EncodedFrame, FrameKind, HEADER_BYTES, MAX_PAYLOAD_BYTES, NewFrame};
 use crate::fs::{self, FsOperation};
 use crate::{Offset, RaftIndex, Term};
-
-/// Frames that cannot be read, and the bytes where they were.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Lost {
-    pub(crate) hole: Hole,
-    range: Range<u64>,
-}
 
 impl Segment {
     /// Reads all frames and finds the corrupt ones.
@@ -25,30 +17,7 @@ impl Segment {
     /// # Errors
     /// When the disk cannot read: what it holds is then not known.
     pub(crate) fn find_lost(self: &Arc<Self>) -> Result<Vec<Lost>> {
-        let mut walk = Walk::new(self, self.mapped()?, Touch::Any, 0, |place| {
-            place.next_index <= self.spec().first_index
-        });
-        let mut found = Vec::new();
-        loop {
-            let start = walk.position();
-            match walk.step() {
-                Ok(Step::End | Step::Cold) => return Ok(found),
-                Ok(Step::Frame(header, position)) => match walk.frame(&header, position) {
-                    Ok(_) => {}
-                    Err(Error::Damaged { hole, .. }) => {
-                        let range = position..position + header.frame_bytes();
-                        found.push(Lost { hole, range });
-                    }
-                    Err(error) => return Err(error),
-                },
-                Err(Error::Damaged { hole, .. }) => {
-                    walk.skip_hole();
-                    let range = start..walk.position();
-                    found.push(Lost { hole, range });
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        Ok(self.check_frames(RaftIndex(0), u64::MAX)?.lost)
     }
 
     /// Writes lost frames over what cannot be read: with the same indexes and offsets, in the same

@@ -9,6 +9,7 @@ use super::SegmentEnd;
 use super::error::{Error, Hole, Result};
 use super::file::{Mapped, Opened, Segment};
 use super::index::INTERVAL_BYTES;
+use super::verified::Verified;
 use crate::RaftIndex;
 use crate::frame::{self, ALIGNMENT, Decoded, Frame, FrameHeader, HEADER_BYTES};
 use crate::fs::{self, Map};
@@ -137,9 +138,28 @@ impl<'a> Walk<'a> {
 
     /// The frame with its payload, which is checked unless that was done since the file was opened.
     pub(super) fn frame(&mut self, header: &FrameHeader, position: u64) -> Result<Frame> {
+        let whole = position..position + header.frame_bytes();
+        let is_verified = self.is_verified(&whole);
+        let payload = self.payload(header, position, is_verified)?;
+        if !is_verified {
+            lock(&self.opened.verified).insert(whole);
+        }
+        Ok(header.with_payload(payload))
+    }
+
+    /// Checks the payload, also if that was done before.
+    pub(super) fn verify(&mut self, header: &FrameHeader, position: u64) -> Result<()> {
+        let payload = self.payload(header, position, false);
+        if payload.is_err() {
+            // Readers would otherwise serve bytes that have changed since they checked them.
+            *lock(&self.opened.verified) = Verified::default();
+        }
+        payload.map(drop)
+    }
+
+    fn payload(&mut self, header: &FrameHeader, position: u64, is_verified: bool) -> Result<Bytes> {
         let start = position + HEADER_BYTES as u64;
         let range = start..start + u64::from(header.payload_len);
-        let whole = position..position + header.frame_bytes();
         let hole = Hole {
             from: header.index,
             to: header.index.next(),
@@ -152,13 +172,10 @@ impl<'a> Walk<'a> {
             }
             read => read?,
         };
-        if !self.is_verified(&whole) {
-            if let Err(error) = header.verify_payload(&payload) {
-                return Err(self.damaged(hole, position, error));
-            }
-            lock(&self.opened.verified).insert(whole);
+        if !is_verified && let Err(error) = header.verify_payload(&payload) {
+            return Err(self.damaged(hole, position, error));
         }
-        Ok(header.with_payload(payload))
+        Ok(payload)
     }
 
     /// Whether these bytes of the current frame may be looked at.

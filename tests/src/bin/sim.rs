@@ -23,12 +23,15 @@ fn main() -> ExitCode {
         match sim::run(seed, wanted.options) {
             Ok(summary) => println!(
                 "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too \
-                 old, {} records compacted, {} leaders, {} s",
+                 old, {} records compacted, {} segments repaired ({} while filling), {} leaders, \
+                 {} s",
                 summary.trace_hash,
                 summary.events,
                 summary.acked_batches,
                 summary.aged_batches,
                 summary.compacted_records,
+                summary.repaired_segments,
+                summary.repaired_while_filling,
                 summary.leaders,
                 summary.time
             ),

@@ -17,10 +17,11 @@
 //! `transactions`, some `compaction`, and some both in the same partitions.
 //! [`Options::caches`] adds a partition with `write.caching` (`caching`).
 //!
-//! `world` is the loop; `traffic`, `perils`, `damage` (with `harm`), `membership`, `replica_repair`
-//! and `ending` are what it does. `ledger` (batches), `witness` (what replicas say) and `durable`
-//! (disks) are the judges. `node`, `process`, `checkpointing`, `disk` and `threads` stand in for a
-//! broker's threads, `log_copy` for what copies logs from broker to broker.
+//! `world` is the loop; `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
+//! `replica_repair`, `range_repair` and `ending` are what it does. `ledger` (batches), `witness`
+//! (what replicas say) and `durable` (disks) are the judges. `node`, `process`, `checkpointing`,
+//! `disk` and `threads` stand in for a broker's threads, `log_copy` for what copies logs from
+//! broker to broker.
 //!
 //! Left out: the services and the network code above the shard, the controller,
 //! damage to a running broker's files, to the end of a journal, and to a replica that is being

@@ -20,6 +20,14 @@ use crate::controller_damage::reasons;
 use crate::recover::findings;
 use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
+/// The findings about replicas that are not whole.
+pub(crate) const ILL: [&str; 4] = [
+    "LOG_DAMAGED",
+    "LOG_FAILED",
+    "REPLICA_REBUILDING",
+    "SEGMENT_DAMAGED",
+];
+
 /// The directories of a broker's replicas of a partition.
 pub(crate) fn replicas(scene: &Scene, broker: u32, place: Place) -> BTreeSet<PathBuf> {
     let data_dir = scene.cluster.broker(broker).data_dir();
@@ -178,9 +186,8 @@ impl Hurt {
         };
         self.scene.wait_for("a broker that is well", || {
             let described = self.scene.runtime.block_on(api.describe_cluster()).ok()?;
-            let ill = ["LOG_DAMAGED", "LOG_FAILED", "REPLICA_REBUILDING"];
             let mut findings = described.findings.iter();
-            (!findings.any(|finding| ill.contains(&&*finding.reason))).then_some(())
+            (!findings.any(|finding| ILL.contains(&&*finding.reason))).then_some(())
         });
     }
 
@@ -226,7 +233,7 @@ fn a_replica_with_a_missing_segment_is_rebuilt() {
 }
 
 #[test]
-fn a_replica_with_flipped_bits_is_rebuilt_once_they_are_read() {
+fn a_replica_with_flipped_bits_is_repaired_once_they_are_read() {
     let mut hurt = Hurt::new();
     let before = hurt.damage(|data_dir, place| {
         let segments = files(data_dir, FileKind::Segment(place)).unwrap();
@@ -239,7 +246,11 @@ fn a_replica_with_flipped_bits_is_rebuilt_once_they_are_read() {
         assert!(!refusal.is(Reason::DataLoss), "{}", refusal.message);
         refusal.is(Reason::NotLeaderOrFollower).then_some(())
     });
-    hurt.wait_until_rebuilt(&before);
+    hurt.scene.wait_for("the records", || {
+        held(&hurt.scene, victim, place, Offset(200))
+    });
+    hurt.wait_until_well();
+    assert_eq!(replicas(&hurt.scene, victim, place), before);
     hurt.judge();
 }
 
@@ -305,8 +316,7 @@ fn damaged_coordinators_of_groups_are_rebuilt_and_the_groups_go_on() {
         });
     }
     scene.wait_for("a cluster that is well", || {
-        let ill = ["LOG_DAMAGED", "LOG_FAILED", "REPLICA_REBUILDING"];
-        let is_well = ill.iter().all(|reason| findings(&scene, reason).is_empty());
+        let is_well = ILL.iter().all(|reason| findings(&scene, reason).is_empty());
         is_well.then_some(())
     });
     // They count: with another broker gone, nothing is answered or committed without them.

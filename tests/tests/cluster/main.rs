@@ -22,6 +22,7 @@ mod identity;
 mod kill;
 mod moves;
 mod partition;
+mod range_repair;
 mod recover;
 mod removal;
 mod replaced;

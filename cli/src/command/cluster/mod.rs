@@ -1,5 +1,5 @@
 //! `highwater cluster`: init, info, health, brokers, clients, slowlog, move, moves, cancel,
-//! transfer-leader, decommission, replace, recover, trust-clock.
+//! transfer-leader, decommission, replace, recover, scrub, trust-clock.
 
 mod answers;
 mod brokers;
@@ -12,6 +12,7 @@ mod init;
 pub(crate) mod moves;
 mod recover;
 mod replace;
+mod scrub;
 pub(crate) mod slowlog;
 mod survey;
 mod transfer_leader;
@@ -52,6 +53,8 @@ pub(crate) enum Command {
     Replace(replace::Options),
     /// Recover partitions that permanently lost most replicas; records only those held are lost
     Recover(recover::Options),
+    /// Verify the checksums of stored data now; the exit status is 1 when something is damaged
+    Scrub(scrub::Options),
     /// Confirm that a broker's suspect clock is right, so that expired data is deleted at once
     TrustClock(trust_clock::Options),
 }
@@ -72,6 +75,7 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Decommission(options) => decommission::run(options, context).await,
         Command::Replace(options) => replace::run(options, context).await,
         Command::Recover(options) => recover::run(options, context).await,
+        Command::Scrub(options) => scrub::run(options, context).await,
         Command::TrustClock(options) => trust_clock::run(options, context).await,
     }
 }

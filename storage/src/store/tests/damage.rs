@@ -356,7 +356,7 @@ fn nine_batches() -> (SimFs, Opened) {
     (fs, opened)
 }
 
-fn segment_with(fs: &SimFs, wanted: &[u8]) -> (String, usize) {
+pub(super) fn segment_with(fs: &SimFs, wanted: &[u8]) -> (String, usize) {
     let find = |bytes: &[u8]| {
         bytes
             .windows(wanted.len())

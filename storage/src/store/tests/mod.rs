@@ -7,6 +7,7 @@ mod format;
 mod inspect;
 mod next_file;
 mod pressure;
+mod range_repair;
 mod recovery;
 mod repair;
 mod rewrite;

@@ -40,8 +40,8 @@ impl HealthLevels {
             ),
             damaged_logs: catalog.gauge(
                 "highwater_damaged_logs",
-                "Logs in which reads found damage since startup. Damage found during startup is \
-                 in highwater_health_findings",
+                "Logs that refuse records because reads found damage. Damage found during startup \
+                 is in highwater_health_findings",
             ),
         }
     }

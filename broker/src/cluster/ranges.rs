@@ -1,0 +1,101 @@
+//! Committed entries for a replica on another broker whose own are damaged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_storage::frame::MAX_PAYLOAD_BYTES;
+use highwater_storage::{Error as StorageError, MissingFrames, RaftIndex};
+use tonic::{Request, Response, Status};
+use tracing::debug;
+use wire::range_service_client::RangeServiceClient;
+use wire::range_service_server::RangeService;
+
+use super::watermarks::check_sender;
+use crate::controller::ClusterView;
+use crate::net::ConnectionInfo;
+use crate::peer::Peers;
+use crate::replica::{Hosted, HostedPartition};
+
+/// Payload bytes of one answer; a larger frame goes alone.
+const PIECE_BYTES: u64 = 2 << 20;
+/// The largest answer: the largest frame, and room for headers.
+const MAX_ANSWER_BYTES: usize = MAX_PAYLOAD_BYTES as usize + (4 << 20);
+/// How long another broker may take to read and send one piece.
+const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+
+/// Answers other brokers for the replicas that are here.
+pub(crate) struct Ranges {
+    pub(crate) hosted: Arc<Hosted>,
+    pub(crate) cluster: Arc<ClusterView>,
+}
+
+#[tonic::async_trait]
+impl RangeService for Ranges {
+    async fn fetch_range(
+        &self,
+        request: Request<wire::FetchRangeRequest>,
+    ) -> Result<Response<wire::FetchRangeResponse>, Status> {
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
+        let request = request.into_inner();
+        let sender = (&request.cluster_id[..], request.asking_broker_id);
+        check_sender(&self.cluster, origin.as_ref(), sender)?;
+        let not_here = || Status::unavailable("the replica is not on this broker");
+        let (hosted, index) = (self.hosted.load(), PartitionIndex(request.partition));
+        let here = TopicId::from_slice(&request.topic_id)
+            .and_then(|topic| hosted.replica(topic, index))
+            .filter(|here| here.group.0 == request.group_id)
+            .ok_or_else(not_here)?;
+        let status = here.shards.status(here.group).await.ok().flatten();
+        let status = status.filter(|status| status.replica.0 == here.reader.id().0);
+        let status = status.ok_or_else(not_here)?;
+
+        let committed = RaftIndex(request.to_index).min(status.commit.next());
+        let indexes = RaftIndex(request.from_index)..committed;
+        let mut answer = wire::FetchRangeResponse::default();
+        if !indexes.is_empty() {
+            let reader = here.reader.clone();
+            let read = tokio::task::spawn_blocking(move || reader.export(indexes, PIECE_BYTES));
+            match read.await {
+                Ok(Ok(exported)) => {
+                    answer.frames = exported.frames;
+                    answer.rewritten_below = exported.rewritten_below.0;
+                }
+                Ok(Err(StorageError::Damaged { .. })) => answer.is_range_damaged = true,
+                Ok(Err(error)) => debug!(?here, %error, "entries for a repair cannot be read"),
+                Err(_) => return Err(Status::internal("reading the log panicked")),
+            }
+        }
+        answer.is_damaged = status.failure.is_some() || !here.reader.damaged_ranges().is_empty();
+        Ok(Response::new(answer))
+    }
+}
+
+/// Asks `broker` for the first of the entries that the replica `here` misses.
+///
+/// # Errors
+/// UNIMPLEMENTED from a version that does not serve them.
+pub(crate) async fn fetch_range(
+    peers: &Peers,
+    broker: BrokerId,
+    here: &HostedPartition,
+    wanted: MissingFrames,
+) -> Result<wire::FetchRangeResponse, Status> {
+    let cluster_id = peers.cluster_id().unwrap_or_default();
+    let request = wire::FetchRangeRequest {
+        cluster_id: Bytes::copy_from_slice(cluster_id.as_bytes()),
+        asking_broker_id: peers.me().broker.0,
+        topic_id: Bytes::copy_from_slice(here.topic.id.as_bytes()),
+        partition: here.index.0,
+        group_id: here.group.0,
+        from_index: wanted.from.0,
+        to_index: wanted.to.0,
+    };
+    let client = RangeServiceClient::new(peers.channel(broker)?);
+    let mut client = client.max_decoding_message_size(MAX_ANSWER_BYTES);
+    let answer = tokio::time::timeout(ANSWER_LIMIT, client.fetch_range(request)).await;
+    let answer = answer.map_err(|_| Status::deadline_exceeded("the broker did not answer"))?;
+    Ok(answer?.into_inner())
+}

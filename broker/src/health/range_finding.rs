@@ -1,0 +1,111 @@
+//! The wording of findings about a replica that runs with damaged ranges.
+
+use highwater_proto::{BrokerId, PartitionIndex};
+use highwater_storage::DamagedRange;
+
+use super::{HealthFinding, HealthState, finding};
+
+/// A replica that takes part in its group although it cannot read some old entries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RangeFinding<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: PartitionIndex,
+    /// The first of the ranges.
+    pub(crate) range: &'a DamagedRange,
+    pub(crate) range_count: usize,
+    pub(crate) prospect: &'a Prospect,
+    /// Why the last attempt to fetch them failed.
+    pub(crate) setback: &'a str,
+    pub(crate) repair_command: &'a str,
+}
+
+/// What becomes of damaged ranges.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Prospect {
+    /// They are being fetched.
+    #[default]
+    Fetching,
+    /// They cannot be fetched, so a new replica takes the place of this one.
+    Rebuild,
+    /// The same, after the change of replicas that is under way.
+    AwaitChange,
+    /// The same, once the other replicas are a majority that is in sync.
+    AwaitMajority,
+    /// The one other replica is whole, but no majority that could rebuild this one.
+    NeedsThirdReplica,
+    /// No whole replica is in reach; these brokers may have one.
+    AwaitBrokers(Vec<BrokerId>),
+    /// Every replica is damaged or behind, and none can give them.
+    NoSource,
+    /// There is no other replica.
+    Alone,
+}
+
+impl RangeFinding<'_> {
+    fn outlook(&self) -> (HealthState, String) {
+        let Self {
+            topic,
+            setback,
+            repair_command,
+            ..
+        } = self;
+        let whole = |then: &str| {
+            let words = format!(
+                "They cannot be fetched: {setback}. Another replica is whole and serves them. \
+                 {then}"
+            );
+            (HealthState::Warning, words)
+        };
+        let critical = |words| (HealthState::Critical, words);
+        match self.prospect {
+            Prospect::Fetching => (
+                HealthState::Warning,
+                "They are being fetched from another replica, and their readers wait".to_owned(),
+            ),
+            Prospect::Rebuild => whole("This one is rebuilt from it"),
+            Prospect::AwaitChange => whole(
+                "This one is rebuilt after the current change of replicas: see that \
+                 `highwater cluster moves` comes to an end",
+            ),
+            Prospect::AwaitMajority => whole(
+                "This one is rebuilt once the others are a majority that is in sync: start the \
+                 brokers that hold them",
+            ),
+            Prospect::NeedsThirdReplica => whole(&format!(
+                "It is no majority that could rebuild this one: add a replica with `highwater \
+                 topic alter {topic} -r 3`, or move this one away with `highwater cluster move`"
+            )),
+            Prospect::AwaitBrokers(brokers) => {
+                let brokers: Vec<_> = brokers.iter().map(ToString::to_string).collect();
+                critical(format!(
+                    "No replica that has them is in reach, so their readers and new replicas \
+                     wait. Start brokers {}, or make them reachable",
+                    brokers.join(", ")
+                ))
+            }
+            Prospect::NoSource => critical(format!(
+                "No replica is whole, and they cannot be fetched: {setback}. To continue without \
+                 them, stop the broker and run `{repair_command} --include-replicated`"
+            )),
+            Prospect::Alone => critical(format!(
+                "No other broker holds the partition, which refuses writes once a reader meets \
+                 them. To continue without them, stop the broker and run `{repair_command}`"
+            )),
+        }
+    }
+}
+
+impl From<RangeFinding<'_>> for HealthFinding {
+    fn from(found: RangeFinding<'_>) -> Self {
+        let (state, outlook) = found.outlook();
+        let more = match found.range_count {
+            0 | 1 => String::new(),
+            count => format!(" (the first of {count} ranges)"),
+        };
+        let message = format!(
+            "entries of partition {} of topic {} are damaged on this broker{more}: {}. {outlook}",
+            found.partition, found.topic, found.range.reason
+        );
+        finding(state, "SEGMENT_DAMAGED", message)
+    }
+}

@@ -1,0 +1,257 @@
+//! Replicas with damage in old segments: they keep their votes, and the partition comes back
+//! without an operator.
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use highwater_client::{Admin, Reason, Record, StartOffset};
+use highwater_proto::{Offset, v1};
+use highwater_tests::cluster::Cluster;
+use highwater_tests::data_files::{FileKind, files};
+use highwater_tests::process::Setup;
+use highwater_tests::stamp::Place;
+use highwater_tests::workload::PATIENCE;
+
+use crate::damage::{ILL, assert_equal_replicas, held, replicas};
+use crate::recover::{client, findings};
+use crate::scene::{BROKERS, Scene, setup};
+
+/// Records of a kilobyte each: enough for several segments.
+const RECORDS: usize = 300;
+/// Records in the first segment, and in a later one.
+const EARLY: usize = 20;
+const LATE: usize = 150;
+
+/// A partition whose records are on all of its replicas.
+struct Filled {
+    scene: Scene,
+    admin: Admin,
+    place: Place,
+    sent: usize,
+}
+
+fn value(number: usize) -> String {
+    format!("record {number:04} {}", ".".repeat(1000))
+}
+
+impl Filled {
+    fn new(setup: Setup, replicas: u32) -> Self {
+        // On a busy machine no broker must seem to be down by chance.
+        let setup = setup.set("cluster.missed_heartbeats", 15);
+        let scene = Scene::around(Cluster::started(&setup, BROKERS).unwrap());
+        let place = scene.topic_with("events", 1, replicas, &[])[0];
+        let mut filled = Self {
+            admin: scene.admin(),
+            scene,
+            place,
+            sent: 0,
+        };
+        filled.send(RECORDS);
+        for broker in filled.holders() {
+            let end = Offset(RECORDS as u64);
+            let held = || held(&filled.scene, broker, place, end);
+            filled.scene.wait_for("all records on each replica", held);
+        }
+        filled
+    }
+
+    fn holders(&self) -> Vec<u32> {
+        let described = self.scene.wait_for("the topic", || {
+            let describing = self.admin.raw().describe_topic("events");
+            self.scene.runtime.block_on(describing).ok()
+        });
+        described.partitions[0].replica_broker_ids.clone()
+    }
+
+    /// Sends records, ten in a batch.
+    fn send(&mut self, count: usize) {
+        let client = client(&self.scene);
+        self.scene.runtime.block_on(async {
+            let producer = client.producer().build().unwrap();
+            for number in self.sent..self.sent + count {
+                let value = value(number);
+                let record = Record::to("events").value(&value);
+                let delivery = producer.send(record).await.unwrap();
+                if number % 10 == 9 {
+                    delivery.await.unwrap();
+                }
+            }
+        });
+        self.sent += count;
+    }
+
+    /// The segment of a broker that holds a record, and where in it.
+    fn find(&self, broker: u32, number: usize) -> Option<(PathBuf, usize)> {
+        let data_dir = self.scene.cluster.broker(broker).data_dir();
+        let wanted = format!("record {number:04}").into_bytes();
+        let segments = files(data_dir, FileKind::Segment(self.place)).unwrap();
+        segments.into_iter().find_map(|path| {
+            let bytes = fs::read(&path).ok()?;
+            let at = bytes.windows(wanted.len()).position(|at| at == wanted)?;
+            Some((path, at))
+        })
+    }
+
+    /// Changes one byte of a record.
+    fn damage(&self, broker: u32, number: usize) {
+        let (path, at) = self.find(broker, number).unwrap();
+        let file = OpenOptions::new().write(true).open(path).unwrap();
+        file.write_all_at(b"R", at as u64).unwrap();
+    }
+
+    fn while_stopped(&mut self, broker: u32, harm: impl FnOnce(&Self)) {
+        self.scene.cluster.terminate(broker).unwrap();
+        harm(self);
+        self.scene.cluster.start(broker).unwrap();
+    }
+
+    fn lead(&self, broker: u32) {
+        self.scene.wait_for("another leader", || {
+            let transfer = self.admin.transfer_leader("events", 0, Some(broker));
+            self.scene.runtime.block_on(transfer).ok()?;
+            (self.scene.leader(self.place) == broker).then_some(())
+        });
+    }
+
+    /// Reads all records in order, as a program does.
+    fn read(&self) -> Result<(), Reason> {
+        let client = client(&self.scene);
+        let reading = async {
+            let consumer = client.consumer().assign("events", 0, StartOffset::Earliest);
+            let mut consumer = consumer.build().await?;
+            for number in 0..self.sent {
+                let record = consumer.recv().await?;
+                assert_eq!(record.value.unwrap(), value(number).as_bytes());
+            }
+            Ok::<_, highwater_client::Error>(())
+        };
+        let limited = async { tokio::time::timeout(PATIENCE, reading).await };
+        let read = self.scene.runtime.block_on(limited).unwrap();
+        read.map_err(|error| error.reason())
+    }
+
+    /// The offsets that a scrub finds damaged on a broker.
+    fn scrub(&self, broker: u32) -> Vec<std::ops::Range<u64>> {
+        let report = self.scene.wait_for("a scrub", || {
+            let scrubbing = self.admin.scrub(broker, Some("events"), None);
+            let report = self.scene.runtime.block_on(scrubbing).ok();
+            report.filter(|report| report.replicas == 1)
+        });
+        let ranges = report.damaged.iter();
+        ranges.map(|at| at.start_offset..at.end_offset).collect()
+    }
+
+    /// The partition takes records and gives all, and every replica becomes whole.
+    fn assert_back(&mut self) {
+        self.send(10);
+        self.read().unwrap();
+        let holders = self.holders();
+        self.scene.wait_for("whole replicas", || {
+            let is_whole = holders.iter().all(|at| self.scrub(*at).is_empty());
+            let is_well = ILL.iter().all(|ill| findings(&self.scene, ill).is_empty());
+            (is_whole && is_well).then_some(())
+        });
+        self.scene
+            .until_in_sync(&self.admin, "events", holders.len());
+        if holders.len() == BROKERS as usize {
+            assert_equal_replicas(&self.scene, &[self.place]);
+        }
+    }
+
+    fn critical_finding(&self, saying: &str) -> v1::HealthFinding {
+        self.scene.wait_for(saying, || {
+            let mut found = findings(&self.scene, "SEGMENT_DAMAGED").into_iter();
+            found.find(|at| at.state() == v1::HealthState::Critical && at.message.contains(saying))
+        })
+    }
+}
+
+#[test]
+fn a_wrong_byte_in_the_leader_that_is_met_while_a_new_replica_is_filled_is_repaired() {
+    let mut filled = Filled::new(setup(), 3);
+    let before = replicas(&filled.scene, 1, filled.place);
+    filled.while_stopped(1, |filled| filled.damage(1, EARLY));
+    filled.lead(1);
+    filled.scene.cluster.kill(3).unwrap();
+    filled.scene.replace(&filled.admin, 3);
+    filled.assert_back();
+    assert_eq!(replicas(&filled.scene, 1, filled.place), before);
+}
+
+#[test]
+fn a_leader_without_an_old_segment_keeps_its_vote_until_a_new_replica_is_filled() {
+    let mut filled = Filled::new(setup(), 3);
+    filled.scene.cluster.kill(3).unwrap();
+    filled.while_stopped(1, |filled| {
+        fs::remove_file(filled.find(1, EARLY).unwrap().0).unwrap();
+    });
+    filled.send(10);
+    // The gap is known from a checkpoint this time, and no file stands for it.
+    filled.scene.cluster.kill(1).unwrap();
+    filled.scene.cluster.start(1).unwrap();
+    filled.scene.replace(&filled.admin, 3);
+    filled.assert_back();
+}
+
+#[test]
+fn replicas_with_wrong_bytes_in_different_segments_repair_each_other() {
+    let mut filled = Filled::new(setup(), 3);
+    filled.while_stopped(1, |filled| filled.damage(1, EARLY));
+    filled.while_stopped(2, |filled| filled.damage(2, LATE));
+    filled.lead(1);
+    // Without the whole one, each of the two needs the vote and the records of the other.
+    filled.scene.cluster.kill(3).unwrap();
+    filled.read().unwrap();
+    filled.lead(2);
+    filled.read().unwrap();
+    filled.scene.cluster.start(3).unwrap();
+    filled.assert_back();
+}
+
+#[test]
+fn damage_that_no_replica_in_reach_can_repair_is_critical_and_outlives_a_restart() {
+    let mut filled = Filled::new(setup(), 3);
+    for broker in [1, 2] {
+        filled.while_stopped(broker, |filled| filled.damage(broker, EARLY));
+    }
+    filled.scene.cluster.kill(3).unwrap();
+    let [found] = &filled.scrub(1)[..] else {
+        panic!("one range is damaged")
+    };
+    assert!(found.contains(&(EARLY as u64)), "{found:?}");
+    let finding = filled.critical_finding("Start brokers 3");
+    assert!(!finding.message.contains("no action"), "{finding:?}");
+    filled.while_stopped(2, |_| ());
+    filled.send(10);
+    filled.scene.cluster.start(3).unwrap();
+    filled.assert_back();
+}
+
+#[test]
+fn records_that_are_damaged_on_all_replicas_are_an_error_and_writes_go_on() {
+    let mut filled = Filled::new(setup(), 2);
+    for broker in filled.holders() {
+        filled.while_stopped(broker, |filled| filled.damage(broker, EARLY));
+    }
+    assert_eq!(filled.read(), Err(Reason::DataLoss));
+    filled.critical_finding("--accept-loss --include-replicated");
+    filled.send(10);
+}
+
+#[test]
+fn the_scrubber_finds_and_repairs_what_nobody_reads() {
+    let mut filled = Filled::new(setup().set("scrub.interval_ms", 200), 2);
+    let broker = filled.holders()[1];
+    // The second is in the segment that is still written.
+    let damaged = [EARLY, RECORDS - 1];
+    for number in damaged {
+        filled.damage(broker, number);
+        filled
+            .scene
+            .wait_for("the record", || filled.find(broker, number));
+    }
+    filled.assert_back();
+    let passed = filled.scene.cluster.broker(broker).log();
+    assert!(passed.contains("all stored data was scrubbed"), "{passed}");
+}
