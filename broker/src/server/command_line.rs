@@ -49,7 +49,8 @@ enum Command {
     /// Check or show the configuration without starting a broker
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Show what is in the data directory of a stopped broker; changes nothing
+    /// Show and verify the data directory of a stopped broker; the exit status is 1 if it is
+    /// damaged. Changes nothing
     Inspect(offline::Inspect),
     /// Make the damaged logs of a stopped broker writable again by accepting the loss of records
     Repair(offline::AcceptLoss),

@@ -73,9 +73,10 @@ impl Stopped {
     }
 }
 
-/// Prints what is in a data directory.
+/// Prints what is in a data directory, and fails if `repair` would find something lost.
 pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
-    let fs = open_directory(&options.stopped.config()?.data_dir)?;
+    let config = options.stopped.config()?;
+    let fs = open_directory(&config.data_dir)?;
     let detail = if options.everything {
         Detail::Everything
     } else {
@@ -84,7 +85,20 @@ pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
     let mut report = String::new();
     highwater_storage::inspect(&fs, detail, &mut report)?;
     std::io::stdout().write_all(report.as_bytes())?;
-    Ok(())
+    let random = Box::new(rand::random::<u64>);
+    let findings = Repair::preview(Arc::new(fs), random, config.storage.to_storage())?;
+    let mut out = std::io::stdout();
+    if findings.is_empty() {
+        return Ok(writeln!(out, "verdict: nothing is lost")?);
+    }
+    writeln!(out, "verdict: damaged")?;
+    for finding in &findings {
+        writeln!(out, "{finding}")?;
+    }
+    anyhow::bail!(
+        "the data directory is damaged. A broker that starts with it restores replicated logs from \
+         their other replicas; for the rest, `highwater-broker repair` accepts the loss"
+    )
 }
 
 /// Shows what is lost, and accepts the loss if that is requested and confirmed.

@@ -313,6 +313,25 @@ fn inspect_shows_what_is_there() {
     }
     let topic = original.victim.place.topic.to_string();
     assert!(text.contains(&topic), "{topic} is not in:\n{text}");
+    assert!(text.ends_with("verdict: nothing is lost\n"), "{text}");
+}
+
+#[test]
+fn inspect_fails_for_the_damage_that_repair_finds() {
+    let original = Original::new(End::Terminate);
+    let data_dir = original.broker.data_dir();
+    let segments = files(data_dir, FileKind::Segment(original.victim.place)).unwrap();
+    flip_bit(&segments[0], 0.5).unwrap();
+    let run = |tool| {
+        let arguments = [tool, "--data-dir", data_dir.to_str().unwrap()];
+        original.broker.run(&arguments).unwrap()
+    };
+    let inspected = run("inspect");
+    assert_eq!(inspected.status.code(), Some(1), "{inspected:?}");
+    assert_eq!(run("inspect").stdout, inspected.stdout, "nothing changes");
+    let (_, verdict) = inspected.stdout.split_once("verdict: damaged\n").unwrap();
+    assert!(verdict.contains("are lost, with offsets"), "{verdict}");
+    assert_eq!(verdict, run("repair").stdout);
 }
 
 #[test]
