@@ -113,6 +113,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     } else {
         await_loss(&admin, &options.topics, context).await?
     };
+    super::scrub::verify_survivors(&admin, &lost, context).await;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note("every partition has a leader, or enough replicas to elect one");

@@ -6,6 +6,7 @@ mod faults;
 mod group;
 #[path = "../../../../broker/tests/cluster/reserved_port.rs"]
 mod reserved_port;
+mod scrub;
 mod silence;
 mod stage;
 mod topic;

@@ -39,7 +39,7 @@ async fn a_disk_that_is_full() {
 }
 
 /// The segments of `t`'s partition below a data directory.
-fn segments(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn segments(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
