@@ -9,20 +9,42 @@ use highwater_proto::TopicId;
 use rand::Rng as _;
 use uuid::Uuid;
 
-use super::stage::{PATIENCE, Stage, Suffered, TOPIC};
+use super::disks_lost::{lose, replace};
+use super::stage::{BROKERS, PATIENCE, Stage, Suffered, TOPIC};
 use crate::data_files::{FileKind, files, flip_bit};
 use crate::stamp::Place;
 use crate::workload::places;
 
 /// What is said of a replica that is damaged, or that takes the place of one.
-const REBUILT: [&str; 3] = ["LOG_DAMAGED", "LOG_FAILED", "REPLICA_REBUILDING"];
+const REBUILT: [&str; 4] = [
+    "LOG_DAMAGED",
+    "LOG_FAILED",
+    "REPLICA_REBUILDING",
+    "SEGMENT_DAMAGED",
+];
 /// What is left of a file that is cut short.
 const LEFT_BYTES: u64 = 4096;
 
 /// Damage that is met only when it is read: the broker is made the leader, and everything is read.
 pub(super) fn segment_flipped(stage: &mut Stage) -> Result<Suffered> {
-    let broker = stage.any_broker();
-    let place = stage.some_place();
+    let (broker, place) = (stage.any_broker(), stage.some_place());
+    let what = flip_in_leader(stage, broker, place)?;
+    read_all(stage, broker, place, what)
+}
+
+/// The same, but it is met when the leader fills the replica of a broker with a new disk.
+pub(super) fn flipped_while_filling(stage: &mut Stage) -> Result<Suffered> {
+    let (broker, place) = (stage.any_broker(), stage.some_place());
+    let what = flip_in_leader(stage, broker, place)?;
+    let other = broker % BROKERS + 1;
+    lose(stage, other)?;
+    replace(stage, other)?;
+    stage.start(other)?;
+    read_all(stage, broker, place, format!("{what}; disk of {other}"))
+}
+
+/// Flips a bit in a segment of a broker, and lets that one lead. Says which bit.
+fn flip_in_leader(stage: &mut Stage, broker: u32, place: Place) -> Result<String> {
     stage.cluster.terminate(broker)?;
     let segments = files(
         stage.cluster.broker(broker).data_dir(),
@@ -43,7 +65,12 @@ pub(super) fn segment_flipped(stage: &mut Stage) -> Result<Suffered> {
     let (partition, to) = (place.partition.to_string(), broker.to_string());
     let transfer = ["cluster", "transfer-leader", TOPIC, &partition, "--to", &to];
     stage.operator.insist(&transfer, PATIENCE)?;
-    let back_since = Instant::now();
+    Ok(what)
+}
+
+/// Reads all of a partition whose replica on `broker` is damaged.
+fn read_all(stage: &Stage, broker: u32, place: Place, what: String) -> Result<Suffered> {
+    let (partition, back_since) = (place.partition.to_string(), Instant::now());
     let read = ["consume", TOPIC, "-p", &partition, "-e", "-f", "%o\n"];
     let operator = &stage.operator;
     let (read, named) = std::thread::scope(|scope| {

@@ -100,13 +100,13 @@ pub(super) fn majority(stage: &mut Stage, is_started_empty: bool) -> Result<Suff
 }
 
 /// A broker dies with its disk.
-fn lose(stage: &mut Stage, broker: u32) -> Result<()> {
+pub(super) fn lose(stage: &mut Stage, broker: u32) -> Result<()> {
     stage.cluster.kill(broker)?;
     Ok(fs::remove_dir_all(stage.cluster.broker(broker).data_dir())?)
 }
 
 /// Declares the broker's directory permanently lost. Refused while others consider it alive.
-fn replace(stage: &Stage, broker: u32) -> Result<()> {
+pub(super) fn replace(stage: &Stage, broker: u32) -> Result<()> {
     let broker = broker.to_string();
     let replace = ["cluster", "replace", &broker, "--yes"];
     stage.operator.insist(&replace, PATIENCE).map(drop)

@@ -24,6 +24,7 @@ pub(super) enum Fault {
     SeedsEmptied,
     CopiesStarted,
     SegmentFlipped,
+    FlippedWhileFilling,
     SegmentTruncated,
     JournalFlipped,
     CoordinatorsDamaged,
@@ -42,7 +43,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 29] = [
+    pub(super) const ALL: [Self; 30] = [
         Self::OneKilled,
         Self::TwoKilled,
         Self::AllKilled,
@@ -57,6 +58,7 @@ impl Fault {
         Self::SeedsEmptied,
         Self::CopiesStarted,
         Self::SegmentFlipped,
+        Self::FlippedWhileFilling,
         Self::SegmentTruncated,
         Self::JournalFlipped,
         Self::CoordinatorsDamaged,
@@ -99,6 +101,7 @@ impl Fault {
             Self::SeedsEmptied => disks_lost::majority(stage, true),
             Self::CopiesStarted => copies::started(stage),
             Self::SegmentFlipped => damages::segment_flipped(stage),
+            Self::FlippedWhileFilling => damages::flipped_while_filling(stage),
             Self::SegmentTruncated => damages::segment_truncated(stage),
             Self::JournalFlipped => damages::journal_flipped(stage),
             Self::CoordinatorsDamaged => damages::coordinators(stage),
@@ -135,6 +138,7 @@ impl fmt::Display for Fault {
             Self::SeedsEmptied => "two seeds back with empty disks",
             Self::CopiesStarted => "copies of all brokers started",
             Self::SegmentFlipped => "bit flipped in a segment",
+            Self::FlippedWhileFilling => "bit flipped in a leader, then another disk lost",
             Self::SegmentTruncated => "segment truncated",
             Self::JournalFlipped => "bit flipped in the journal",
             Self::CoordinatorsDamaged => "coordinators damaged",

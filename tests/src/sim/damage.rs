@@ -4,8 +4,9 @@
 //! when it comes back is damaged. That start finds some damage, the rest when a reader, a follower
 //! that is behind, or a new replica needs it.
 //!
-//! Of each group a minority is damaged at a time. A replica counts from the damage on until another
-//! one has taken its place; so does one that is being moved, and one whose disk fails or is full.
+//! Of each group a minority is damaged at a time. A replica counts from the damage on until it is
+//! repaired or another one has taken its place; so does one that is being moved, and one whose disk
+//! fails or is full.
 
 use highwater_broker::raft::GroupId;
 use highwater_storage::fs::CrashMode;
@@ -97,7 +98,7 @@ impl World {
         self.schedule.after(soon, Event::LosePower);
     }
 
-    fn go_down_to_rot(&mut self, id: NodeId) {
+    pub(super) fn go_down_to_rot(&mut self, id: NodeId) {
         if self.nodes[id.0].process.is_some() {
             let mode = if self.rot.percent(25) {
                 CrashMode::Process
@@ -168,18 +169,18 @@ impl World {
     }
 
     /// Gives a file of a broker that is down other bytes, or takes it away.
-    fn put(&self, id: NodeId, path: &str, bytes: Option<&[u8]>) {
+    pub(super) fn put(&self, id: NodeId, path: &str, bytes: Option<&[u8]>) {
         let disk = &self.nodes[id.0].disk;
         disk.damage(path, bytes)
             .expect("a disk without faults does what it is told");
     }
 
-    fn survey(&self, id: NodeId) -> Survey {
+    pub(super) fn survey(&self, id: NodeId) -> Survey {
         durable::survey(self.nodes[id.0].disk.image(), &self.plan.storage)
     }
 
     /// Notes which replicas of a broker lost something that was durable.
-    fn note_lost(&mut self, id: NodeId, survey: &Survey) {
+    pub(super) fn note_lost(&mut self, id: NodeId, survey: &Survey) {
         let node = &self.nodes[id.0];
         let placed = self.placed.iter();
         let here = placed.filter(|placed| placed.node == id && !placed.is_removed);
@@ -204,7 +205,7 @@ impl World {
     }
 
     /// Whether damaging a replica still leaves only a minority of its group faulty.
-    fn may_damage(&self, victim: &Placed) -> bool {
+    pub(super) fn may_damage(&self, victim: &Placed) -> bool {
         let node = &self.nodes[victim.node.0];
         let is_moving = |placed: &Placed| {
             let of_group = self

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_broker::raft::{Members, ReplicaId};
 use highwater_storage::fs::SimFs;
-use highwater_storage::{Config, LogId, Offset, Opened, RecoveredLog, Store};
+use highwater_storage::{Config, LogId, Offset, Opened, RaftIndex, RecoveredLog, Store};
 
 use super::ledger::SENT_FROM;
 
@@ -57,6 +57,30 @@ pub(super) fn survey(image: SimFs, config: &Config) -> Survey {
         is_journal_damaged: opened.damage.is_some(),
         whole: whole.map(|found| ReplicaId(found.log.id().0)).collect(),
     }
+}
+
+/// The index below which a start from this image finds all damage of `replica`, if that is in
+/// applied entries only.
+pub(super) fn applied_damage(
+    image: SimFs,
+    config: &Config,
+    replica: ReplicaId,
+) -> Option<RaftIndex> {
+    let mut opened = open(image, config)?;
+    let mut logs = opened.logs.iter_mut();
+    let found = logs.find(|found| found.log.id() == LogId(replica.0))?;
+    let below = found.applied.index.next();
+    if found.damage.is_some() && !found.log.resume_with_damage(below, true) {
+        return None;
+    }
+    let reader = found.log.reader();
+    let mut scrub = reader.scrub(RaftIndex(0));
+    while scrub.position().is_some() {
+        scrub.step(READ_BYTES).ok()?;
+    }
+    let ends = reader.damaged_ranges().into_iter();
+    let end = ends.map(|range| range.missing.to).max();
+    end.filter(|end| *end <= below)
 }
 
 fn is_whole(found: &RecoveredLog) -> bool {

@@ -18,10 +18,10 @@
 //! [`Options::caches`] adds a partition with `write.caching` (`caching`).
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
-//! `replica_repair`, `range_repair` and `ending` are what it does. `ledger` (batches), `witness`
-//! (what replicas say) and `durable` (disks) are the judges. `node`, `process`, `checkpointing`,
-//! `disk` and `threads` stand in for a broker's threads, `log_copy` for what copies logs from
-//! broker to broker.
+//! `replica_repair`, `range_repair` and `ending` are what it does.
+//! `ledger` (batches), `witness` (what replicas say) and `durable`
+//! (disks) are the judges. `node`, `process`, `checkpointing`, `disk` and `threads` stand in for a
+//! broker's threads, `log_copy` for what copies logs from broker to broker.
 //!
 //! Left out: the services and the network code above the shard, the controller,
 //! damage to a running broker's files, to the end of a journal, and to a replica that is being
@@ -39,6 +39,7 @@ mod damage;
 mod disk;
 mod durable;
 mod ending;
+mod filling;
 mod harm;
 mod ledger;
 mod log_copy;
@@ -49,6 +50,7 @@ mod perils;
 mod plan;
 mod process;
 mod producer;
+mod range_repair;
 mod replica_repair;
 mod schedule;
 mod threads;
@@ -84,6 +86,10 @@ pub struct Summary {
     pub compacted_transactional_records: u64,
     /// Acknowledged batches that went with a page cache.
     pub lost_cached_batches: u64,
+    /// Damaged segments that were repaired from other replicas.
+    pub repaired_segments: u64,
+    /// Those of them that were repaired while another replica was being filled.
+    pub repaired_while_filling: u64,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -121,6 +127,8 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             compacted_records: world.compaction.removed,
             compacted_transactional_records: world.compaction.removed_transactional,
             lost_cached_batches: world.caching.lost,
+            repaired_segments: world.range_repairs.segments,
+            repaired_while_filling: world.range_repairs.while_filling,
             leaders: world.witness.leaders() as u64,
             time,
         }),

@@ -55,6 +55,7 @@ impl World {
             Peril::TransferLeader => self.transfer_leader(),
             Peril::ReplicaMove => self.begin_move(),
             Peril::Damage => self.damage(),
+            Peril::DamageWhileFilling => self.damage_before_filling(),
             Peril::DiskLost => self.lose_disk(),
             Peril::ClockSet => self.set_clock(),
         }
@@ -108,7 +109,8 @@ impl World {
         if node.process.is_some() {
             return Ok(());
         }
-        if !node.start(&self.plan, &self.placed, &self.damaged)? {
+        let marked = &self.damaged | &self.range_repairs.replicas;
+        if !node.start(&self.plan, &self.placed, &marked)? {
             self.note(format_args!("{id} cannot start"));
             self.schedule.after(SECOND, Event::Restart(id));
             return Ok(());

@@ -54,6 +54,8 @@ pub(super) enum Peril {
     ReplicaMove,
     /// Drawn apart from the others.
     Damage,
+    /// Damage in a leader, which then has to fill a new replica. Only where there is damage.
+    DamageWhileFilling,
     /// A whole disk is lost and replaced, and soon after the power of all. Only where there is
     /// damage, which is repaired.
     DiskLost,
@@ -172,6 +174,9 @@ impl Plan {
             self.perils.push(Peril::Damage);
             if damage.split().percent(50) {
                 self.perils.push(Peril::DiskLost);
+            }
+            if damage.split().percent(50) {
+                self.perils.push(Peril::DamageWhileFilling);
             }
         }
         let mut coordinator = chance.split();

@@ -1,8 +1,8 @@
 //! Replicas that are repaired: what a broker's replica repair and the controller do about damage,
 //! at their virtual times.
 //!
-//! A replica that is quarantined for damage, or in whose log a reader met some, gets another one in
-//! its place once a majority without it keeps up with a leader. The change is a move like any
+//! A replica that is quarantined for damage, or whose log refuses appends for it, gets another one
+//! in its place once a majority without it keeps up with a leader. The change is a move like any
 //! other, except that the new one mostly comes to the same broker.
 
 use highwater_broker::partition::PartitionRole;
@@ -45,6 +45,8 @@ impl World {
                 self.rebuild_damaged(id);
             }
         }
+        self.fill_from_damaged();
+        self.repair_ranges();
     }
 
     /// Stops replicas in whose logs a reader found damage, if the others can continue.
@@ -101,7 +103,7 @@ impl World {
     }
 
     /// Whether its group is not being changed, and has a working majority without it.
-    fn can_rebuild(&self, patient: &Placed) -> bool {
+    pub(super) fn can_rebuild(&self, patient: &Placed) -> bool {
         let group = patient.group;
         let is_moving = self.moves.iter().any(|moving| moving.group == group);
         let others = self.keep_up_elsewhere(group, patient.replica);
@@ -121,7 +123,7 @@ impl World {
     }
 
     /// Where a new one goes: mostly to where the old one is.
-    fn place_for(&mut self, patient: &Placed) -> NodeId {
+    pub(super) fn place_for(&mut self, patient: &Placed) -> NodeId {
         let is_free = |node: &NodeId| {
             let mut of_group = self
                 .placed
@@ -144,6 +146,9 @@ impl World {
         placed.find_map(|placed| {
             let process = self.nodes[placed.node.0].process.as_ref()?;
             let hosted = process.hosted().get(&placed.group)?;
+            if let Some(range) = hosted.reader.damaged_ranges().first() {
+                return Some(range.reason.to_string());
+            }
             if !self.damaged.contains(&hosted.replica) {
                 return None;
             }

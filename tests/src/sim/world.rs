@@ -21,6 +21,7 @@ use super::node::{Node, Placed};
 use super::plan::{COORDINATOR_GROUP, NodeId, Plan};
 use super::process::Turned;
 use super::producer::{AttemptId, Producer};
+use super::range_repair::RangeRepairs;
 use super::replica_repair;
 use super::schedule::{MS, Schedule, Time};
 use super::trace::Trace;
@@ -85,6 +86,7 @@ pub(super) struct World {
     pub(super) moved: u64,
     /// The replicas that have lost durable data, whether or not that was detected.
     pub(super) damaged: BTreeSet<ReplicaId>,
+    pub(super) range_repairs: RangeRepairs,
     pub(super) network: Network,
     pub(super) producers: Vec<Producer>,
     /// The client that commits offsets, if there is a coordinator.
@@ -133,6 +135,7 @@ impl World {
             moves: Vec::new(),
             moved: 0,
             damaged: BTreeSet::new(),
+            range_repairs: RangeRepairs::default(),
             network: Network::new(plan.network, chance.split()),
             producers: Vec::new(),
             committer: None,
