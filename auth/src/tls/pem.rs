@@ -2,7 +2,8 @@
 //!
 //! PEM is ASCII, so all other bytes are dropped before it is read. That covers byte-order marks,
 //! UTF-16, and files that were joined from parts in different encodings. Line breaks and
-//! indentation carry no meaning. A damaged block is an error: none is skipped.
+//! indentation carry no meaning. A damaged block is an error; only one that is commented out is
+//! skipped.
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -13,6 +14,7 @@ use super::Error;
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
+const COMMENT_MARKS: [&str; 3] = ["#", ";", "//"];
 /// The object identifiers of PKCS #7 begin with these bytes.
 const PKCS_7: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07";
 
@@ -98,7 +100,7 @@ impl Form {
     fn of_block(label: &str, body: &str) -> Option<Self> {
         Some(match label {
             "CERTIFICATE" | "X509 CERTIFICATE" => Self::Certificate,
-            "X509 CRL" => Self::RevocationList,
+            "X509 CRL" | "CRL" => Self::RevocationList,
             "ENCRYPTED PRIVATE KEY" => Self::EncryptedKey,
             "OPENSSH PRIVATE KEY" => Self::SshKey,
             "TRUSTED CERTIFICATE" => Self::TrustedCertificate,
@@ -219,17 +221,28 @@ fn blocks(text: &str) -> Result<Vec<(Option<Form>, &str)>, Error> {
         let damaged = Error::Damaged {
             block: blocks.len() + 1,
         };
-        if between.contains(END) {
+        let mut lines = between.split(['\n', '\r']);
+        let is_stray_end = |line: &str| line.contains(END) && !is_comment(line);
+        if lines.clone().any(is_stray_end) {
             return Err(damaged);
         }
         let Some(part) = parts.next() else {
             return Ok(blocks);
         };
+        if lines.next_back().is_some_and(is_comment) {
+            between = part.split_once(END).map_or(part, |(_, rest)| rest);
+            continue;
+        }
         let (label, rest) = part.split_once(DASHES).ok_or(damaged)?;
         let (body, rest) = rest.split_once(&format!("{END}{label}")).ok_or(damaged)?;
         blocks.push((Form::of_block(label, body), body));
         between = rest;
     }
+}
+
+fn is_comment(line: &str) -> bool {
+    let line = line.trim_start();
+    COMMENT_MARKS.iter().any(|mark| line.starts_with(mark))
 }
 
 fn decode(body: &str) -> Option<Vec<u8>> {

@@ -49,6 +49,28 @@ fn a_chain_is_read_however_it_was_saved() {
 }
 
 #[test]
+fn a_block_that_is_commented_out_is_not_trusted_and_is_no_damage() {
+    let (root, leaf) = (sample("root"), sample("leaf"));
+    let each_line = |mark: &str| {
+        root.split_inclusive('\n')
+            .flat_map(|line| [mark, line])
+            .collect()
+    };
+    let comments: [String; 5] = [
+        each_line("# "),
+        each_line("  ;"),
+        format!("//{root}"),
+        root.replace("\n-----END", "\n#-----END")
+            .replacen('-', "#-", 1),
+        "# From -----BEGIN CERTIFICATE-----\n# to -----END CERTIFICATE-----\n".to_owned(),
+    ];
+    for comment in comments {
+        let found = certificates(format!("{comment}{leaf}{comment}").as_bytes());
+        assert_eq!(found, Ok(vec![der("leaf").into()]), "{comment}");
+    }
+}
+
+#[test]
 fn a_chain_in_any_order_is_sorted() {
     for names in [
         ["root", "intermediate", "leaf"],
