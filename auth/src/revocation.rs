@@ -10,6 +10,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
 
+use rustls::pki_types::CertificateDer;
 use webpki::VerifiedPath;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::num_bigint::BigUint;
@@ -119,6 +120,24 @@ impl RevocationLists {
         self.check_one(&certificate, &webpki::spki_for_anchor(path.anchor()))
     }
 
+    /// Leaves out the authorities that another one of them has issued and revoked. A file of
+    /// authorities often holds a whole chain, and a path ends at the first one that is trusted.
+    pub fn unrevoked<'a>(&self, authorities: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
+        let is_revoked_by = |certificate: &CertificateDer<'_>, other: &CertificateDer<'_>| {
+            let key =
+                webpki::anchor_from_trusted_cert(other).map(|it| webpki::spki_for_anchor(&it));
+            key.is_ok_and(|key| self.check_one(certificate, &key) == Err(Refusal::Revoked))
+        };
+        let issuers = Vec::from_iter(authorities.iter().filter(|other| self.has_list_of(other)));
+        let is_revoked = |certificate: &CertificateDer<'_>| {
+            let mut others = issuers
+                .iter()
+                .filter(|other| other.as_ref() != certificate.as_ref());
+            others.any(|other| is_revoked_by(certificate, other))
+        };
+        Vec::from_iter(authorities.iter().filter(|one| !is_revoked(one)).cloned())
+    }
+
     /// The lists that count and whose next update is before `now`, in seconds since the Unix epoch.
     pub fn overdue(&self, now: i64) -> Vec<Overdue> {
         let all = Vec::from_iter(&self.0);
@@ -129,6 +148,13 @@ impl RevocationLists {
             })
         });
         overdue.collect()
+    }
+
+    fn has_list_of(&self, authority: &[u8]) -> bool {
+        x509_parser::parse_x509_certificate(authority).is_ok_and(|(_, parsed)| {
+            let name = parsed.subject().as_raw();
+            self.0.iter().any(|list| list.issuer == name)
+        })
     }
 
     fn check_one(&self, certificate: &[u8], issuer_key: &[u8]) -> Result<(), Refusal> {
@@ -254,6 +280,18 @@ mod tests {
             assert_eq!(judge(joined(names)), verdict, "{names:?}");
             let reversed = Vec::from_iter(names.iter().rev().copied());
             assert_eq!(judge(joined(&reversed)), verdict, "{reversed:?}");
+        }
+    }
+
+    #[test]
+    fn a_trusted_authority_that_its_issuer_revokes_is_left_out() {
+        let both = certificates(joined(&["intermediate", "root"]).as_bytes()).unwrap();
+        for (list, left) in [
+            ("list-of-root-intermediate", &both[1..]),
+            ("list-2-leaf", &both[..]),
+        ] {
+            let lists = RevocationLists::parse(sample(list).as_bytes()).unwrap();
+            assert_eq!(lists.unrevoked(&both), left, "{list}");
         }
     }
 

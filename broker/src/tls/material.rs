@@ -68,7 +68,7 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// A new authority is not trusted before its list is read.
+    /// Lists come first, so that a new authority and its list take effect together.
     pub(super) const ALL: [Self; 3] = [Self::Revocations, Self::ClientAuthorities, Self::Own];
 }
 
@@ -166,27 +166,27 @@ impl Material {
                 };
                 source.wrong(key, error.into())
             })?;
-        let clients = files
-            .client_ca
-            .as_ref()
-            .map(|pem| authorities(pem))
-            .transpose();
-        let clients = clients.map_err(wrong(CLIENT_CA))?;
-        let of_brokers = files
-            .peer_ca
-            .as_ref()
-            .map(|pem| authorities(pem))
-            .transpose();
-        let of_brokers = of_brokers.map_err(wrong(PEER_CA))?;
-        if of_brokers.is_some() {
-            check_name(&identity, source.broker).map_err(wrong(CERTIFICATE))?;
-        }
         let lists = files
             .client_revoked
             .as_ref()
             .map(|pem| RevocationLists::parse(pem));
         let lists = lists.transpose().map_err(Problem::from);
         let lists = Arc::new(lists.map_err(wrong(CLIENT_REVOKED))?.unwrap_or_default());
+        let clients = files
+            .client_ca
+            .as_ref()
+            .map(|pem| authorities(pem, &lists))
+            .transpose();
+        let clients = clients.map_err(wrong(CLIENT_CA))?;
+        let of_brokers = files
+            .peer_ca
+            .as_ref()
+            .map(|pem| authorities(pem, &RevocationLists::default()))
+            .transpose();
+        let of_brokers = of_brokers.map_err(wrong(PEER_CA))?;
+        if of_brokers.is_some() {
+            check_name(&identity, source.broker).map_err(wrong(CERTIFICATE))?;
+        }
         let of_clients = verifier(clients, Arc::clone(&lists), source.is_certificate_optional);
         let of_peers = verifier(of_brokers.clone(), Arc::default(), false);
         let server = |versions, verifier, protocol| {
@@ -268,10 +268,10 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The authorities of a file.
-fn authorities(content: &[u8]) -> Result<RootCertStore, Problem> {
+/// The authorities of a file, without those that `lists` revoke.
+fn authorities(content: &[u8], lists: &RevocationLists) -> Result<RootCertStore, Problem> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(content)? {
+    for certificate in lists.unrevoked(&certificates(content)?) {
         roots.add(certificate).map_err(unusable)?;
     }
     Ok(roots)
