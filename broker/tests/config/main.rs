@@ -76,6 +76,24 @@ fn a_file_in_another_encoding_is_refused_with_its_line() {
 }
 
 #[test]
+fn a_file_is_read_up_to_its_limit_and_also_in_utf_16() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let load = |content: &[u8]| {
+        std::fs::write(&file, content).unwrap();
+        Layers::new().file(file.path()).load()
+    };
+    let mut text = b"broker_id = 7\n#".to_vec();
+    text.resize(1 << 20, b' ');
+    assert_eq!(load(&text).unwrap().into_config().broker_id, 7);
+    text.push(b' ');
+    let error = load(&text).unwrap_err().to_string();
+    assert!(error.contains("larger than 1 MiB"), "{error}");
+    let units = "\u{feff}broker_id = 8\r\n".encode_utf16();
+    let text = Vec::from_iter(units.flat_map(u16::to_le_bytes));
+    assert_eq!(load(&text).unwrap().into_config().broker_id, 8);
+}
+
+#[test]
 fn values_in_force_are_printed_with_their_sources_and_can_be_fed_back() {
     let mut case = Case {
         files: vec![(
