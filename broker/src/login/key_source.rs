@@ -10,8 +10,9 @@ use highwater_auth::{Secret, file, tls};
 use http::header::{AUTHORIZATION, HeaderValue};
 use http::{StatusCode, Uri};
 use serde_json::Value;
+use tokio::sync::oneshot;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
-use ureq::{Agent, Proxy};
+use ureq::{Agent, Proxy, ProxyProtocol};
 
 use crate::config::{TokenConfig, is_loopback_url, safe_url};
 
@@ -22,10 +23,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 pub(super) async fn fetch(config: &TokenConfig) -> Result<KeySet> {
-    // A file system may hang. A download makes up to four requests, each with its own timeout.
-    let limit = TIMEOUT * if config.keys_file().is_some() { 1 } else { 5 };
-    let config = config.clone();
-    let loading = tokio::task::spawn_blocking(move || load(&config, Proxy::try_from_env()));
+    // A file system may hang. A download makes up to two requests, each with its own timeout.
+    let limit = TIMEOUT * if config.keys_file().is_some() { 1 } else { 3 };
+    let (config, (sender, loading)) = (config.clone(), oneshot::channel());
+    let variables = ["https_proxy", "HTTPS_PROXY"].map(|name| std::env::var(name).ok());
+    let proxy = variables.into_iter().flatten().find(|url| !url.is_empty());
+    // A runtime that stops waits for its blocking tasks, and need not wait for a silent issuer.
+    let thread = std::thread::Builder::new().name("token-keys".to_owned());
+    thread.spawn(move || drop(sender.send(load(&config, proxy.as_deref()))))?;
     let loaded = tokio::time::timeout(limit, loading).await;
     loaded.with_context(|| format!("no answer in {} s", limit.as_secs()))??
 }
@@ -36,17 +41,18 @@ pub(super) async fn fetch(config: &TokenConfig) -> Result<KeySet> {
 /// Why all tokens would be refused. The cause is an `io::Error` if a file cannot be read.
 pub(crate) fn check_key_files(config: &TokenConfig) -> Result<()> {
     let Some(path) = config.keys_file() else {
-        return Downloader::new(config, None).map(drop);
+        return Downloader::new(config, Route::Direct).map(drop);
     };
     let check = || anyhow::Ok(load(config, None)?.check_usable()?);
     check().with_context(|| format!("auth.token.keys names {}", path.display()))
 }
 
-fn load(config: &TokenConfig, proxy: Option<Proxy>) -> Result<KeySet> {
+/// `proxy` is the value of `HTTPS_PROXY`.
+fn load(config: &TokenConfig, proxy: Option<&str>) -> Result<KeySet> {
     if let Some(path) = config.keys_file() {
         return Ok(KeySet::parse(file::read_text(path, MAX_BYTES)?.as_bytes())?);
     }
-    let mut downloader = Downloader::new(config, proxy)?;
+    let mut downloader = Downloader::new(config, Route::of(config, proxy)?)?;
     let url = match safe_url(&config.keys) {
         Some(url) => url,
         None => downloader.discover(config.first_issuer())?,
@@ -54,14 +60,38 @@ fn load(config: &TokenConfig, proxy: Option<Proxy>) -> Result<KeySet> {
     Ok(KeySet::parse(&downloader.get(&url)?)?)
 }
 
+/// The one way to the issuer. The environment's proxy may be meant for other programs, so it is
+/// used only on request, and then never bypassed.
+enum Route {
+    Direct,
+    /// Direct, although the environment names a proxy.
+    BesideProxy,
+    Through(Proxy),
+}
+
+impl Route {
+    fn of(config: &TokenConfig, proxy: Option<&str>) -> Result<Self> {
+        if !config.keys_use_proxy {
+            return Ok(proxy.map_or(Self::Direct, |_| Self::BesideProxy));
+        }
+        let proxy = proxy.and_then(|url| Proxy::new(url).ok());
+        let proxy = proxy.filter(|proxy| proxy.protocol() == ProxyProtocol::Http);
+        // The value is not repeated, because it may have a password.
+        proxy.map(Self::Through).context(
+            "auth.token.keys_use_proxy is set, and HTTPS_PROXY is not of the form \
+             http://HOST:PORT: set that variable for the broker",
+        )
+    }
+}
+
 struct Downloader {
     tls: TlsConfig,
-    proxy: Option<Proxy>,
+    route: Route,
     authorization: Option<HeaderValue>,
 }
 
 impl Downloader {
-    fn new(config: &TokenConfig, proxy: Option<Proxy>) -> Result<Self> {
+    fn new(config: &TokenConfig, route: Route) -> Result<Self> {
         let named = |key, path: &Path| format!("auth.token.{key} names {}", path.display());
         let (ca_file, token_file) = (&config.keys_ca, &config.keys_token_file);
         let authorities = authorities(ca_file).with_context(|| named("keys_ca", ca_file))?;
@@ -70,7 +100,7 @@ impl Downloader {
             .root_certs(authorities);
         Ok(Self {
             tls: tls.build(),
-            proxy,
+            route,
             authorization: authorization(token_file)
                 .with_context(|| named("keys_token_file", token_file))?,
         })
@@ -89,7 +119,7 @@ impl Downloader {
             let keys = keys.filter(|keys| !is_loopback_url(keys) || is_loopback_url(&url));
             keys.context("its jwks_uri is missing or not an https URL of another machine")
         };
-        let keys = find().with_context(|| format!("it is empty, and {address} does not help"))?;
+        let keys = find().with_context(|| format!("cannot find the keys through {address}"))?;
         // The token goes only to a server that the operator has named.
         if keys.authority() != url.authority() {
             self.authorization = None;
@@ -97,19 +127,16 @@ impl Downloader {
         Ok(keys)
     }
 
-    /// The environment's proxy may be meant for other programs, and not reach the issuer. TLS
-    /// protects the answer either way, so a direct connection is tried after it.
     fn get(&self, url: &Uri) -> Result<Vec<u8>> {
-        let is_for_url = |proxy: &&Proxy| !is_loopback_url(url) && !proxy.is_no_proxy(url);
-        let Some(proxy) = self.proxy.as_ref().filter(is_for_url) else {
-            return self.get_through(None, url);
-        };
-        self.get_through(Some(proxy.clone()), url)
-            .or_else(|failed| {
-                let host = proxy.host();
-                self.get_through(None, url)
-                    .with_context(|| format!("through the proxy {host}: {failed:#}; without it"))
-            })
+        match &self.route {
+            Route::Through(proxy) if !is_loopback_url(url) => self
+                .get_through(Some(proxy.clone()), url)
+                .with_context(|| format!("through the proxy {}:{}", proxy.host(), proxy.port())),
+            Route::BesideProxy if !is_loopback_url(url) => self
+                .get_through(None, url)
+                .context("without HTTPS_PROXY, as auth.token.keys_use_proxy is not set"),
+            _ => self.get_through(None, url),
+        }
     }
 
     fn get_through(&self, proxy: Option<Proxy>, url: &Uri) -> Result<Vec<u8>> {
@@ -199,6 +226,7 @@ mod tests {
         let config = TokenConfig {
             issuer: "https://issuer.test/a/, https://older.test".into(),
             keys_ca: directory.path().join("ca.pem"),
+            keys_use_proxy: true,
             keys_token_file: directory.path().join("token"),
             ..TokenConfig::default()
         };
@@ -215,7 +243,7 @@ mod tests {
 
         // The proxy is itself the other end of its tunnels.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let proxy = Proxy::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let proxy = format!("http://{}", listener.local_addr().unwrap());
         let found = discovery("https://issuer.test/a/", "https://keys.test/jwks");
         let serving = std::thread::spawn(move || {
             [found, Issuer("a").key_set()].map(|body| {
@@ -225,7 +253,7 @@ mod tests {
                 tunnel + &answer(&mut StreamOwned::new(connection, stream), &body)
             })
         });
-        load(&config, Some(proxy)).unwrap().check_usable().unwrap();
+        load(&config, Some(&proxy)).unwrap().check_usable().unwrap();
         let [first, second] = serving.join().unwrap();
         assert!(first.starts_with("CONNECT issuer.test:443"), "{first}");
         assert!(
@@ -237,6 +265,41 @@ mod tests {
         assert!(
             second.contains("GET /jwks ") && !second.contains("secret"),
             "{second}"
+        );
+    }
+
+    #[test]
+    fn a_proxy_is_used_only_on_request_and_then_never_bypassed() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxy = format!("http://ada:secret@{address}");
+        let mut config = TokenConfig {
+            keys: "https://keys.test/jwks".into(),
+            ..TokenConfig::default()
+        };
+        let route = Route::of(&config, Some(&proxy)).unwrap();
+        assert!(matches!(route, Route::BesideProxy));
+
+        config.keys_use_proxy = true;
+        for unusable in [None, Some("socks5://127.0.0.1:1"), Some("not a URL")] {
+            let error = Route::of(&config, unusable).err().unwrap().to_string();
+            assert!(error.contains("HTTPS_PROXY is not of the form"), "{error}");
+        }
+        let error = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (stream, _) = listener.accept().unwrap();
+                let mut lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                lines.find(String::is_empty).unwrap();
+                let refusal = b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n";
+                (&stream).write_all(refusal).unwrap();
+            });
+            format!("{:#}", load(&config, Some(&proxy)).unwrap_err())
+        });
+        let start = format!("through the proxy {address}: ");
+        assert!(error.starts_with(&start), "{error}");
+        assert!(
+            error.contains("403") && !error.contains("secret"),
+            "{error}"
         );
     }
 
