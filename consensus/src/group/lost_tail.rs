@@ -11,7 +11,8 @@
 //!   offsets. The leader names their end in its appends, since they follow its first entry.
 //!
 //! An unsure vote travels as a refusal with a context, so that a candidate which does not know
-//! these rules does not count it. Terms and votes are never cached, so the rest of Raft holds.
+//! these rules does not count it. Terms, votes and the first entry of each term are never
+//! only cached, so the rest of Raft holds, and a log that a leader has overruled does not win.
 
 use bytes::Bytes;
 use highwater_storage::{LostTail, Offset};

@@ -41,7 +41,7 @@ use crate::directory::{Directory, Registry};
 use crate::error::{Error, Result, Scope};
 use crate::fs;
 use crate::journal::Start;
-use crate::log::{Frontier, Sealed};
+use crate::log::{Frontier, Sealed, sync_or_poison};
 use crate::{LogId, SlowKind};
 
 /// A checkpoint in progress. Its steps: [`crate::Store::begin_checkpoint`],
@@ -219,14 +219,7 @@ impl Checkpoint {
     fn sync_cached(&self, captured: &[CapturedLog]) -> Result<()> {
         let cached = captured.iter().flat_map(|log| &log.cached);
         let cached: Vec<_> = cached.map(Arc::clone).collect();
-        match self.directory.frontiers.sync(&cached) {
-            Err(error) if !error.is_retriable() => {
-                // Only that log is poisoned.
-                tracing::warn!(%error, "a segment could not be synced");
-                Ok(())
-            }
-            synced => synced,
-        }
+        sync_or_poison(&*self.directory.fs, &cached)
     }
 
     /// Stores a log's snapshot inline or in a separate file.

@@ -1,9 +1,12 @@
 //! What one turn of a shard writes.
 
+use std::sync::Arc;
+
 use super::buffer::Buffer;
 use super::record::{self, Record};
 use crate::LogId;
 use crate::frame::EncodedFrame;
+use crate::log::Frontier;
 use crate::segment::Generation;
 
 /// The sequence number of a submitted turn. Tickets become durable ("done") in order.
@@ -16,6 +19,7 @@ pub struct Turn {
     records: Buffer,
     needs_sync: bool,
     cached_bytes: u64,
+    segments: Vec<Arc<Frontier>>,
 }
 
 impl Turn {
@@ -27,6 +31,7 @@ impl Turn {
             records: buffer,
             needs_sync: false,
             cached_bytes: 0,
+            segments: Vec::new(),
         }
     }
 
@@ -63,6 +68,11 @@ impl Turn {
         self.cached_bytes += bytes;
     }
 
+    /// Has these segments synced before the turn's records are written.
+    pub(crate) fn sync_first(&mut self, segments: Vec<Arc<Frontier>>) {
+        self.segments.extend(segments);
+    }
+
     /// Where the turn stands, for [`Turn::rewind`].
     pub(crate) fn mark(&self) -> Mark {
         Mark {
@@ -82,6 +92,7 @@ impl Turn {
             records: self.records,
             needs_sync: self.needs_sync,
             cached_bytes: self.cached_bytes,
+            segments: self.segments,
         }
     }
 }
@@ -99,4 +110,5 @@ pub(super) struct Parts {
     pub(super) records: Buffer,
     pub(super) needs_sync: bool,
     pub(super) cached_bytes: u64,
+    pub(super) segments: Vec<Arc<Frontier>>,
 }

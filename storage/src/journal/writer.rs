@@ -13,6 +13,7 @@ use super::turn::{Ticket, Turn};
 use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result, Scope};
 use crate::fs::{self, Fs};
+use crate::log::{Frontier, sync_or_poison};
 use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::pool::Pool;
@@ -50,6 +51,7 @@ pub(crate) struct Journal {
     gathering: Mutex<Gathering>,
     writer: Mutex<Writer>,
     supply: Arc<Supply>,
+    fs: Arc<dyn Fs>,
     /// The number of the newest file that is half full.
     half_full_file: AtomicU64,
     synced: AtomicU64,
@@ -64,6 +66,8 @@ pub(crate) struct Journal {
 #[derive(Debug, Default)]
 struct Gathering {
     turns: Vec<Buffer>,
+    /// What must be synced before those are written.
+    segments: Vec<Arc<Frontier>>,
     /// The last ticket given.
     ticket: Ticket,
     /// Whether somebody waits for what is here.
@@ -109,7 +113,13 @@ impl Journal {
         files: Vec<(u64, u64)>,
     ) -> Self {
         let synced_group = start.group - 1;
-        let supply = Arc::new(Supply::new(fs, pool, file_bytes, start.file, files));
+        let supply = Arc::new(Supply::new(
+            Arc::clone(&fs),
+            pool,
+            file_bytes,
+            start.file,
+            files,
+        ));
         let writer = Writer {
             supply: Arc::clone(&supply),
             random,
@@ -121,6 +131,7 @@ impl Journal {
             gathering: Mutex::default(),
             writer: Mutex::new(writer),
             supply,
+            fs,
             half_full_file: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             unannounced: AtomicBool::new(false),
@@ -143,12 +154,14 @@ impl Journal {
         if self.poison.reason().is_some() {
             // Nothing will ever be written again, so nothing may pile up; the ticket is never done.
             gathering.turns.clear();
+            gathering.segments.clear();
         }
         if parts.records.is_empty() {
             gathering.keep(parts.records);
             return gathering.ticket;
         }
         gathering.turns.push(parts.records);
+        gathering.segments.extend(parts.segments);
         if parts.needs_sync {
             gathering.ticket.0 += 1;
             gathering.needs_sync = true;
@@ -258,13 +271,18 @@ impl Journal {
     }
 
     fn write_gathered(&self, writer: &mut Writer) -> Result<Ticket> {
-        let (turns, ticket, needs_sync) = {
+        let (turns, segments, ticket, needs_sync) = {
             let mut gathering = lock(&self.gathering);
             let turns = std::mem::take(&mut gathering.turns);
             let needs_sync = std::mem::take(&mut gathering.needs_sync);
-            (turns, gathering.ticket, needs_sync)
+            let segments = std::mem::take(&mut gathering.segments);
+            (turns, segments, gathering.ticket, needs_sync)
         };
-        match writer.write_group(&turns) {
+        let written = sync_or_poison(&*self.fs, &segments).and_then(|()| {
+            let written = writer.write_group(&turns);
+            written.map_err(|error| self.refuse_or_poison(error))
+        });
+        match written {
             Ok(bytes) => {
                 // Preparing a file may have failed meanwhile.
                 self.poison.check(Scope::Directory)?;
@@ -282,9 +300,8 @@ impl Journal {
                 Ok(ticket)
             }
             Err(error) => {
-                let error = self.refuse_or_poison(error);
                 if error.is_retriable() {
-                    lock(&self.gathering).put_back(turns, needs_sync);
+                    lock(&self.gathering).put_back(turns, segments, needs_sync);
                 }
                 Err(error)
             }
@@ -328,7 +345,8 @@ impl Gathering {
     }
 
     /// A heartbeat that fails for lack of space adds no waiters.
-    fn put_back(&mut self, mut turns: Vec<Buffer>, needs_sync: bool) {
+    fn put_back(&mut self, mut turns: Vec<Buffer>, segments: Vec<Arc<Frontier>>, needs_sync: bool) {
+        self.segments.extend(segments);
         turns.append(&mut self.turns);
         self.turns = turns;
         self.needs_sync |= needs_sync;

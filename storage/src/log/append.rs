@@ -47,8 +47,8 @@ impl Log {
         if frames.is_empty() {
             return Ok(());
         }
-        if frames.iter().any(changes_members) {
-            self.directory.frontiers.sync(&self.cached_frontiers())?;
+        if self.spec.write_caching && self.must_outlast_cache(frames) {
+            turn.sync_first(self.cached_frontiers());
         }
         let bytes: u64 = headers.iter().map(FrameHeader::frame_bytes).sum();
         let fits_head = self.head_bytes() + bytes <= self.directory.config.head_bytes;
@@ -184,6 +184,14 @@ impl Log {
         Ok(())
     }
 
+    /// Whether these frames are journaled even in a cached log, once all before them are synced.
+    /// After a change of members the old ones are deleted. The first frame of a term keeps a log
+    /// with other records at the same offsets, which that term overruled, from winning an election.
+    fn must_outlast_cache(&self, frames: &[NewFrame]) -> bool {
+        let last_term = self.last_term();
+        (frames.iter()).any(|frame| frame.kind == FrameKind::ConfChange || frame.term > last_term)
+    }
+
     /// Whether the active segment of a cached log has more offsets than it reserves.
     fn is_beyond_reservation(&self) -> bool {
         let active = self.active.as_ref().filter(|_| self.spec.write_caching);
@@ -314,12 +322,11 @@ impl Log {
             .append(&encoded)
             .map_err(|error| self.shared.read_error(error))?;
         let bytes = active.segment.end().position - position;
-        // A power loss must not take the frames of heads, which were durable already, nor a change
-        // of members, after which the old ones are deleted.
+        // A power loss must not take the frames of heads, which were durable already.
         let is_cached = self.spec.write_caching
             && self.heads.is_empty()
             && !self.is_beyond_reservation()
-            && !frames.iter().any(changes_members);
+            && !self.must_outlast_cache(frames);
         if is_cached {
             turn.count_cached(bytes);
         } else {
@@ -358,10 +365,6 @@ impl Log {
             file_bytes,
         }
     }
-}
-
-fn changes_members(frame: &NewFrame) -> bool {
-    frame.kind == FrameKind::ConfChange
 }
 
 pub(super) fn encode(frames: &[NewFrame], base_offset: Offset, salt: u64) -> Vec<EncodedFrame> {

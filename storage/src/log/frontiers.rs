@@ -57,17 +57,9 @@ impl Frontiers {
             synced = synced.and(sync_bytes(next));
             rest = later;
         }
-        let named = self.sync_names(&frontiers);
+        let named = sync_names(&*self.fs, &frontiers);
         self.lock().retain(|frontier| !frontier.is_done());
-        let mut result = Ok(());
-        for error in [synced, named].into_iter().filter_map(Result::err) {
-            if error.is_retriable() {
-                result = Err(error);
-            } else {
-                tracing::warn!(%error, "a segment could not be synced");
-            }
-        }
-        result
+        retriable_of([synced, named])
     }
 
     /// The segments of poisoned logs: no sync will cover all that they hold.
@@ -88,52 +80,77 @@ impl Frontiers {
     /// The log of a failed segment is poisoned, unless the error is transient.
     pub(crate) fn sync(&self, frontiers: &[Arc<Frontier>]) -> Result<()> {
         let synced = sync_bytes(frontiers);
-        let named = self.sync_names(frontiers);
+        let named = sync_names(&*self.fs, frontiers);
         synced.and(named)
-    }
-
-    /// Makes the names of segments durable, and the names of the directories that lead to them.
-    fn sync_names(&self, frontiers: &[Arc<Frontier>]) -> Result<()> {
-        let is_wanted = |frontier: &&Arc<Frontier>| frontier.log().check().is_ok();
-        let unnamed: Vec<_> = frontiers
-            .iter()
-            .filter(is_wanted)
-            .filter_map(|frontier| Some((frontier, frontier.unsynced_directory()?)))
-            .collect();
-        let paths: BTreeSet<&Path> = unnamed
-            .iter()
-            .flat_map(|(_, directory)| directory.ancestors())
-            .collect();
-        let failed = Mutex::new(BTreeMap::new());
-        let paths: Vec<&Path> = paths.into_iter().collect();
-        // What fails is looked up below, for the logs that are concerned.
-        let _told = parallel::try_for_each(&paths, |path| {
-            self.fs.sync_dir(path).map_err(|error| {
-                let mut failed = lock(&failed);
-                failed.insert(*path, error);
-            })
-        });
-        let failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
-        let mut result = Ok(());
-        for (frontier, directory) in unnamed {
-            match directory.ancestors().find_map(|path| failed.get(path)) {
-                None => frontier.set_named(),
-                Some(error) => {
-                    let passes = Error::of_shortage(error);
-                    let failed = passes.unwrap_or_else(|| frontier.log().poison(error));
-                    // A transient error must be reported, whatever other errors there are.
-                    if result.is_ok() || failed.is_retriable() {
-                        result = Err(failed);
-                    }
-                }
-            }
-        }
-        result
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Frontier>>> {
         lock(&self.open)
     }
+}
+
+/// Makes some segments durable as far as they are written now. One that fails poisons only its own
+/// log.
+///
+/// # Errors
+/// As [`Frontiers::sync_all`].
+pub(crate) fn sync_or_poison(fs: &dyn Fs, frontiers: &[Arc<Frontier>]) -> Result<()> {
+    if frontiers.is_empty() {
+        return Ok(());
+    }
+    retriable_of([sync_bytes(frontiers), sync_names(fs, frontiers)])
+}
+
+/// The error that passes, if there is one. The others have poisoned their logs.
+fn retriable_of(results: [Result<()>; 2]) -> Result<()> {
+    let mut result = Ok(());
+    for error in results.into_iter().filter_map(Result::err) {
+        if error.is_retriable() {
+            result = Err(error);
+        } else {
+            tracing::warn!(%error, "a segment could not be synced");
+        }
+    }
+    result
+}
+
+/// Makes the names of segments durable, and the names of the directories that lead to them.
+fn sync_names(fs: &dyn Fs, frontiers: &[Arc<Frontier>]) -> Result<()> {
+    let is_wanted = |frontier: &&Arc<Frontier>| frontier.log().check().is_ok();
+    let unnamed: Vec<_> = frontiers
+        .iter()
+        .filter(is_wanted)
+        .filter_map(|frontier| Some((frontier, frontier.unsynced_directory()?)))
+        .collect();
+    let paths: BTreeSet<&Path> = unnamed
+        .iter()
+        .flat_map(|(_, directory)| directory.ancestors())
+        .collect();
+    let failed = Mutex::new(BTreeMap::new());
+    let paths: Vec<&Path> = paths.into_iter().collect();
+    // What fails is looked up below, for the logs that are concerned.
+    let _told = parallel::try_for_each(&paths, |path| {
+        fs.sync_dir(path).map_err(|error| {
+            let mut failed = lock(&failed);
+            failed.insert(*path, error);
+        })
+    });
+    let failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut result = Ok(());
+    for (frontier, directory) in unnamed {
+        match directory.ancestors().find_map(|path| failed.get(path)) {
+            None => frontier.set_named(),
+            Some(error) => {
+                let passes = Error::of_shortage(error);
+                let failed = passes.unwrap_or_else(|| frontier.log().poison(error));
+                // A transient error must be reported, whatever other errors there are.
+                if result.is_ok() || failed.is_retriable() {
+                    result = Err(failed);
+                }
+            }
+        }
+    }
+    result
 }
 
 /// Syncs the data of some segments, but not their names.

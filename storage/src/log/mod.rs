@@ -27,7 +27,7 @@ mod truncate;
 
 pub use cleaned::Cleaned;
 pub use damaged_ranges::{DamageKind, DamagedRange};
-pub(crate) use frontiers::Frontiers;
+pub(crate) use frontiers::{Frontiers, sync_or_poison};
 pub(crate) use head::{Head, take_frame};
 pub use log::Log;
 pub(crate) use log::{LogParts, Sealed};

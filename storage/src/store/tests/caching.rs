@@ -147,6 +147,19 @@ fn a_power_loss_takes_neither_a_head_nor_a_change_of_members() {
 }
 
 #[test]
+fn a_power_loss_takes_neither_the_first_frame_of_a_term_nor_those_before() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create_cached(&opened.store, 7);
+    for (index, term) in [(1, 1), (2, 1), (3, 2), (4, 2)] {
+        append_cached(&opened.store, &mut log, &[batch(index, term, 500)]);
+    }
+    let reopened = open(&crash(&fs, CrashMode::PowerDropped));
+    assert_eq!(reopened.logs[0].damage, None);
+    assert_eq!(entries(&reopened.logs[0].log), entries(&log)[..3]);
+}
+
+#[test]
 fn other_file_system_is_like_power_loss() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
