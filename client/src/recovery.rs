@@ -213,6 +213,9 @@ fn election(known: &[Report<'_>]) -> Election {
         if standing == Standing::Votes && state.is_voter && at.leaderless_ms > 0 {
             times.push(at.leaderless_ms);
         }
+        if standing == Standing::Votes && state.has_lost_cache {
+            election.cache_lost.insert(*broker);
+        }
         election.standings.insert(*broker, standing);
     }
     election.leaderless_for = Duration::from_millis(times.into_iter().min().unwrap_or(0));
@@ -247,7 +250,8 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     let added = lack.missing.keys().filter(|at| !replicas.contains(at));
     lost.extend(added.filter(|_| !is_behind));
     // Half of the replicas have a member in every majority.
-    let is_lossless = well.len() * 2 >= replicas.len()
+    let whole = well.iter().filter(|(.., state)| !state.has_lost_cache);
+    let is_lossless = whole.count() * 2 >= replicas.len()
         && well.iter().any(|(.., state)| {
             state.is_placement_binding && newest.is_some_and(|(term, _)| term == state.last_term)
         });
@@ -362,6 +366,20 @@ mod tests {
     fn a_majority_that_is_left_gives_up_nothing() {
         let states = [(1, holds(3, 9)), (2, holds(3, 8))];
         assert_eq!(survivor(&answers(&[1, 2, 3], &states)), None);
+    }
+
+    #[test]
+    fn a_majority_that_lost_its_cache_continues_from_the_most_complete_with_a_loss() {
+        let unsure = |last_index| {
+            holds(3, last_index).map(|state| v1::ReplicaState {
+                has_lost_cache: true,
+                is_placement_binding: true,
+                ..state
+            })
+        };
+        let known = answers(&[1, 2, 3], &[(1, unsure(8)), (2, unsure(9))]);
+        assert_eq!(survivor(&known), Some((2, vec![3])));
+        assert!(!plan(&known)[0].is_lossless);
     }
 
     #[test]

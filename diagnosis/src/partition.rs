@@ -48,9 +48,9 @@ impl PartitionFacts {
             .filter(|_| !self.replicas.iter().any(is_starting));
         self.election.clone().unwrap_or_else(|| Election {
             replicas: self.replicas.iter().map(|one| one.broker).collect(),
-            voters: Vec::new(),
             standings: self.replicas.iter().map(standing).collect(),
             leaderless_for: Duration::from_millis(leaderless.map_or(0, |one| one.for_ms)),
+            ..Election::default()
         })
     }
 

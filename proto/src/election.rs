@@ -34,6 +34,9 @@ pub struct Election {
     pub voters: Vec<Vec<u32>>,
     /// The standing of each replica. One that is not listed is down.
     pub standings: BTreeMap<u32, Standing>,
+    /// The replicas that may have lost records with the page cache. Unless half of the voters vote
+    /// and are none of these, an election needs all voters.
+    pub cache_lost: BTreeSet<u32>,
     /// For how long its voters have known no leader.
     pub leaderless_for: Duration,
 }
@@ -58,6 +61,8 @@ pub struct NoQuorum {
     pub voters: usize,
     /// Whether the placed replicas are a majority, and only the voters of a move are none.
     pub is_of_move: bool,
+    /// The replicas whose lost page cache makes a majority too few; empty if no majority votes.
+    pub cache_lost: Vec<u32>,
     /// What helps.
     pub remedy: Remedy,
 }
@@ -86,7 +91,7 @@ impl Election {
     pub fn outlook(&self) -> Outlook {
         let votes = |broker: u32| self.standing(broker) == Standing::Votes;
         let quorums = || std::iter::once(&self.replicas).chain(&self.voters);
-        let short = quorums().filter(|voters| !has_majority(voters, votes));
+        let short = quorums().filter(|voters| !self.has_quorum(voters, votes));
         let short: BTreeSet<u32> = short.flatten().copied().collect();
         if short.is_empty() {
             return match self.leaderless_for < PATIENCE {
@@ -95,7 +100,7 @@ impl Election {
             };
         }
         let may_vote = |broker| votes(broker) || self.standing(broker) == Standing::Down;
-        let remedy = if quorums().all(|voters| has_majority(voters, may_vote)) {
+        let remedy = if quorums().all(|voters| self.has_quorum(voters, may_vote)) {
             Remedy::Restart
         } else if self.replicas.iter().copied().any(may_vote) {
             Remedy::Recover
@@ -104,12 +109,23 @@ impl Election {
         };
         let missing = short.iter().copied().filter(|broker| !votes(*broker));
         let missing = missing.map(|broker| (broker, self.standing(broker)));
+        let is_majority = quorums().all(|voters| has_majority(voters, votes));
+        let cache_lost = self.cache_lost.iter().copied().filter(|_| is_majority);
         Outlook::NoQuorum(NoQuorum {
             missing: missing.collect(),
             voters: short.len(),
-            is_of_move: has_majority(&self.replicas, votes),
+            is_of_move: self.has_quorum(&self.replicas, votes),
+            cache_lost: cache_lost.collect(),
             remedy,
         })
+    }
+
+    /// Whether those of `voters` that vote can elect a leader.
+    fn has_quorum(&self, voters: &[u32], votes: impl Fn(u32) -> bool + Copy) -> bool {
+        let is_sure = |broker: &&u32| votes(**broker) && !self.cache_lost.contains(*broker);
+        let is_enough = voters.iter().filter(is_sure).count() * 2 >= voters.len()
+            || voters.iter().copied().all(votes);
+        has_majority(voters, votes) && is_enough
     }
 
     /// Whether the partition stays without a leader until somebody acts.
@@ -172,8 +188,16 @@ impl NoQuorum {
         };
         let each = self.missing.iter();
         let each: Vec<_> = each.map(|(broker, how)| describe(*broker, *how)).collect();
+        let besides = match &self.cache_lost[..] {
+            [] => String::new(),
+            brokers => format!(
+                "; a majority is not enough, since {} may have lost cached records with the \
+                 power (write.caching)",
+                named(brokers)
+            ),
+        };
         format!(
-            "no leader can be elected, because {what} {verb} missing: {}",
+            "no leader can be elected, because {what} {verb} missing: {}{besides}",
             each.join(", ")
         )
     }
@@ -186,11 +210,10 @@ impl NoQuorum {
             Remedy::Restart => {
                 let down = self.missing.iter();
                 let down = down.filter(|(_, standing)| **standing == Standing::Down);
-                let down: Vec<_> = down.map(|(broker, _)| broker.to_string()).collect();
-                let brokers = if down.len() == 1 { "broker" } else { "brokers" };
+                let down: Vec<_> = down.map(|(broker, _)| *broker).collect();
                 format!(
-                    "bring {brokers} {} back, or see {recover} if their data is permanently lost",
-                    down.join(", ")
+                    "bring {} back, or see {recover} if their data is permanently lost",
+                    named(&down)
                 )
             }
             Remedy::Recover => format!(
@@ -202,6 +225,12 @@ impl NoQuorum {
                 .to_owned(),
         }
     }
+}
+
+fn named(brokers: &[u32]) -> String {
+    let ids: Vec<_> = brokers.iter().map(u32::to_string).collect();
+    let noun = if ids.len() == 1 { "broker" } else { "brokers" };
+    format!("{noun} {}", ids.join(", "))
 }
 
 fn has_majority(voters: &[u32], counts: impl Fn(u32) -> bool) -> bool {
@@ -249,6 +278,26 @@ mod tests {
             let election = election(standings.len().try_into().unwrap(), standings);
             assert_eq!(remedy(&election), expected, "{standings:?}");
             assert_eq!(election.is_stuck(), expected.is_some(), "{standings:?}");
+        }
+    }
+
+    #[test]
+    fn replicas_that_lost_their_cache_need_half_of_the_others_or_all() {
+        for (standings, cache_lost, expected) in [
+            (&[Votes][..], &[1][..], None),
+            (&[Votes, Votes, Votes], &[1, 2, 3], None),
+            (&[Votes, Votes, Down], &[1], Some(Remedy::Restart)),
+            (&[Votes, Votes, Lost], &[1, 2], Some(Remedy::Recover)),
+            (&[Votes, Votes, Votes, Down], &[1], None),
+            (
+                &[Votes, Votes, Votes, Down, Lost],
+                &[1],
+                Some(Remedy::Restart),
+            ),
+        ] {
+            let mut election = election(standings.len().try_into().unwrap(), standings);
+            election.cache_lost.extend(cache_lost);
+            assert_eq!(remedy(&election), expected, "{standings:?}");
         }
     }
 

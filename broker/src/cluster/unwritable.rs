@@ -41,7 +41,8 @@ impl Partitions {
     }
 
     /// What this broker knows of a partition that has no leader, or is about to lose it for lack of
-    /// a majority; `None` if it has one. Of quarantined replicas it knows only its own.
+    /// a majority; `None` if it has one. Of quarantined replicas, and of those that lost their page
+    /// cache, it knows only its own.
     pub(crate) fn election(
         &self,
         topic: TopicId,
@@ -99,11 +100,13 @@ fn election(
     if is_led && partition.reassignment.is_some() && !partition.is_rebuilding() {
         return None;
     }
+    let has_lost_cache = !is_led && here.is_some_and(|here| here.reader.lost_tail().is_some());
     let replicas = partition.replicas.iter();
     let election = Election {
         replicas: replicas.clone().map(|at| at.broker.0).collect(),
         voters: Vec::new(),
         standings: replicas.map(|at| (at.broker.0, standing(at))).collect(),
+        cache_lost: has_lost_cache.then_some(leaders.me.0).into_iter().collect(),
         leaderless_for: leaderless_for.unwrap_or_default(),
     };
     (!is_led || matches!(election.outlook(), Outlook::NoQuorum(_))).then_some(election)

@@ -115,6 +115,7 @@ impl From<RemainingReplica> for v1::ReplicaState {
             voter_broker_ids: broker_ids(&replica.voters),
             failure: replica.failure.unwrap_or_default(),
             is_placement_binding: replica.is_placement_binding,
+            has_lost_cache: replica.has_lost_cache,
         }
     }
 }

@@ -83,6 +83,8 @@ pub(crate) struct RemainingReplica {
     pub(crate) failure: Option<String>,
     /// Whether it knows that every committed record is on a majority of the placed replicas.
     pub(crate) is_placement_binding: bool,
+    /// Whether it may have lost records with the page cache.
+    pub(crate) has_lost_cache: bool,
 }
 
 /// A broker that no peer has heard from for a while.
@@ -248,10 +250,8 @@ impl Recovery {
             log_start: here.shared.log_start(),
             log_end: status.next_offset,
             high_watermark: here.shared.high_watermark(),
+            is_placement_binding: self.is_placement_binding(partition, &status),
             has_lost_cache: here.reader.lost_tail().is_some(),
-            // A cached log may have lost its last committed records with the power.
-            is_placement_binding: !here.shared.config().write_caching
-                && self.is_placement_binding(partition, &status),
             failure: status.failure.map(|failure| failure.reason),
         })
     }
@@ -345,18 +345,19 @@ impl Recovery {
         Ok(())
     }
 
-    /// Checks that a reassigned partition lacks a majority of the voters that it has now: its new
-    /// replicas count only once they are promoted.
+    /// Checks what the controller cannot know if a majority of the placed replicas remains: that a
+    /// reassigned partition lacks a majority of the voters that it has now, as its new replicas count
+    /// only once they are promoted, or that a cached one elects nobody.
     async fn check_voters(&self, recover: &RecoverPartition) -> Result<(), ApiError> {
         let (image, index) = (self.partitions.cluster.image(), recover.partition);
-        let moving = image.any_topic_named(&recover.topic).and_then(|topic| {
+        let in_doubt = image.any_topic_named(&recover.topic).and_then(|topic| {
             let partition = topic
                 .partition(index)
-                .filter(|at| at.reassignment.is_some())?;
+                .filter(|at| at.reassignment.is_some() || topic.config.write_caching)?;
             let here = Arc::clone(self.partitions.hosted.load().replica(topic.id, index)?);
-            Some((partition, here))
+            Some((topic, partition, here))
         });
-        let Some((partition, here)) = moving else {
+        let Some((topic, partition, here)) = in_doubt else {
             return Ok(());
         };
         let kept = partition
@@ -365,6 +366,10 @@ impl Recovery {
         let kept: Vec<_> = kept.map(|at| at.id).collect();
         let old = &partition.replicas;
         if old.iter().filter(|at| kept.contains(&at.id)).count() * 2 <= old.len() {
+            return Ok(());
+        }
+        let election = self.partitions.election(topic.id, index, partition);
+        if topic.config.write_caching && election.is_some_and(|election| election.is_stuck()) {
             return Ok(());
         }
         match here.shards.status(here.group).await {

@@ -409,6 +409,11 @@ impl Cluster {
         std::fs::read_dir(topics.join(topic_id)).unwrap().count()
     }
 
+    /// Makes a stopped broker take its stop for a power loss.
+    pub(crate) fn forget_clean_stop(&self, broker: usize) {
+        std::fs::remove_file(self.directories[broker - 1].path().join("data/run")).unwrap();
+    }
+
     /// Gives a stopped broker an empty disk.
     pub(crate) fn lose_disk(&mut self, broker: usize) {
         self.directories[broker - 1] = tempfile::tempdir().unwrap();

@@ -29,6 +29,7 @@ enum Way {
     OnlyReplicaDown,
     MajorityDown,
     CutOff,
+    CacheLostAndDown,
     RebuildingAndDown,
     RebuildingAndLost,
     OnlyReplicaMovesToTheDead,
@@ -102,6 +103,12 @@ const TABLE: &[Row] = &[
         cause: "election_overdue",
         words: &["check the network between their brokers"],
         note: "a recovery is no help now",
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::CacheLostAndDown,
+        words: &["broker 2 may have lost cached records", "broker 3 back"],
+        recovery: Some((&[3], true)),
         ..LEADERLESS
     },
     Row {
@@ -228,7 +235,11 @@ async fn leaderless(address: SocketAddr) -> u32 {
 async fn provoke(way: Way) -> Scene {
     let size = match way {
         Way::DiskFull | Way::OnlyLogFailed => return Scene::One(Box::new(alone(way).await)),
-        Way::TooFewInSync | Way::OnlyReplicaDown | Way::MajorityDown | Way::CutOff => 3,
+        Way::TooFewInSync
+        | Way::OnlyReplicaDown
+        | Way::MajorityDown
+        | Way::CutOff
+        | Way::CacheLostAndDown => 3,
         _ => 5,
     };
     let (mut cluster, passages) = Cluster::of(size).await;
@@ -248,6 +259,7 @@ async fn provoke(way: Way) -> Scene {
         }
         Way::OnlyReplicaDown => cluster.stop(3).await,
         Way::CutOff => passages.close(&[1, 2, 3]),
+        Way::CacheLostAndDown => lose_cache_and_broker(&mut cluster).await,
         Way::MajorityDown | Way::RebuildingAndDown | Way::RebuildingAndLost => {
             cluster.stop(2).await;
             cluster.stop(3).await;
@@ -328,6 +340,28 @@ async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) {
         })
         .await;
     }
+}
+
+/// Writes a record to `t` with `write.caching`. Then broker 3 stops, and broker 2 loses its power.
+async fn lose_cache_and_broker(cluster: &mut Cluster) {
+    let address = cluster.addresses();
+    insist(
+        &address,
+        &["topic", "alter", "t", "-c", "write.caching=true"],
+    )
+    .await;
+    let client = Client::connect(&address).await.unwrap();
+    let producer = client.producer().build().unwrap();
+    let delivery = producer.send(Record::to("t").value("kept")).await.unwrap();
+    delivery.await.unwrap();
+    let admin = client.admin();
+    for broker in admin.raw().metadata(&[]).await.unwrap().brokers {
+        seek(async || holds(&admin, &broker, "t").await.then_some(())).await;
+    }
+    cluster.stop(3).await;
+    cluster.stop(2).await;
+    cluster.forget_clean_stop(2);
+    cluster.restart(2).await;
 }
 
 /// Starts a stopped broker with an empty disk. Returns what the command noted.
@@ -450,6 +484,23 @@ async fn a_move_to_dead_brokers_is_recovered_without_loss_and_leaves_nothing_beh
         assert_eq!(cluster.logs_of(broker, topic_id), 1, "on broker {broker}");
     }
     let address = cluster.addresses();
+    let read = insist(&address, &["consume", "t", "-e"]).await;
+    assert_eq!(printed(&read)["value"], "kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cached_partition_that_waits_for_a_lost_broker_is_recovered() {
+    let (mut cluster, _passages) = Cluster::of(3).await;
+    create_on(&cluster, "t", "1,2,3").await;
+    lose_cache_and_broker(&mut cluster).await;
+    let address = cluster.addresses();
+    insist(&address, &["cluster", "replace", "3"]).await;
+    seek(async || {
+        let recovered = attempt(&address, &["cluster", "recover", "t", "--yes"]).await;
+        let is_done = recovered.status.success() && printed(&recovered)[0]["lossless"] == false;
+        is_done.then_some(())
+    })
+    .await;
     let read = insist(&address, &["consume", "t", "-e"]).await;
     assert_eq!(printed(&read)["value"], "kept");
 }
