@@ -8637,6 +8637,10 @@ pub struct ReplicaState {
     /// reassignment is under way, or it led the term of its last entry and the old voters still counted.
     #[prost(bool, tag = "14")]
     pub is_placement_binding: bool,
+    /// Whether it may have lost records with the page cache (`write.caching`). Unless half of the
+    /// voters have not, an election needs all of them.
+    #[prost(bool, tag = "15")]
+    pub has_lost_cache: bool,
 }
 /// Recovers a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
