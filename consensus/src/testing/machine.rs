@@ -162,6 +162,12 @@ impl Machine for Words {
         Ok(())
     }
 
+    fn apply_lost(&mut self, _: RaftIndex, from: Offset, count: u32) -> Result<(), InvalidEntry> {
+        let until = from.plus(count);
+        self.seen.tell(format!("skips offsets {from}..{until}"));
+        Ok(())
+    }
+
     fn snapshot(&self) -> Bytes {
         self.applied.join(" ").into()
     }

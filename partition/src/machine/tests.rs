@@ -821,8 +821,9 @@ fn assert_stored_once_and_in_order(log: &[CommittedEntry]) {
         offset = offset.plus(entry.kind.offset_count());
         match entry.kind {
             EntryKind::Events => {
-                let expired = decode_events(&entry.data).unwrap().expired;
-                next.retain(|(id, _), _| !expired.contains(id));
+                // An evicted producer goes on where it was.
+                let events = decode_events(&entry.data).unwrap();
+                next.retain(|(id, _), _| events.are_evicted || !events.expired.contains(id));
             }
             EntryKind::Batch(_) => {
                 let header = BatchHeader::parse(&entry.data).unwrap();

@@ -105,8 +105,8 @@ impl World {
         let Some((node, _)) = takers.get(self.caching.chance.place(takers.len())) else {
             return;
         };
-        let id = self.next_attempt;
         self.next_attempt += 1;
+        let id = self.next_attempt;
         self.caching.sent.insert(id, self.calm_since.is_some());
         let bytes = self.caching.chance.place(1000);
         if let Some(process) = &mut self.nodes[node.0].process {

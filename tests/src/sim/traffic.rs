@@ -10,6 +10,7 @@ use highwater_storage::{Error as StorageError, Offset};
 
 use super::attempt::Attempt;
 use super::bug::Bug;
+use super::caching::CACHED_GROUP;
 use super::durable;
 use super::ledger::BatchNumber;
 use super::plan::{COORDINATOR_GROUP, NodeId, TRANSACTIONAL_GROUPS};
@@ -338,7 +339,9 @@ impl World {
             return Ok(());
         };
         let holds_records = |(group, _): &(&GroupId, _)| {
-            group.0 != COORDINATOR_GROUP && !TRANSACTIONAL_GROUPS.contains(group)
+            group.0 != COORDINATOR_GROUP
+                && **group != CACHED_GROUP
+                && !TRANSACTIONAL_GROUPS.contains(group)
         };
         let hosted: Vec<_> = process.hosted().iter().filter(holds_records).collect();
         if hosted.is_empty() {

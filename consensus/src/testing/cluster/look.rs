@@ -130,6 +130,7 @@ impl Cluster {
                 let what = match frame.kind {
                     FrameKind::NoOp => "noop".to_owned(),
                     FrameKind::ConfChange => "members".to_owned(),
+                    FrameKind::Lost => format!("{} lost offsets", frame.offset_count),
                     FrameKind::Batch => format!("batch at offset {}", frame.base_offset),
                     _ => String::from_utf8_lossy(&frame.payload).into_owned(),
                 };
