@@ -97,13 +97,14 @@ impl ReplicaRepair {
         self.health.set_failed_replicas(findings);
         let mut told = self.recoveries(&image);
         told.extend(controller);
-        for here in self.hosted.load().replicas() {
+        let hosted = self.hosted.load();
+        for here in hosted.replicas() {
             if here.reader.lost_tail().is_some() {
                 // A sole replica would settle its loss only when it is used.
                 here.elect_if_needed();
             }
-            told.extend(lost_cache::finding_of(here));
         }
+        told.extend(lost_cache::findings(hosted.replicas().map(AsRef::as_ref)));
         self.health.set_told(told);
     }
 

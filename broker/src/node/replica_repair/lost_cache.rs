@@ -8,8 +8,34 @@ use crate::health::{HealthFinding, HealthState, finding};
 use crate::partition::PartitionRole;
 use crate::replica::HostedPartition;
 
-/// What a local replica may have lost with the page cache, or has skipped for that reason.
-pub(super) fn finding_of(here: &HostedPartition) -> Option<HealthFinding> {
+/// Partitions that get a finding of their own for one reason. A power loss hits all at once.
+const MAX_LISTED: usize = 20;
+
+/// What the local replicas may have lost with the page cache, or have skipped for that reason.
+pub(super) fn findings<'a>(
+    replicas: impl Iterator<Item = &'a HostedPartition>,
+) -> Vec<HealthFinding> {
+    abridged(replicas.filter_map(finding_of).collect())
+}
+
+fn abridged(mut all: Vec<HealthFinding>) -> Vec<HealthFinding> {
+    all.sort_by(|a, b| (&a.reason, &a.message).cmp(&(&b.reason, &b.message)));
+    let mut listed = Vec::new();
+    for alike in all.chunk_by(|a, b| a.reason == b.reason) {
+        listed.extend(alike.iter().take(MAX_LISTED).cloned());
+        if let Some(next) = alike.get(MAX_LISTED) {
+            let (count, more) = (alike.len(), alike.len() - MAX_LISTED);
+            let message = format!(
+                "{count} partitions on this broker may have lost records with the power \
+                 (write.caching), of which {more} are not listed"
+            );
+            listed.push(finding(next.state, &next.reason, message));
+        }
+    }
+    listed
+}
+
+fn finding_of(here: &HostedPartition) -> Option<HealthFinding> {
     let shared = &here.shared;
     if shared.role() == PartitionRole::Quarantined {
         return None;
@@ -44,4 +70,17 @@ fn settled(whose: &str, skipped: &Range<Offset>) -> HealthFinding {
          needed. This stays until the broker restarts, or the partition starts at that offset"
     );
     finding(HealthState::Warning, "OFFSETS_SKIPPED", message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_findings_of_many_partitions_are_counted() {
+        let of = |index: u32| settled(&format!("partition {index}"), &(Offset(1)..Offset(2)));
+        let listed = abridged((0..1_000).map(of).collect());
+        assert_eq!(listed.len(), MAX_LISTED + 1);
+        assert!(listed[MAX_LISTED].message.contains("980 are not listed"));
+    }
 }
