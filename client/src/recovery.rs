@@ -210,7 +210,7 @@ fn election(known: &[Report<'_>]) -> Election {
         if standing == Standing::Votes && (is_placed || state.is_voter) && !voters.is_empty() {
             election.voters.push(voters.clone());
         }
-        if standing == Standing::Votes && state.is_voter && at.leaderless_ms > 0 {
+        if standing == Standing::Votes && at.leaderless_ms > 0 {
             times.push(at.leaderless_ms);
         }
         if standing == Standing::Votes && state.has_lost_cache {

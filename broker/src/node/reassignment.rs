@@ -239,7 +239,13 @@ impl Reassigner {
         let led = image.reassigned().filter_map(|(topic, index, partition)| {
             let here = hosted.replica(topic.id, index)?;
             let partition::PartitionRole::Serving { term } = here.shared.role() else {
-                here.elect_if_needed();
+                // A replica that the move has left as the only voter counts no ticks. If it missed
+                // the notice of the leader that removed itself, it still follows that one.
+                let group = here.group;
+                let elect = ShardOperation::ElectIfNeeded { group };
+                if let Err(error) = self.shards.operate(group, elect) {
+                    debug!(group = group.0, %error, "a moved partition cannot elect its leader yet");
+                }
                 return None;
             };
             Some(Led {
