@@ -195,7 +195,8 @@ where
         if !walk.may_touch(position..position + header.frame_bytes()) {
             return Ok((!frames.is_empty()).then_some(frames));
         }
-        match walk.frame(&header, position) {
+        // A follower refuses a damaged entry without saying so, and would be sent it for ever.
+        match walk.frame(&header, position, !wanted.records_only) {
             Ok(frame) => frames.push(frame),
             Err(Error::Damaged { .. }) if !frames.is_empty() => return Ok(Some(frames)),
             Err(error) => return Err(error),

@@ -137,9 +137,15 @@ impl<'a> Walk<'a> {
     }
 
     /// The frame with its payload, which is checked unless that was done since the file was opened.
-    pub(super) fn frame(&mut self, header: &FrameHeader, position: u64) -> Result<Frame> {
+    /// With `rechecks` it is also checked whenever it may have come from the disk again.
+    pub(super) fn frame(
+        &mut self,
+        header: &FrameHeader,
+        position: u64,
+        rechecks: bool,
+    ) -> Result<Frame> {
         let whole = position..position + header.frame_bytes();
-        let is_verified = self.is_verified(&whole);
+        let is_verified = !(rechecks && self.touch == Touch::Any) && self.is_verified(&whole);
         let payload = self.payload(header, position, is_verified)?;
         if !is_verified {
             lock(&self.opened.verified).insert(whole);
@@ -149,12 +155,7 @@ impl<'a> Walk<'a> {
 
     /// Checks the payload, also if that was done before.
     pub(super) fn verify(&mut self, header: &FrameHeader, position: u64) -> Result<()> {
-        let payload = self.payload(header, position, false);
-        if payload.is_err() {
-            // Readers would otherwise serve bytes that have changed since they checked them.
-            *lock(&self.opened.verified) = Verified::default();
-        }
-        payload.map(drop)
+        self.payload(header, position, false).map(drop)
     }
 
     fn payload(&mut self, header: &FrameHeader, position: u64, is_verified: bool) -> Result<Bytes> {
@@ -173,6 +174,8 @@ impl<'a> Walk<'a> {
             read => read?,
         };
         if !is_verified && let Err(error) = header.verify_payload(&payload) {
+            // Readers would otherwise serve bytes that have changed since they checked them.
+            *lock(&self.opened.verified) = Verified::default();
             return Err(self.damaged(hole, position, error));
         }
         Ok(payload)

@@ -102,6 +102,16 @@ fn a_scrub_finds_what_changed_after_it_was_read_and_stops_no_appends() {
 }
 
 #[test]
+fn old_entries_for_a_follower_are_verified_each_time() {
+    let fs = stopped();
+    let (_store, log) = started(&fs);
+    let read = || log.reader().entries(RaftIndex(2), RaftIndex(3), 1);
+    assert_eq!(read().unwrap().len(), 1);
+    flip_payload(&fs, 2);
+    assert!(matches!(read(), Err(Error::Damaged { .. })));
+}
+
+#[test]
 fn a_crash_at_any_step_of_a_repair_leaves_the_damaged_segment_or_the_whole_one() {
     let (_source_store, source) = started(&stopped());
     let fs = stopped();
