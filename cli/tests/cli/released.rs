@@ -79,21 +79,23 @@ fn fields() -> BTreeSet<String> {
     fields
 }
 
-/// `COMMAND.FIELD documented` for the paragraphs of the manual that begin with commands and a shape.
+/// `COMMAND.FIELD documented` for each shape in the manual. A shape belongs to the last command
+/// before it, which has a colon behind it.
 fn documented_fields() -> BTreeSet<String> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/cli.md");
     let page = std::fs::read_to_string(page).unwrap();
-    let (_, section) = page.split_once("\n## JSON\n").unwrap();
+    let (_, section) = page.split_once("\nEvery other command prints").unwrap();
+    let pieces: Vec<_> = section.split('`').skip(1).collect();
     let mut fields = BTreeSet::new();
-    for line in section.lines().filter(|line| line.starts_with('`')) {
-        let mut quoted = line.split('`').skip(1).step_by(2);
-        let Some(shape) = quoted.clone().find(|text| text.contains('{')) else {
-            continue;
-        };
-        let names = shape.split(|c: char| !c.is_alphanumeric() && c != '_');
-        let command = quoted.next().unwrap();
-        let names = names.filter(|name| !name.is_empty());
-        fields.extend(names.map(|name| format!("{command}.{name} documented")));
+    let mut command = "";
+    for [quoted, behind] in pieces.as_chunks().0 {
+        if quoted.contains('{') {
+            let names = quoted.split(|c: char| !c.is_alphanumeric() && c != '_');
+            let names = names.filter(|name| !name.is_empty());
+            fields.extend(names.map(|name| format!("{command}.{name} documented")));
+        } else if behind.starts_with(':') {
+            command = quoted;
+        }
     }
     fields
 }
