@@ -89,6 +89,23 @@ impl Policy {
         Decision { verdict, rule }
     }
 
+    /// The decision on the cluster, if that allows creating or deleting this topic.
+    pub fn allowed_through_cluster(
+        &self,
+        super_users: &[Principal],
+        login: &Login,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<Decision<'_>> {
+        if !matches!(resource, Resource::Topic(_)) || !operation.reaches_topics() {
+            return None;
+        }
+        let decide = |on| self.decide(super_users, login, operation, on);
+        let is_denied =
+            !operation.overrides_topic_denial() && decide(resource).verdict == Verdict::Denied;
+        Some(decide(Resource::Cluster)).filter(|wide| wide.verdict.allows() && !is_denied)
+    }
+
     /// The verdict on everything that a login asks, if rules play no part in it.
     pub fn standing(&self, super_users: &[Principal], login: &Login) -> Option<Verdict> {
         // The local socket is the way back in, so it cannot be blocked.
@@ -105,7 +122,8 @@ impl Policy {
         }
     }
 
-    /// As [`decide`](Self::decide), with the rules that nearly match.
+    /// As [`decide`](Self::decide), with the rules that nearly match, and with what is
+    /// [allowed through the cluster](Self::allowed_through_cluster).
     pub fn explain(
         &self,
         super_users: &[Principal],
@@ -113,7 +131,9 @@ impl Policy {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Explanation {
-        let Decision { verdict, rule } = self.decide(super_users, login, operation, resource);
+        let own = self.decide(super_users, login, operation, resource);
+        let wide = self.allowed_through_cluster(super_users, login, operation, resource);
+        let Decision { verdict, rule } = wide.filter(|_| !own.verdict.allows()).unwrap_or(own);
         Explanation {
             verdict,
             rule: rule.cloned(),

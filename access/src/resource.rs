@@ -42,6 +42,17 @@ impl Operation {
             _ => None,
         }
     }
+
+    /// Whether this operation on the cluster allows it for topics as a whole. Records are not
+    /// deleted that way.
+    pub fn reaches_topics(self) -> bool {
+        matches!(self, Self::Create | Self::Delete)
+    }
+
+    /// Whether this operation on the cluster holds even for a topic with a deny rule.
+    pub fn overrides_topic_denial(self) -> bool {
+        self == Self::Create
+    }
 }
 
 named_enum! {
@@ -69,7 +80,13 @@ impl ResourceType {
         }
     }
 
-    /// The operations that exist for this type.
+    /// Whether a rule for this operation means something for this type.
+    pub fn has_operation(self, operation: Operation) -> bool {
+        self.operations().contains(&operation)
+            || self == Self::Cluster && operation.reaches_topics()
+    }
+
+    /// The operations that Kafka lists for this type (KIP-430). The cluster's lack Delete.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {

@@ -133,20 +133,23 @@ impl Authorizer {
         permission: Permission,
         resource: Resource<'_>,
     ) -> bool {
-        self.verdict(login, permission, resource).allows()
+        self.cluster.with_policy(|policy| {
+            let decision = policy.decide(&self.super_users, login, permission, resource);
+            decision.verdict.allows()
+        })
     }
 
-    /// As [`allows`](Self::allows), with the kind of rule that decides.
-    pub(super) fn verdict(
+    /// Whether a right on the cluster allows creating or deleting this topic.
+    pub(super) fn allows_through_cluster(
         &self,
         login: &Login,
         permission: Permission,
-        resource: Resource<'_>,
-    ) -> Verdict {
+        topic: &str,
+    ) -> bool {
         self.cluster.with_policy(|policy| {
-            policy
-                .decide(&self.super_users, login, permission, resource)
-                .verdict
+            let topic = Resource::Topic(topic);
+            let wide = policy.allowed_through_cluster(&self.super_users, login, permission, topic);
+            wide.is_some()
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use highwater_access::{Login, Scope, Verdict};
+use highwater_access::{Login, Scope};
 use highwater_proto::ApiError;
 use tokio::time::Instant;
 
@@ -113,29 +113,22 @@ impl Caller {
         !self.authorizer.is_enforcing() || self.authorizer.allows(&self.login, permission, resource)
     }
 
-    /// Checks that it has Create on the cluster or on this topic.
-    pub(crate) fn may_create_topic(&self, name: &str) -> Result<(), ApiError> {
-        match self
-            .authorizer
-            .allows(&self.login, Permission::Create, Resource::Cluster)
-        {
-            true => self.may(Permission::Create, Resource::Cluster),
-            false => self.may(Permission::Create, Resource::Topic(name)),
+    /// Checks that it may create or delete a topic, by a right on that or on the cluster.
+    pub(crate) fn may_for_whole_topic(
+        &self,
+        permission: Permission,
+        name: &str,
+    ) -> Result<(), ApiError> {
+        match self.can_through_cluster(permission, name) {
+            true => self.may(permission, Resource::Cluster),
+            false => self.may(permission, Resource::Topic(name)),
         }
     }
 
-    /// Checks that it has Delete on this topic, or on the cluster.
-    pub(crate) fn may_delete_topic(&self, name: &str) -> Result<(), ApiError> {
-        match self.deletes_through_cluster(name) {
-            true => self.may(Permission::Delete, Resource::Cluster),
-            false => self.may(Permission::Delete, Resource::Topic(name)),
-        }
-    }
-
-    /// Whether it has Delete on the cluster, and no rule denies it for this topic.
-    pub(crate) fn deletes_through_cluster(&self, name: &str) -> bool {
-        let verdict = |on| self.authorizer.verdict(&self.login, Permission::Delete, on);
-        verdict(Resource::Cluster).allows() && verdict(Resource::Topic(name)) != Verdict::Denied
+    /// Whether a right on the cluster lets it create or delete this topic.
+    pub(crate) fn can_through_cluster(&self, permission: Permission, name: &str) -> bool {
+        self.authorizer
+            .allows_through_cluster(&self.login, permission, name)
     }
 
     /// Checks that it has Write on some topic, or IdempotentWrite on the cluster (KIP-679).

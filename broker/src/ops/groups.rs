@@ -435,7 +435,7 @@ pub(super) fn allowed(
 
 /// Begins the audit of a commit from outside the group, which is how offsets are reset. Consumers
 /// that assign partitions themselves commit that way too.
-fn audit_commit(caller: &Caller, group: &str) -> Change {
+pub(super) fn audit_commit(caller: &Caller, group: &str) -> Change {
     caller
         .change("offsets_set", |event| event.with("group", group))
         .routine()

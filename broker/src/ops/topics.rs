@@ -82,7 +82,7 @@ impl Topics {
         caller: &Caller,
         topic: NewTopic,
     ) -> Result<CreatedTopic, ApiError> {
-        caller.may_create_topic(&topic.name)?;
+        caller.may_for_whole_topic(Permission::Create, &topic.name)?;
         self.check_configs(topic.configs.len())?;
         self.check_assignments(&topic.assignments).await?;
         let create = |validate_only| {
@@ -178,7 +178,7 @@ impl Topics {
         topic: DeleteTopic,
         ownership: Ownership,
     ) -> Result<TopicId, ApiError> {
-        caller.may_delete_topic(&topic.name)?;
+        caller.may_for_whole_topic(Permission::Delete, &topic.name)?;
         self.check_owner(&topic.name, ownership)?;
         let name = topic.name.clone();
         if caller.has_quota(QuotaKind::Mutations) {
@@ -205,7 +205,7 @@ impl Topics {
     pub(crate) fn name_to_delete(&self, caller: &Caller, id: TopicId) -> Result<String, ApiError> {
         let image = self.partitions.cluster.image();
         let topic = image.topic(id).filter(|topic| {
-            let is_known = caller.deletes_through_cluster(&topic.name)
+            let is_known = caller.can_through_cluster(Permission::Delete, &topic.name)
                 || caller.can(Permission::Describe, Resource::Topic(&topic.name));
             is_known && !topic.is_internal()
         });
@@ -317,10 +317,17 @@ impl Topics {
         self.check_owner(&partition.topic.name, ownership)?;
         let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
         let by = Instant::now() + self.config.requests.timeout();
+        let old_start = partition.shared.log_start();
         let trimming = partition.execute(partition::Command::Trim { to }, TRIM_BYTES, by);
         let audit = self.audit_trim(caller, partition, before);
-        let trimming = async { trimming.await.map_err(api_error::of_replica) };
-        match audited([audit], trimming).await {
+        let outcome = trimming.await.map_err(api_error::of_replica);
+        match &outcome {
+            Ok(partition::Response::Trimmed { log_start }) if *log_start <= old_start => {
+                audit.cancel();
+            }
+            _ => audit.end(outcome.as_ref().err()),
+        }
+        match outcome {
             Ok(partition::Response::Trimmed { log_start }) => Ok(log_start),
             Ok(_) => Err(unexpected()),
             Err(error) => Err(self.partitions.with_leader_of(partition, error)),

@@ -19,6 +19,7 @@ use super::metadata::BrokerMetadata;
 use super::produce::Appender;
 use super::{named, within};
 use crate::access::{Caller, Permission};
+use crate::audit::audited;
 use crate::cluster::{COMPLETION_WAIT, TransactionSteps, ask_about_transaction};
 use crate::controller::Feature;
 use crate::coordinator::KafkaCommit;
@@ -176,7 +177,7 @@ impl Transactions {
             return Ok(results);
         }
         // An offset that is refused by itself keeps its own error.
-        let staged = self.stage(&owner, name, commit).await;
+        let staged = self.stage(caller, &owner, name, commit).await;
         let results = results.into_iter();
         Ok(results
             .map(|one| one.and_then(|()| staged.clone()))
@@ -185,6 +186,7 @@ impl Transactions {
 
     async fn stage(
         &self,
+        caller: &Caller,
         owner: &Owner,
         name: TransactionName<'_>,
         commit: KafkaCommit,
@@ -195,21 +197,19 @@ impl Transactions {
             .steps
             .enlist(owner, name.producer, &added, name.protocol, None)
             .await?;
+        let audit = (commit.generation < 0).then(|| groups::audit_commit(caller, &commit.group));
         let (bytes, offsets) = (
             groups::memory_of(&commit.items),
             OffsetsToStage::Kafka(commit),
         );
-        self.ask(
-            &place,
-            Command::StageOffsets {
-                producer_id: name.producer.id,
-                number,
-                offsets,
-            },
-            bytes,
-        )
-        .await
-        .map(drop)
+        let command = Command::StageOffsets {
+            producer_id: name.producer.id,
+            number,
+            offsets,
+        };
+        audited(audit, self.ask(&place, command, bytes))
+            .await
+            .map(drop)
     }
 
     /// Commits or aborts a transaction, and returns the identity for the next one.

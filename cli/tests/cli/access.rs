@@ -165,3 +165,56 @@ async fn a_list_that_every_broker_refuses_is_a_failure() {
         assert!(notes.contains("broker 1 refuses"), "{line}: {notes}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rights_on_the_cluster_count_for_creating_and_deleting_topics() {
+    let guarded = Guarded::start().await;
+    let assert_agreed = |operation: &str, topic: &str, is_allowed: bool| {
+        let (status, said, _) = guarded.run(&format!("explain ada {operation} topic {topic}"));
+        assert_eq!(status == 0, is_allowed, "{operation} {topic}: {said}");
+        let consent = if operation == "delete" { " --yes" } else { "" };
+        let line = format!("topic {operation} {topic}{consent}");
+        let (status, _, told) = guarded.run_as("ada", &guarded.adas_password, &line);
+        assert_eq!(status == 0, is_allowed, "{line}: {told}");
+    };
+    guarded.assert_in_force("grant ada describe topic *");
+    guarded.assert_in_force("grant ada all cluster");
+    for operation in ["create", "delete"] {
+        guarded.assert_doubted(
+            &format!("revoke ada {operation} topic orders"),
+            &format!("{operation} is still allowed: allow User:ada all cluster"),
+        );
+    }
+    let (_, _, notes) = guarded.run("explain ada delete topic orders");
+    assert!(notes.contains("not trimming its records"), "{notes}");
+    assert_agreed("delete", "orders", true);
+
+    guarded.assert_in_force("grant ada delete topic secret --deny");
+    guarded.assert_in_force("revoke ada delete topic secret");
+    assert_agreed("delete", "secret", false);
+    guarded.assert_doubted(
+        "grant ada create topic new --deny",
+        "create is still allowed",
+    );
+    assert_agreed("create", "new", true);
+
+    guarded.assert_in_force("grant ada create,delete cluster --deny");
+    guarded.assert_in_force("revoke ada create,delete topic new");
+    assert_agreed("delete", "new", false);
+    assert_agreed("create", "other", false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_names_a_rule_on_the_cluster_that_depends_on_the_address() {
+    let guarded = Guarded::start().await;
+    guarded.assert_in_force("grant ada delete cluster --host 10.0.0.0/8");
+    for (question, expected, beginning) in [
+        ("delete topic orders", 3, "it depends"),
+        ("delete topic orders --from 10.0.0.1", 0, "yes,"),
+        ("describe topic orders", 3, "no:"),
+    ] {
+        let (status, said, _) = guarded.run(&format!("explain ada {question}"));
+        assert_eq!(status, expected, "{question}");
+        assert!(said.starts_with(beginning), "{said}");
+    }
+}

@@ -1,10 +1,12 @@
 //! Describes, lists and deletes consumer groups, and deletes their offsets.
 
+use std::collections::BTreeSet;
+
 use highwater_proto::{ApiError, TopicIdPartition};
 
 use super::{Asker, GroupList, Groups, allowed, intake, results_of};
 use crate::access::{Caller, Permission, Resource};
-use crate::audit::{audited, audited_each};
+use crate::audit::{Change, audited};
 use crate::coordinator::{self, Command, DeleteOffsets, GroupSummary, GroupView};
 use crate::ops::coordinators::{LocalCoordinator, hint_of, unexpected};
 use crate::ops::named::Named;
@@ -96,30 +98,54 @@ impl Groups {
         let place = coordinators.place_of(&group).await?;
         let identified = self.identities(caller, Permission::Read, partitions);
         let partitions = Vec::from_iter(identified.iter().flatten().copied());
-        let audits = Vec::from_iter(partitions.iter().map(|partition| {
-            caller.change("offset_deleted", |event| {
-                let topic = self.topic_name(partition.topic);
-                event
-                    .with("group", &group)
-                    .with("topic", topic)
-                    .with("partition", partition.index)
-            })
-        }));
+        let audits = self.audit_deletion(caller, asker.group, partitions.iter());
         let command = Command::DeleteOffsets(DeleteOffsets {
             group,
             partitions,
             catalog: self.coordination.catalog(),
         });
-        let deleting = async {
-            match coordinators.ask(&place, command, asker.bytes).await? {
-                coordinator::Response::Items(refusals) => Ok(results_of(&refusals)),
-                _ => Err(unexpected()),
+        let results = match coordinators.ask(&place, command, asker.bytes).await {
+            Ok(coordinator::Response::Items(refusals)) => results_of(&refusals),
+            outcome => {
+                let error = outcome.err().unwrap_or_else(unexpected);
+                for audit in audits {
+                    audit.end(Some(&error));
+                }
+                return Err(error);
             }
         };
-        let mut results = audited_each(audits, deleting).await?.into_iter();
+        // The lines name only the partitions that the coordinator did not refuse.
+        audits.into_iter().for_each(Change::cancel);
+        let asked = identified.iter().flatten().zip(&results);
+        let deleted = asked.filter_map(|(partition, result)| result.is_ok().then_some(partition));
+        for audit in self.audit_deletion(caller, asker.group, deleted) {
+            audit.end(None);
+        }
+        let mut results = results.into_iter();
         let result = |partition: Result<TopicIdPartition, ApiError>| {
             partition.and_then(|_| results.next().unwrap_or(Ok(())))
         };
         Ok(identified.into_iter().map(result).collect())
+    }
+
+    /// Begins an audit for each topic. Deleting an offset that is not there succeeds, so a client
+    /// can repeat this at any rate.
+    fn audit_deletion<'a>(
+        &self,
+        caller: &Caller,
+        group: &str,
+        partitions: impl Iterator<Item = &'a TopicIdPartition>,
+    ) -> Vec<Change> {
+        let distinct = Vec::from_iter(BTreeSet::from_iter(partitions));
+        let topics = distinct.chunk_by(|a, b| a.topic == b.topic);
+        Vec::from_iter(topics.map(|of_topic| {
+            let audit = caller.change("offset_deleted", |event| {
+                event
+                    .with("group", group)
+                    .with("topic", self.topic_name(of_topic[0].topic))
+                    .with_all("partition", of_topic.iter().map(|one| one.index))
+            });
+            audit.routine()
+        }))
     }
 }

@@ -114,10 +114,12 @@ impl Groups {
         let place = self.coordinators.place_of(&group).await?;
         let bytes = members.iter().map(|identity| identity.member.len()).sum();
         let audits = Vec::from_iter(members.iter().map(|identity| {
-            caller.change("member_left", |event| {
+            let audit = caller.change("member_left", |event| {
                 let event = event.with("group", &group).with("member", &identity.member);
                 event.with_some("instance", identity.instance.as_ref())
-            })
+            });
+            // A request can name one member, or invented ones, thousands of times.
+            audit.routine()
         }));
         let leaving = async {
             match self

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::parallel_writes::{ParallelWrites, Sent, Unsent};
 use super::{TransactionName, Transactions, memory_of, producer_in};
 use crate::access::{Caller, QuotaKind};
+use crate::audit::audited;
 use crate::budget::Charge;
 use crate::cluster::{NumberHook, ask_about_transaction, settle_later};
 use crate::coordinator::Commit;
@@ -18,6 +19,7 @@ use crate::coordinator::transaction::{
 };
 use crate::ops::batch_intake::CheckedBatch;
 use crate::ops::coordinators::LocalCoordinator;
+use crate::ops::groups::audit_commit;
 use crate::ops::{
     Appended, Asker, OffsetToCommit, Ownership, PartitionName, Writable, not_in_time,
 };
@@ -109,13 +111,14 @@ impl Transactions {
             return Ok(None);
         };
         if let Some(offsets) = staged {
-            let group = Arc::clone(&offsets.group);
+            let (group, is_outside) = (Arc::clone(&offsets.group), offsets.member.is_none());
             let added = Participants::group(Arc::clone(&group));
             let step = transaction::wire::stage_offsets_step(name.producer.id, number, offsets);
             let staging = async {
                 self.act(&place, &owner, Action::Enlist(name.producer, added))
                     .await?;
-                self.steps.at_coordinator(&group, step).await
+                let audit = is_outside.then(|| audit_commit(caller, &group));
+                audited(audit, self.steps.at_coordinator(&group, step)).await
             };
             if let Err(error) = staging.await {
                 return self

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+use v1::transactions_service_client::TransactionsServiceClient;
 
 use super::*;
 
@@ -179,5 +180,160 @@ async fn a_request_for_many_names_writes_few_lines() {
     assert_eq!(
         lines[100],
         json!({"event": "omitted", "of": "refused", "count": 19_900})
+    );
+}
+
+/// As `start_audited`, with `ada` as an administrator and an offset of the group `g`.
+async fn start_with_group() -> (Broker, NamedTempFile, Connection) {
+    let (broker, file) = start_audited().await;
+    alter_user(&broker, "ada", UserAction::SetAdmin(true)).await;
+    let mut root = log_in(&broker, "root").await;
+    eventually(async || {
+        let answer = root.ask(8, commit("", -1)).await;
+        (answer.topics[0].partitions[0].error_code == ErrorCode::None).then_some(())
+    })
+    .await;
+    let ada = log_in(&broker, "ada").await;
+    (broker, file, ada)
+}
+
+#[tokio::test]
+async fn deleted_offsets_get_a_line_for_each_topic_and_repetitions_are_counted() {
+    let (broker, file, mut ada) = start_with_group().await;
+    let mut root = log_in(&broker, "root").await;
+    root.ask(7, new_topics(["u"], 2)).await;
+    let partitions = (0..1_000).map(|n: i32| OffsetDeleteRequestPartition {
+        partition_index: n % 2,
+    });
+    let deleted = message!(OffsetDeleteRequestTopic {
+        name: "u",
+        partitions: Vec::from_iter(partitions)
+    });
+    let request = message!(OffsetDeleteRequest {
+        group_id: "g",
+        topics: [deleted]
+    });
+    for _ in 0..4 {
+        let answer = ada.ask(0, request.clone()).await;
+        assert_eq!(answer.error_code, ErrorCode::None);
+    }
+    let first = json!({"event": "offset_deleted", "group": "g", "topic": "u", "partition": "0,1"});
+    let mut others = first.clone();
+    others["count"] = 3.into();
+    assert_eq!(lines_of_ada(broker, &file).await, [first, others]);
+}
+
+#[tokio::test]
+async fn a_trim_that_removes_nothing_has_no_line() {
+    let (broker, file, mut ada) = start_with_group().await;
+    ada.append(batch(&[1])).await.unwrap();
+    for offset in [0_i64, 0, 1] {
+        let trimmed = message!(DeleteRecordsPartition { offset: offset });
+        let trimmed = message!(DeleteRecordsTopic {
+            name: "t",
+            partitions: [trimmed]
+        });
+        let request = message!(DeleteRecordsRequest { topics: [trimmed] });
+        let answer = ada.ask(2, request).await;
+        assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None);
+    }
+    assert_eq!(
+        lines_of_ada(broker, &file).await,
+        [json!({"event": "records_deleted", "topic": "t", "partition": "0", "before": "1"})]
+    );
+}
+
+/// The id and epoch of a new producer with the transactional id `x`.
+async fn init_producer(kafka: &mut Connection) -> (i64, i16) {
+    let init = message!(InitProducerIdRequest {
+        transactional_id: "x".to_owned(),
+        transaction_timeout_ms: 60_000
+    });
+    let producer = eventually(async || {
+        Some(kafka.ask(4, init.clone()).await).filter(|one| one.error_code == ErrorCode::None)
+    })
+    .await;
+    (producer.producer_id, producer.producer_epoch)
+}
+
+fn owner_x() -> v1::TransactionOwner {
+    let owner = v1::transaction_owner::Owner::TransactionalId("x".to_owned());
+    message!(v1::TransactionOwner { owner: owner })
+}
+
+#[tokio::test]
+async fn offsets_in_a_kafka_transaction_and_its_abort_name_their_user() {
+    let (broker, file, mut ada) = start_with_group().await;
+    let (id, epoch) = init_producer(&mut ada).await;
+    let add_group = message!(AddOffsetsToTxnRequest {
+        transactional_id: "x",
+        group_id: "g",
+        producer_id: id,
+        producer_epoch: epoch
+    });
+    assert_eq!(ada.ask(3, add_group).await.error_code, ErrorCode::None);
+    let offsets = message!(TxnOffsetCommitRequestTopic {
+        name: "t",
+        partitions: [Default::default()]
+    });
+    let commit = message!(TxnOffsetCommitRequest {
+        transactional_id: "x",
+        group_id: "g",
+        producer_id: id,
+        producer_epoch: epoch,
+        topics: [offsets]
+    });
+    for _ in 0..4 {
+        let answer = ada.ask(3, commit.clone()).await;
+        assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None);
+    }
+    let mut transactions = TransactionsServiceClient::new(grpc(&broker));
+    let abort = message!(v1::AbortTransactionRequest { owner: owner_x() });
+    let answer = transactions.abort_transaction(of_ada(abort)).await;
+    assert!(answer.unwrap().into_inner().aborted);
+    drop(transactions);
+    assert_eq!(
+        lines_of_ada(broker, &file).await,
+        [
+            json!({"event": "offsets_set", "group": "g"}),
+            json!({"event": "transaction_aborted", "transactional_id": "x"}),
+            json!({"event": "offsets_set", "group": "g", "count": 3}),
+        ]
+    );
+}
+
+#[tokio::test]
+async fn offsets_in_a_native_transaction_name_their_user() {
+    let (broker, file, _ada) = start_with_group().await;
+    let mut producing = v1::produce_service_client::ProduceServiceClient::new(grpc(&broker));
+    let init = message!(v1::InitProducerIdRequest {
+        transactional_id: "x"
+    });
+    let started = eventually(async || producing.init_producer_id(of_ada(init.clone())).await.ok())
+        .await
+        .into_inner();
+    let producer = v1::ProducerIdentity {
+        producer_id: started.producer_id,
+        producer_epoch: started.producer_epoch,
+    };
+    let offset = message!(v1::OffsetToCommit {
+        partition: partition()
+    });
+    let offsets = message!(v1::CommitOffsetsRequest {
+        group_id: "g",
+        offsets: [offset]
+    });
+    let end = message!(v1::EndTransactionRequest {
+        owner: owner_x(),
+        producer: producer,
+        commit: true,
+        offsets: offsets
+    });
+    let mut transactions = TransactionsServiceClient::new(grpc(&broker));
+    transactions.end_transaction(of_ada(end)).await.unwrap();
+    drop((producing, transactions));
+    assert_eq!(
+        lines_of_ada(broker, &file).await,
+        [json!({"event": "offsets_set", "group": "g"})]
     );
 }

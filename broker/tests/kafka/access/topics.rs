@@ -136,3 +136,30 @@ async fn an_offset_of_an_unreadable_topic_is_refused_whatever_the_transactions_s
         assert_eq!(codes.await, expected);
     }
 }
+
+#[tokio::test]
+async fn a_deny_rule_wins_over_delete_on_the_cluster_by_name_and_by_id() {
+    let (broker, mut ada) = with_rights(&[]).await;
+    let id = log_in(&broker, "root").await.all_metadata().await.topics[0].topic_id;
+    let denial = Rule {
+        effect: highwater_access::Effect::Deny,
+        ..allow("ada", Delete, TOPIC)
+    };
+    let mut rules = vec![allow("ada", Delete, Resource::Cluster), denial];
+    let by_id = message!(DeleteTopicState { topic_id: id });
+    let by_name = message!(DeleteTopicState {
+        name: "t".to_owned()
+    });
+    let mut delete = async |topic: &DeleteTopicState| {
+        let request = message!(DeleteTopicsRequest {
+            topics: [topic.clone()]
+        });
+        ada.ask(6, request).await.responses[0].error_code
+    };
+    set_rules(&broker, &rules).await;
+    assert_eq!(delete(&by_name).await, REFUSED);
+    assert_eq!(delete(&by_id).await, ErrorCode::UnknownTopicId);
+    rules.push(allow("ada", Describe, TOPIC));
+    set_rules(&broker, &rules).await;
+    assert_eq!(delete(&by_id).await, REFUSED);
+}

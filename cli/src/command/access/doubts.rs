@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use highwater_broker::controller::is_topic_name;
 use highwater_client::Admin;
 use highwater_client::access::{
-    Effect, Explanation, Login, Operation, Principal, Resource, ResourceType, Rule, User, Verdict,
+    Effect, Explanation, Host, Login, Operation, Principal, Resource, ResourceType, Rule, User,
+    Verdict,
 };
 use highwater_terminal::near_names;
 
+use super::rules::reaching_topics;
 use super::words::{self, quoted};
 
 /// What stands between a change and its apparent effect.
@@ -34,6 +36,7 @@ impl Doubts {
                     "{who} is an administrator, whom no deny rule binds"
                 ));
             }
+            notes.extend(of_topic_denials(admin, who, rules).await);
         }
         Self::with(admin, notes).await
     }
@@ -50,6 +53,31 @@ impl Doubts {
     pub(super) fn is_empty(&self) -> bool {
         self.notes.is_empty() && !self.is_unenforced
     }
+}
+
+/// A note if a rule on the cluster allows what new deny rules on topics are to prevent.
+async fn of_topic_denials(admin: &Admin, who: &Principal, added: &[Rule]) -> Option<String> {
+    let denies = |operation: Operation| {
+        added.iter().any(|rule| {
+            (&rule.principal, rule.effect, rule.resource_type)
+                == (who, Effect::Deny, ResourceType::Topic)
+                && rule.covers(operation)
+        })
+    };
+    let operation = words::operations(ResourceType::Topic)
+        .find(|one| one.overrides_topic_denial() && denies(*one))?;
+    let mut wide = reaching_topics(admin, &Login::of(who.clone())).await;
+    wide.extend(added.iter().filter(|rule| rule.principal == *who).cloned());
+    wide.retain(|rule| rule.resource_type == ResourceType::Cluster && rule.covers(operation));
+    let (allowing, denying): (Vec<_>, Vec<_>) =
+        wide.iter().partition(|rule| rule.effect == Effect::Allow);
+    let rule = allowing.into_iter().find(|rule| {
+        let mut denials = denying.iter();
+        !denials.any(|denial| [Host::ANY, rule.host].contains(&denial.host))
+    })?;
+    Some(format!(
+        "{operation} is still allowed, whatever is denied on topics: {rule}"
+    ))
 }
 
 /// The verdict on everything that a principal asks, if rules play no part in it.

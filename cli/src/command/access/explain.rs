@@ -54,11 +54,18 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         let (mut by_address, mut notes) = (Vec::new(), Vec::new());
         if login.address.is_none() {
             by_address = rules::binding(&admin, &login, resource.kind()).await;
+            if resource.kind() == ResourceType::Topic && operation.reaches_topics() {
+                by_address.extend(rules::reaching_topics(&admin, &login).await);
+            }
             keep_deciding(&mut by_address, &answer, operation, resource);
         }
         // A no for a mistyped name says nothing about the user that was meant.
         if !answer.verdict.allows() && login.groups.is_empty() {
             notes = doubts::of_principals(&admin, [&login.principal]).await;
+        }
+        let by = answer.rule.as_ref().map(|rule| rule.resource_type);
+        if operation == Operation::Delete && by.is_some_and(|kind| kind != resource.kind()) {
+            notes.push("this allows deleting the topic, but not trimming its records".to_owned());
         }
         Ok((answer, by_address, notes))
     })
@@ -99,21 +106,28 @@ fn keep_deciding(
     operation: Operation,
     resource: Resource<'_>,
 ) {
+    let is_through_cluster = |rule: &Rule| rule.resource_type != resource.kind();
     rules.retain(|rule| {
-        rule.host != Host::ANY && rule.covers(operation) && rule.pattern.matches(resource.name())
+        let applies = is_through_cluster(rule) || rule.pattern.matches(resource.name());
+        rule.host != Host::ANY && rule.covers(operation) && applies
     });
-    let has = |effect| rules.iter().any(|rule| rule.effect == effect);
+    let of = |effect| rules.iter().filter(move |rule| rule.effect == effect);
     // A caller that asks about itself is judged by its own address, so a host may have decided.
     let is_by_host = answer
         .rule
         .as_ref()
         .is_some_and(|rule| rule.host != Host::ANY);
-    let could_change = match answer.verdict {
-        Verdict::Allowed => is_by_host || has(Effect::Deny),
-        Verdict::NoRule => has(Effect::Allow),
-        _ => is_by_host,
+    let could_change = match (answer.verdict, &answer.rule) {
+        (Verdict::Allowed, Some(by)) => {
+            of(Effect::Deny).any(|denial| rules::can_overrule(denial, by, operation))
+        }
+        (Verdict::Denied, Some(by)) => {
+            of(Effect::Allow).any(|rule| !rules::can_overrule(by, rule, operation))
+        }
+        (Verdict::NoRule, _) => of(Effect::Allow).next().is_some(),
+        _ => false,
     };
-    if !could_change {
+    if !is_by_host && !could_change {
         rules.clear();
     }
 }

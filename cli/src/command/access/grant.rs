@@ -149,25 +149,31 @@ async fn still_allowed(admin: &Admin, revoked: &[Rule], removed: &[Rule]) -> Vec
         Some(_) => return vec![format!("{who} is an administrator, and needs no rule")],
         None => {}
     }
-    let mut left = rules::binding(admin, &Login::of(who.clone()), kind).await;
+    let login = Login::of(who.clone());
+    let mut left = rules::binding(admin, &login, kind).await;
+    if kind == ResourceType::Topic {
+        left.extend(rules::reaching_topics(admin, &login).await);
+    }
     left.retain(|rule| !removed.contains(rule));
     let (allowing, denying): (Vec<_>, Vec<_>) =
         left.iter().partition(|rule| rule.effect == Effect::Allow);
     let note = |rule: &Rule| {
-        let shared = match includes(&rule.pattern, &named.pattern) {
+        let is_through_cluster = rule.resource_type != kind;
+        let shared = match is_through_cluster || includes(&rule.pattern, &named.pattern) {
             true => &named.pattern,
             false => Some(&rule.pattern).filter(|own| includes(&named.pattern, own))?,
         };
         let is_denied = |operation| {
             denying.iter().any(|denial| {
-                denial.covers(operation)
-                    && includes(&denial.pattern, shared)
+                rules::can_overrule(denial, rule, operation)
+                    && (denial.resource_type != kind || includes(&denial.pattern, shared))
                     && [Host::ANY, rule.host].contains(&denial.host)
             })
         };
-        let operation = kind.operations().iter().copied().find(|one| {
+        let operation = words::operations(kind).find(|one| {
             let is_named = |named: &Rule| [*one, Operation::All].contains(&named.operation);
-            revoked.iter().any(is_named) && rule.covers(*one) && !is_denied(*one)
+            let is_allowed = rule.covers(*one) && (!is_through_cluster || one.reaches_topics());
+            revoked.iter().any(is_named) && is_allowed && !is_denied(*one)
         })?;
         Some(format!("{operation} is still allowed: {rule}"))
     };

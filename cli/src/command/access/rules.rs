@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use highwater_client::Admin;
 use highwater_client::access::{
-    Login, Outcome, Principal, ResourceType, Rule, RuleFilter, RulesChange,
+    Login, Operation, Outcome, Principal, ResourceType, Rule, RuleFilter, RulesChange,
 };
 use highwater_terminal::{Table, counted};
 
@@ -138,6 +138,22 @@ pub(super) async fn binding(admin: &Admin, login: &Login, kind: ResourceType) ->
         rules.extend(admin.rules(&filter).await.unwrap_or_default());
     }
     rules
+}
+
+/// The rules on the cluster that bind a login and bear on creating or deleting topics.
+pub(super) async fn reaching_topics(admin: &Admin, login: &Login) -> Vec<Rule> {
+    let mut rules = binding(admin, login, ResourceType::Cluster).await;
+    rules.retain(|rule| {
+        words::operations(ResourceType::Topic).any(|one| one.reaches_topics() && rule.covers(one))
+    });
+    rules
+}
+
+/// Whether a deny rule wins over an allow rule, for a name and an address that both apply to.
+pub(super) fn can_overrule(denial: &Rule, allowing: &Rule, operation: Operation) -> bool {
+    denial.covers(operation)
+        && (denial.resource_type == allowing.resource_type
+            || denial.resource_type == ResourceType::Topic && !operation.overrides_topic_denial())
 }
 
 async fn list(selection: Selection, context: &CommandContext) -> Result<(), Failure> {

@@ -119,14 +119,20 @@ pub(super) fn resource(kind: ResourceType, name: Option<&str>) -> Result<Resourc
 
 /// Refuses an operation that does not apply to this resource type.
 pub(super) fn check_operation(operation: Operation, kind: ResourceType) -> Result<(), Error> {
-    match kind.operations().contains(&operation) {
+    match kind.has_operation(operation) {
         true => Ok(()),
         false => Err(no_such_operation(operation.name(), kind)),
     }
 }
 
+/// The operations that apply to this resource type.
+pub(super) fn operations(kind: ResourceType) -> impl Iterator<Item = Operation> {
+    let all = Operation::ALL.iter().copied();
+    all.filter(move |one| kind.has_operation(*one))
+}
+
 fn no_such_operation(word: &str, kind: ResourceType) -> Error {
-    let names = Vec::from_iter(kind.operations().iter().map(|one| one.name())).join(", ");
+    let names = Vec::from_iter(operations(kind).map(|one| one.name())).join(", ");
     Error::Invalid(format!(
         "a {kind} has no operation `{word}`: use one of {names}"
     ))
