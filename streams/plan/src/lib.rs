@@ -55,7 +55,8 @@ pub mod headers {
     pub const PARTITION: &str = "highwater.app.partition";
     /// Its offset there.
     pub const OFFSET: &str = "highwater.app.offset";
-    /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB.
+    /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB
+    /// and fits beside the record.
     pub const JSON: &str = "highwater.app.json";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
@@ -116,14 +117,40 @@ impl Plan {
     /// Whether a record of this input replaces the earlier ones of its key: the input is a table,
     /// or its stage makes one with `latest`.
     pub fn keeps_last_value(&self, topic: &str) -> bool {
-        let is_latest = |step: &String| {
-            let state = self.state.get(step);
-            state.is_some_and(|state| state.definition == LATEST)
-        };
-        self.stages.iter().any(|stage| {
-            let mut inputs = stage.inputs.iter().filter(|input| input.topic == topic);
-            inputs.any(|input| input.is_table || stage.steps.iter().any(is_latest))
+        self.readers(topic)
+            .any(|(stage, input)| input.is_table || self.has_latest(stage))
+    }
+
+    /// Whether a later stage keeps the last value of events that come from this input. They may
+    /// have other keys there, so the input does not show which of them is the newest.
+    pub fn feeds_last_value(&self, topic: &str) -> bool {
+        let (mut pending, mut reached) = (vec![topic], BTreeSet::new());
+        while let Some(topic) = pending.pop() {
+            let outputs = self.readers(topic).flat_map(|(stage, _)| &stage.outputs);
+            let outputs = outputs.map(String::as_str);
+            pending.extend(outputs.filter(|output| reached.insert(*output)));
+        }
+        let mut readers = reached.into_iter().flat_map(|output| self.readers(output));
+        // A moved table only carries the rows that the stage before it has made.
+        readers.any(|(stage, input)| {
+            self.has_latest(stage) || input.is_table && input.moved_format.is_none()
         })
+    }
+
+    /// The stages that read a topic, each with that input.
+    fn readers<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = (&'a Stage, &'a Input)> {
+        self.stages.iter().flat_map(move |stage| {
+            let inputs = stage
+                .inputs
+                .iter()
+                .filter(move |input| input.topic == topic);
+            inputs.map(move |input| (stage, input))
+        })
+    }
+
+    fn has_latest(&self, stage: &Stage) -> bool {
+        let mut states = stage.steps.iter().filter_map(|step| self.state.get(step));
+        states.any(|state| state.definition == LATEST)
     }
 }
 

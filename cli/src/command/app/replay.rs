@@ -31,8 +31,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug, Default, Serialize)]
 struct Counts {
     replayed: u64,
-    /// Records that the app could not read from where they would go.
+    /// Records that cannot go back.
     skipped: u64,
+    /// Those of them whose target is [`Target::Rekeyed`].
+    #[serde(skip)]
+    rekeyed: u64,
     /// Rows that are not the newest of their key.
     replaced: u64,
 }
@@ -45,6 +48,8 @@ enum Target {
     Rows,
     /// Events after a `key_by`, which must have this format.
     Moved(u32),
+    /// A later stage keeps the last value by a key that only the program can compute.
+    Rekeyed,
     Closed,
 }
 
@@ -87,8 +92,17 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         let rows = counted(counts.replaced, "row");
         context.note(&format!("skipped {rows} that would overwrite newer ones"));
     }
-    if counts.skipped > 0 {
-        let records = counted(counts.skipped, "record");
+    if counts.rekeyed > 0 {
+        let records = counted(counts.rekeyed, "record");
+        context.note(&format!(
+            "skipped {records} that could overwrite newer rows, because the app keeps the last \
+             value by a key that it computes; produce again those that are still current (see: \
+             highwater app dead {name}), or process all input again in order: highwater app reset \
+             {name} --to earliest"
+        ));
+    }
+    if counts.skipped > counts.rekeyed {
+        let records = counted(counts.skipped - counts.rekeyed, "record");
         context.note(&format!(
             "skipped {records} that cannot go back to an input; see: highwater app dead {name}"
         ));
@@ -152,8 +166,9 @@ impl Replay<'_> {
         let fits = match target {
             Target::Events | Target::Rows => true,
             Target::Moved(format) => record.value.as_deref().and_then(moved_format) == Some(format),
-            Target::Closed => false,
+            Target::Rekeyed | Target::Closed => false,
         };
+        self.counts.rekeyed += u64::from(matches!(target, Target::Rekeyed));
         self.counts.skipped += u64::from(!fits);
         Ok(fits.then_some(Letter {
             record,
@@ -163,6 +178,9 @@ impl Replay<'_> {
     }
 
     async fn target(&self, topic: &str) -> Result<Target, Error> {
+        if self.plan.feeds_last_value(topic) {
+            return Ok(Target::Rekeyed);
+        }
         let has_rows =
             self.plan.keeps_last_value(topic) || self.tables.iter().any(|table| table == topic);
         let moved = self.plan.input(topic).and_then(|input| input.moved_format);

@@ -253,3 +253,36 @@ async fn an_event_that_fails_after_a_key_by_is_shown_and_replayed() {
     settle(&cluster).await;
     assert_eq!(total("0x").await, "all=7");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_skips_what_would_overwrite_a_row_under_another_key() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    run(address, &["topic", "create", "readings"]);
+    send(&cluster, "readings", &["a=!old", "b=new"]).await;
+    let newest = async |has_bug: bool| {
+        let app = App::new("newest").workers(1).state(Backend::Memory);
+        app.stream(&Topic::<String, _>::text("readings"))
+            .try_map(move |text| match has_bug && text.starts_with('!') {
+                true => Err("a bug"),
+                false => Ok(text),
+            })
+            .key_by(|_| "all".to_owned())
+            .latest()
+            .to(&Topic::text("last"));
+        app.run_to_end_on(&cluster).await.unwrap();
+        rows(&cluster, "last").await
+    };
+    assert_eq!(newest(true).await, "all=new");
+    let words = ["app", "dead", "newest", "--replay", "--format", "json"];
+    let output = run(address, &words);
+    assert_eq!(
+        serde_json::from_slice::<Value>(&output.stdout).unwrap(),
+        json!({"replayed": 0, "replaced": 0, "skipped": 1})
+    );
+    let told = String::from_utf8(output.stderr).unwrap();
+    assert!(told.contains("could overwrite newer rows"), "{told}");
+    settle(&cluster).await;
+    assert_eq!(newest(false).await, "all=new");
+}
