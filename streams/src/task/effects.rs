@@ -148,13 +148,22 @@ impl Effects {
 
         let writer = self.outbox.topic(&self.plan, target);
         let timestamp_ms = writer.timestamp(time, now).as_millis();
-        let copy = NewRecord {
-            timestamp_ms,
-            key,
-            value,
-            headers: &all,
+        let mut append_copy = |headers: &[Header]| {
+            let copy = NewRecord {
+                timestamp_ms,
+                key,
+                value,
+                headers,
+            };
+            writer.append(0, &copy)
         };
-        let Err(error) = writer.append(0, &copy) else {
+        let mut appended = append_copy(&all);
+        // The JSON is only for reading, so it gives way to the record.
+        if appended.is_err() && notes.iter().any(|note| note.key == headers::JSON) {
+            all.retain(|header| header.key != headers::JSON);
+            appended = append_copy(&all);
+        }
+        let Err(error) = appended else {
             return Ok(());
         };
         let note = match letter {
