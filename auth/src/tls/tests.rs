@@ -138,6 +138,18 @@ fn a_file_that_cannot_be_used_is_named_with_cause_and_cure() {
     }
 }
 
+#[test]
+fn a_file_is_read_up_to_the_size_limit() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read_with = |bytes: usize| {
+        file.as_file().set_len(bytes as u64).unwrap();
+        read(file.path()).map(|content| content.len())
+    };
+    assert_eq!(read_with(MAX_FILE_BYTES).unwrap(), MAX_FILE_BYTES);
+    let error = read_with(MAX_FILE_BYTES + 1).unwrap_err();
+    assert_eq!(error.to_string(), "the file is larger than 32 MiB");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
