@@ -38,6 +38,9 @@ pub struct OfflinePartition {
     pub group_count: u32,
     /// Whether the remaining replica is certain to hold every committed record.
     pub is_lossless: bool,
+    /// Whether the remaining replica knows of old records that it cannot read.
+    /// [`Admin::scrub`](crate::Admin::scrub) finds those that nobody has read.
+    pub is_damaged: bool,
     /// The transactions that are open in the remaining replica.
     pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
@@ -236,8 +239,10 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     });
     let well: Vec<_> = well.collect();
     let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
-    // Among equal replicas, the preferred broker wins.
-    let best = well.iter().rev().max_by_key(|(.., state)| end(state));
+    // Among replicas with the same end an undamaged one wins, and then the preferred broker.
+    let rank = |state: &v1::ReplicaState| (end(state), !state.is_damaged);
+    let best = well.iter().rev().max_by_key(|(.., state)| rank(state));
+    let is_damaged = best.is_some_and(|(.., state)| state.is_damaged);
     let newest = best.map(|(.., state)| end(state));
     let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
     let is_behind = answering.any(|state| state.failure.is_empty() && Some(end(state)) > newest);
@@ -251,7 +256,8 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     lost.extend(added.filter(|_| !is_behind));
     // Half of the replicas have a member in every majority.
     let whole = well.iter().filter(|(.., state)| !state.has_lost_cache);
-    let is_lossless = whole.count() * 2 >= replicas.len()
+    let is_lossless = !is_damaged
+        && whole.count() * 2 >= replicas.len()
         && well.iter().any(|(.., state)| {
             state.is_placement_binding && newest.is_some_and(|(term, _)| term == state.last_term)
         });
@@ -271,6 +277,7 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
+        is_damaged,
         transactions: transactions.map(Into::into).collect(),
         lost,
         survivor: best.map(|(broker, _, state)| RemainingReplica {
@@ -467,6 +474,31 @@ mod tests {
         let moved = |knows| [(1, state(knows, &[1, 4, 5])), (2, state(false, &[1, 4, 5]))];
         assert!(is_lossless(&[1, 2, 3], &moved(true)));
         assert!(!is_lossless(&[1, 2, 3], &moved(false)));
+    }
+
+    #[test]
+    fn a_damaged_replica_is_kept_only_if_none_with_its_end_is_whole_and_then_with_a_loss() {
+        let state = |last_index, is_damaged| {
+            holds(3, last_index).map(|state| v1::ReplicaState {
+                is_damaged,
+                is_placement_binding: true,
+                voter_broker_ids: vec![1, 4, 5],
+                ..state
+            })
+        };
+        let kept = |first, second| {
+            let states = [(1, first), (2, second), (3, state(8, false))];
+            let lost = plan(&answers(&[1, 2, 3], &states)).remove(0);
+            (
+                lost.survivor.unwrap().broker,
+                lost.is_damaged,
+                lost.is_lossless,
+            )
+        };
+        assert_eq!(kept(state(9, false), state(9, false)), (1, false, true));
+        assert_eq!(kept(state(9, true), state(9, false)), (2, false, true));
+        assert_eq!(kept(state(9, true), state(9, true)), (1, true, false));
+        assert_eq!(kept(state(9, true), state(8, false)), (1, true, false));
     }
 
     #[test]

@@ -142,7 +142,7 @@ pub fn reconcile(
 }
 
 /// The replicas on `me` that a recovery between the two images left out although it did not count
-/// them as lost. Each holds no more than the replica that was kept, and is a spare copy until the
+/// them as lost. Each ends no later than the replica that was kept, and is a spare copy until the
 /// partition has its replicas again.
 pub fn spare_replicas(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> Vec<Location> {
     let spares = new.recovered().filter_map(|(topic, index, recovery)| {
@@ -158,6 +158,22 @@ pub fn spare_replicas(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> V
         })
     });
     spares.collect()
+}
+
+/// Whether a spare replica may still be deleted when its partition has its replicas again.
+///
+/// A replica with damage fills no other, so a new one proves that the kept one lacks nothing. That
+/// proof fails if no new one is made, or if a broker of the partition was stopped meanwhile: a
+/// repair may have given up records that the spare one holds.
+pub fn stays_spare(old: &ClusterImage, new: &ClusterImage, spare: Location) -> bool {
+    let (topic, index) = (spare.topic_id, spare.partition);
+    let Some((before, now)) = old.partition(topic, index).zip(new.partition(topic, index)) else {
+        return true;
+    };
+    let run = |image: &ClusterImage, id| image.broker(id).map(|broker| broker.start.run_id);
+    let mut holders = before.replicas.iter();
+    holders.all(|at| run(old, at.broker) == run(new, at.broker))
+        && (now.recovery.is_some() || now.replicas.len() > 1)
 }
 
 impl Plan {
@@ -318,6 +334,7 @@ mod tests {
 
     use super::*;
     use crate::event::Event;
+    use crate::image::{Broker, BrokerState, Start};
     use crate::partition::{Recovery, ReplicaAssignment};
     use highwater_topic::config_keys::{Overrides, resolve};
 
@@ -495,6 +512,45 @@ mod tests {
         assert_eq!(spare_replicas(&old, &new, ME), []);
         let given_up = image(&[created(1), recovered(1)]);
         assert_eq!(spare_replicas(&old, &given_up, OTHER), []);
+    }
+
+    #[test]
+    fn a_spare_replica_is_not_deleted_after_a_possible_repair_or_without_a_new_replica() {
+        let started = |run_id| {
+            Event::BrokerRegistered(Broker {
+                id: ME,
+                incarnation_id: Uuid::from_u128(1),
+                controller_replica: ReplicaId(1),
+                listeners: Vec::new(),
+                rack: None,
+                state: BrokerState::Active,
+                start: Start {
+                    run_id,
+                    ..Start::default()
+                },
+            })
+        };
+        let spare = Location {
+            replica: ReplicaId(111),
+            ..here(1)
+        };
+        let reported = || Event::RecoveryReported {
+            topic_id: topic_id(1),
+            partition: PartitionIndex(0),
+        };
+        let after = |run_id, replication_factor| {
+            let topic = Topic {
+                replication_factor,
+                ..topic(1)
+            };
+            let created = Event::TopicCreated(Arc::new(topic));
+            image(&[started(run_id), created, recovered(1), reported()])
+        };
+        let old = image(&[started(7), created(1), recovered(1)]);
+        assert!(stays_spare(&old, &after(7, 2), spare));
+        assert!(stays_spare(&old, &image(&[started(7), created(1)]), spare));
+        assert!(!stays_spare(&old, &after(8, 2), spare));
+        assert!(!stays_spare(&old, &after(7, 1), spare));
     }
 
     #[test]

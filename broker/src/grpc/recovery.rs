@@ -116,6 +116,7 @@ impl From<RemainingReplica> for v1::ReplicaState {
             failure: replica.failure.unwrap_or_default(),
             is_placement_binding: replica.is_placement_binding,
             has_lost_cache: replica.has_lost_cache,
+            is_damaged: replica.is_damaged,
         }
     }
 }

@@ -65,7 +65,8 @@ impl RangeFinding<'_> {
             Prospect::Rebuild => whole("This one is rebuilt from it"),
             Prospect::AwaitChange => whole(
                 "This one is rebuilt after the current change of replicas: see that \
-                 `highwater cluster moves` comes to an end",
+                 `highwater cluster moves` comes to an end. One that leaves no whole replica \
+                 waits: undo it with `highwater cluster cancel`",
             ),
             Prospect::AwaitMajority => whole(
                 "This one is rebuilt once the others are a majority that is in sync: start the \

@@ -6,6 +6,10 @@
 //! the group's members, never from earlier steps: leaders may change, crash and come back at any
 //! point.
 //!
+//! Voters leave only while a replica that stays knows of no damage. That holds also if all are
+//! damaged, because those that leave may have what the others lack. A new replica is whole, so only
+//! a change that adds none waits: for a repair, an accepted loss, or its cancellation.
+//!
 //! Three rules keep a stale leader from doing harm:
 //!
 //! - It acts on an image that it asked the controller for after it came to lead, and in that term
@@ -22,19 +26,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use highwater_proto::{PartitionIndex, TopicId};
-use highwater_storage::{RaftIndex, Term};
+use futures::stream::FuturesUnordered;
+use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_storage::{MissingFrames, Offset, RaftIndex, Term};
+use tonic::Code;
 use tracing::{debug, info, warn};
 
-use crate::cluster::ControllerClient;
+use crate::cluster::{ControllerClient, fetch_range};
 use crate::controller::{ClusterView, Command, MembersReport, Partition};
 use crate::partition;
+use crate::peer::Peers;
 use crate::raft::machine::Role;
 use crate::raft::{
     FollowerStatus, GroupId, MemberChange, Members, ReplicaId, ReplicaStatus, ShardOperation,
     Shards,
 };
-use crate::replica::{GroupMachine, Hosted};
+use crate::replica::{GroupMachine, Hosted, HostedPartition};
 
 /// Polling interval during reassignments.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -151,6 +158,22 @@ impl ReassignmentView<'_> {
         2 * behind.count() < voters.len()
     }
 
+    /// If `step` removes voters: the brokers of the replicas that stay and are in sync.
+    fn heirs(&self, step: &Step) -> Option<Vec<BrokerId>> {
+        let Step::Change(changes) = step else {
+            return None;
+        };
+        let mut voters = self.members.voters.iter();
+        let removes = voters.any(|id| changes.contains(&MemberChange::Remove(*id)));
+        let moving = self.partition.reassignment.as_ref().filter(|_| removes)?;
+        let is_behind = |id| {
+            let mut followers = self.followers.iter();
+            followers.any(|other| other.replica == id && !other.is_in_sync)
+        };
+        let staying = moving.target.iter().filter(|at| !is_behind(at.id));
+        Some(staying.map(|at| at.broker).collect())
+    }
+
     /// Whether a learner may become a voter. One that was never heard counts as in sync at first.
     fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let learner = self.followers.iter().find(|other| other.replica == replica);
@@ -177,6 +200,7 @@ pub(super) struct Reassigner {
     pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
+    pub(super) peers: Peers,
     pub(super) controller: ControllerClient,
     /// Partitions whose records are copied to new replicas at once.
     pub(super) at_once: usize,
@@ -186,27 +210,29 @@ impl Reassigner {
     /// Works until it is dropped.
     pub(super) async fn run(self) {
         let mut images = self.cluster.watch();
+        let mut held = BTreeSet::new();
         while images
             .wait_for(|image| image.reassigned().len() > 0)
             .await
             .is_ok()
         {
-            self.look().await;
+            held = self.look(&held).await;
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    /// Takes the next step for each partition that is led here.
-    async fn look(&self) {
+    /// Takes the next step for each partition that is led here. Returns the groups that wait for a
+    /// whole replica; `held` are those that did so last time.
+    async fn look(&self, held: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let led = self.led();
         if led.is_empty() {
-            return;
+            return BTreeSet::new();
         }
         let image = match self.controller.read_barrier().await {
             Ok(image) => image,
             Err(error) => {
                 debug!(%error, "the reassignment waits for the controller to answer");
-                return;
+                return held.clone();
             }
         };
         let mut begun = 0;
@@ -226,10 +252,23 @@ impl Reassigner {
             if matches!(&step, Step::Change(changes) if joins(changes)) && !before.has_begun() {
                 begun += 1;
             }
-            steps.push(self.clone().make(led, partition.epoch, step));
+            let heirs = before.heirs(&step);
+            steps.push(self.clone().make_or_hold(led, partition.epoch, step, heirs));
         }
         let mut steps = futures::stream::iter(steps).buffer_unordered(STEPS_AT_ONCE);
-        while steps.next().await.is_some() {}
+        let mut waiting = BTreeSet::new();
+        while let Some(made) = steps.next().await {
+            let Err(led) = made else { continue };
+            waiting.insert(led.group);
+            if !held.contains(&led.group) {
+                warn!(
+                    topic = %led.topic_id,
+                    partition = %led.partition,
+                    "a change of replicas waits: none of those that stay is known to be whole"
+                );
+            }
+        }
+        waiting
     }
 
     /// The reassigning partitions that this broker leads and serves. Triggers needed elections.
@@ -266,6 +305,63 @@ impl Reassigner {
             serving: true,
         };
         (status.role == serves).then_some(status)
+    }
+
+    /// Makes a step, unless it has `heirs` and none of them is whole.
+    async fn make_or_hold(
+        self,
+        led: Led,
+        epoch: u64,
+        step: Step,
+        heirs: Option<Vec<BrokerId>>,
+    ) -> Result<(), Led> {
+        if let Some(heirs) = heirs {
+            let asked = tokio::time::timeout(STEP_TIMEOUT, self.is_any_whole(led, &heirs)).await;
+            if asked != Ok(true) {
+                return Err(led);
+            }
+        }
+        self.make(led, epoch, step).await;
+        Ok(())
+    }
+
+    /// Whether one of these brokers says that its replica knows of no damage.
+    async fn is_any_whole(&self, led: Led, brokers: &[BrokerId]) -> bool {
+        let here = self
+            .hosted
+            .load()
+            .replica(led.topic_id, led.partition)
+            .cloned();
+        let Some(here) = here else {
+            return false;
+        };
+        let mut answers = FuturesUnordered::new();
+        for broker in brokers {
+            answers.push(self.is_whole(&here, *broker));
+        }
+        while let Some(is_whole) = answers.next().await {
+            if is_whole {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn is_whole(&self, here: &HostedPartition, broker: BrokerId) -> bool {
+        if broker == self.peers.me().broker {
+            return here.reader.damaged_ranges().is_empty();
+        }
+        let nothing = MissingFrames {
+            from: RaftIndex(0),
+            to: RaftIndex(0),
+            from_offset: Offset(0),
+            to_offset: Offset(0),
+        };
+        match fetch_range(&self.peers, broker, here, nothing).await {
+            Ok(answer) => !answer.is_damaged,
+            // Such a version leaves its group when it knows of damage.
+            Err(status) => status.code() == Code::Unimplemented,
+        }
     }
 
     async fn make(self, led: Led, epoch: u64, step: Step) {

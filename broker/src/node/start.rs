@@ -307,6 +307,7 @@ impl Running {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
             hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
             controller: self.controller.clone(),
             at_once: self.config.cluster.moves_at_once,
         };

@@ -85,6 +85,8 @@ pub(crate) struct RemainingReplica {
     pub(crate) is_placement_binding: bool,
     /// Whether it may have lost records with the page cache.
     pub(crate) has_lost_cache: bool,
+    /// Whether it knows of old entries that it cannot read.
+    pub(crate) is_damaged: bool,
 }
 
 /// A broker that no peer has heard from for a while.
@@ -250,8 +252,11 @@ impl Recovery {
             log_start: here.shared.log_start(),
             log_end: status.next_offset,
             high_watermark: here.shared.high_watermark(),
-            is_placement_binding: self.is_placement_binding(partition, &status),
             has_lost_cache: here.reader.lost_tail().is_some(),
+            is_damaged: !here.reader.damaged_ranges().is_empty(),
+            // A cached log may have lost its last committed records with the power.
+            is_placement_binding: !here.shared.config().write_caching
+                && self.is_placement_binding(partition, &status),
             failure: status.failure.map(|failure| failure.reason),
         })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::time::UNIX_EPOCH;
 
 use highwater_proto::v1;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -161,4 +162,30 @@ async fn readiness_says_what_is_wrong() {
     let page = scrape(&broker, "/metrics").await;
     assert_eq!(page["highwater_disk_refusing"], 1.0);
     assert_eq!(page["highwater_health_findings{state=\"critical\"}"], 1.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_of_all_replicas_tells_when_it_was_through() {
+    let broker = TestBroker::start().await;
+    broker.create("t", 1).await;
+    broker.append_values("t", 0, &["a"]).await;
+    let completed_after = async |topic: &str| {
+        let mut request = v1::ScrubRequest {
+            topic: topic.to_owned(),
+            ..Default::default()
+        };
+        loop {
+            let done = broker.scrubber().scrub(request.clone()).await.unwrap();
+            request.position = done.into_inner().position;
+            if request.position.is_none() {
+                break;
+            }
+        }
+        scrape(&broker, "/metrics").await["highwater_scrub_completed_timestamp_seconds"]
+    };
+    let now = || UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+    assert!(completed_after("t").await < 1.0, "one topic is not all");
+    let began = now().floor();
+    let completed = completed_after("").await;
+    assert!((began..=now()).contains(&completed), "{completed}");
 }

@@ -134,6 +134,10 @@ impl TestBroker {
         v1::recovery_service_client::RecoveryServiceClient::new(self.channel.clone())
     }
 
+    pub(crate) fn scrubber(&self) -> v1::scrub_service_client::ScrubServiceClient<Channel> {
+        v1::scrub_service_client::ScrubServiceClient::new(self.channel.clone())
+    }
+
     pub(crate) fn fetcher(&self) -> FetchServiceClient<Channel> {
         FetchServiceClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
     }

@@ -131,6 +131,33 @@ fn no_change_is_made_to_voters_without_a_majority_in_sync() {
 }
 
 #[test]
+fn before_voters_leave_those_that_stay_in_sync_are_asked_for_damage() {
+    for (target, learners, is_cancelled, expected) in [
+        (&[1][..], &[][..], false, Some(&[1][..])),
+        (&[1, 3, 4], &[4], false, Some(&[1, 4][..])),
+        (&[1, 3, 4], &[], false, None),
+        (&[1, 3, 4], &[4], true, None),
+        (&[1, 2, 3, 4], &[4], false, None),
+    ] {
+        let members = members(&[1, 2, 3], learners);
+        let mut followers = followers(&members, 1, 5_000, 5_000);
+        followers[1].is_in_sync = false;
+        let partition = moving(&[1, 2, 3], target, is_cancelled);
+        let view = ReassignmentView {
+            partition: &partition,
+            members: &members,
+            members_since: SINCE,
+            is_changing: false,
+            followers: &followers,
+            commit: COMMIT,
+            may_begin: true,
+        };
+        let expected = expected.map(|ids| ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
+        assert_eq!(view.heirs(&decide(&view)), expected, "{target:?}");
+    }
+}
+
+#[test]
 fn nothing_is_begun_before_a_change_is_over() {
     let partition = moving(&[1, 2, 3], &[1, 2, 4], false);
     let members = members(&[1, 2, 3], &[4]);

@@ -7,7 +7,9 @@ use highwater_storage::LogId;
 use tracing::{error, info, warn};
 
 use super::{Reconciler, Running};
-use crate::controller::reconcile::{Action, Location, Plan, StartReplica, spare_replicas};
+use crate::controller::reconcile::{
+    Action, Location, Plan, StartReplica, spare_replicas, stays_spare,
+};
 use crate::controller::{ClusterImage, Command, RecoveryReport};
 use crate::raft::{self, GroupId, LogSource, ShardOperation};
 
@@ -140,10 +142,12 @@ impl Reconciler {
     }
 
     /// Keeps spare replicas until their partition has its replicas again, and deletes them then. A
-    /// broker that restarts in between keeps them as unknown.
+    /// broker that restarts in between keeps them as unknown, like those that may hold more than the
+    /// kept replica.
     pub(super) fn plan_spares(&mut self, image: &ClusterImage, plan: &mut Plan) {
         if let Some(last) = &self.last {
             self.spares.extend(spare_replicas(last, image, self.me));
+            self.spares.retain(|spare| stays_spare(last, image, *spare));
         }
         self.spares.retain(|spare| plan.unknown.contains(spare));
         plan.unknown.retain(|one| !self.spares.contains(one));

@@ -1,5 +1,6 @@
 //! `highwater cluster recover`
 
+mod survivors;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use highwater_client::{Admin, Moves, OfflinePartition, Reason, SilentBroker};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
+use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
 use super::survey::{elections, stuck};
 use crate::confirm::Consent;
@@ -106,14 +108,7 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 /// Shows the data loss, asks for confirmation, and recovers each partition separately.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
-    let lost = if options.dry_run {
-        let lost = look(&admin, &options.topics).await?;
-        tell(waits(&lost), context);
-        lost
-    } else {
-        await_loss(&admin, &options.topics, context).await?
-    };
-    super::scrub::verify_survivors(&admin, &lost, context).await;
+    let lost = verified_plan(&admin, &options, context).await?;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note("every partition has a leader, or enough replicas to elect one");
@@ -138,6 +133,26 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let recovered = recover(&admin, mendable, context).await;
     restore_replicas(&admin, &recovered, context).await;
     answer(&recovered, context)
+}
+
+/// Plans until each replica that would be kept is verified. Tells of the damage in those.
+async fn verified_plan(
+    admin: &Admin,
+    options: &Options,
+    context: &CommandContext,
+) -> Result<Vec<OfflinePartition>, Failure> {
+    let mut survivors = Survivors::default();
+    loop {
+        let lost = match options.dry_run {
+            true => look(admin, &options.topics).await?,
+            false => await_loss(admin, &options.topics, context).await?,
+        };
+        if !survivors.verify(admin, &lost).await {
+            tell(waits(&lost), context);
+            tell(survivors.notes(&lost), context);
+            return Ok(lost);
+        }
+    }
 }
 
 /// Names the partitions that get no leader and that a recovery does not help.
@@ -172,7 +187,8 @@ async fn restore_replicas(admin: &Admin, recovered: &[OfflinePartition], context
         let is_whole = brokers
             .iter()
             .all(|broker| !partition.lost.contains(broker));
-        if !is_whole || brokers.len() == 1 || is_coordinator(partition) {
+        // Filling a new replica would meet the damage, and stop the partition.
+        if !is_whole || partition.is_damaged || brokers.len() == 1 || is_coordinator(partition) {
             continue;
         }
         let moved = loop {

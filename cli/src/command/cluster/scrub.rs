@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures::future::join_all;
-use highwater_client::{Admin, DamagedRange, OfflinePartition, ScrubReport};
+use highwater_client::{DamagedRange, ScrubReport};
 use highwater_terminal::{Table, counted, human_bytes};
 use serde::Serialize;
 
@@ -82,35 +82,6 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
                 "brokers repair them from other replicas: run highwater cluster health to see \
                  what is left, and check the disks",
             ))
-        }
-    }
-}
-
-/// Verifies the replicas that a recovery would keep, and tells of what is damaged in them.
-pub(super) async fn verify_survivors(
-    admin: &Admin,
-    lost: &[OfflinePartition],
-    context: &CommandContext,
-) {
-    for partition in lost {
-        let Some(broker) = partition.survivor.as_ref().map(|survivor| survivor.broker) else {
-            continue;
-        };
-        let (topic, index) = (&partition.topic, partition.partition);
-        let replica = format!("partition {index} of topic \"{topic}\" on broker {broker}");
-        match admin.scrub(broker, Some(topic), Some(index)).await {
-            Ok(report) if report.damaged.is_empty() => {}
-            Ok(report) => {
-                let offsets = |at: &DamagedRange| format!("{}..{}", at.start_offset, at.end_offset);
-                let offsets: Vec<_> = report.damaged.iter().map(offsets).collect();
-                context.note(&format!(
-                    "{replica} is damaged at offsets {}, which a recovery from it loses too. \
-                     After the recovery, and before you add replicas, stop broker {broker} and \
-                     run highwater-broker repair --accept-loss",
-                    offsets.join(", ")
-                ));
-            }
-            Err(error) => context.note(&format!("{replica} could not be verified: {error}")),
         }
     }
 }
