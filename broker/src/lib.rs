@@ -90,4 +90,6 @@ pub use highwater_storage::fs;
 pub use highwater_topic as topic;
 pub use node::Error;
 pub use open_files::raise_open_file_limit;
+#[doc(hidden)] // For our own simulator.
+pub use peer::duplicates;
 pub use server::{Addresses, Broker, BrokerBuilder, Connector, command_line, keep_freed_buffers};

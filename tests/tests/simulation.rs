@@ -25,6 +25,7 @@ const FINDERS: [(Bug, u64); Bug::ALL.len()] = [
     (Bug::DamageUnnoticed, 3),
     (Bug::DamageAccepted, 3),
     (Bug::ClockBelieved, 7),
+    (Bug::CloneAdmitted, 0),
 ];
 
 /// Runs seeds on all cores, each on one. What came of them, in any order.
@@ -96,6 +97,33 @@ fn no_power_loss_breaks_a_promise_of_a_cached_partition() {
         lost += summary.lost_cached_batches;
     }
     assert!(lost > 0, "no batch went with a page cache");
+}
+
+#[test]
+fn clones_of_running_brokers_are_refused() {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let options = Options {
+        clones: true,
+        ..Options::default()
+    };
+    let (mut clones, mut refused) = (0, 0);
+    for seed in if is_thorough { 0..30 } else { 0..8 } {
+        let summary = sim::run(seed, options).unwrap_or_else(|red| panic!("{red} --cloned"));
+        clones += summary.clones;
+        refused += summary.refused_clones;
+    }
+    assert!(clones > 0, "no clone ran");
+    assert!(refused > 0, "none of {clones} clones was refused");
+}
+
+/// Few seeds get there, and which ones changes with the simulator, so this looks for the first.
+#[test]
+fn a_segment_is_repaired_while_another_replica_is_filled() {
+    let is_repaired = (0..400).any(|seed| {
+        let summary = sim::run(seed, Options::default()).unwrap_or_else(|red| panic!("{red}"));
+        summary.repaired_while_filling > 0
+    });
+    assert!(is_repaired, "no seed repairs a segment during a filling");
 }
 
 #[test]

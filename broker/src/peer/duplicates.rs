@@ -18,9 +18,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::local_broker::{Sender, uuid_bytes};
+use super::local_broker::uuid_bytes;
 use super::{Address, Peers};
 use crate::mutex::lock;
+
+pub use super::local_broker::Sender;
 
 /// The error metadata key that gives a refused duplicate the address of the running broker.
 pub(crate) const RUNNING_AT: &str = "running_at";
@@ -39,8 +41,9 @@ pub(super) struct Runs {
     refusals: watch::Sender<Option<String>>,
 }
 
+/// The processes that one broker has admitted, and those that wait.
 #[derive(Debug, Default)]
-struct Table {
+pub struct Table {
     /// By data directory. An entry lives as long as a stream of its process.
     admitted: HashMap<Uuid, Weak<Run>>,
     /// The process that waits because its broker's address is silent, and since when.
@@ -51,7 +54,7 @@ struct Table {
 
 /// A process that was admitted.
 #[derive(Debug)]
-pub(super) struct Run {
+pub struct Run {
     id: u64,
     /// Cancelled when another process turns out to be the broker.
     pub(super) displaced: CancellationToken,
@@ -59,9 +62,10 @@ pub(super) struct Run {
 
 /// Who has a broker's data directory at the broker's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Resident {
+pub enum Resident {
     /// The process with this run id.
     Run(u64),
+    /// The address fails, or what answers there is not this broker.
     Nobody,
     /// There is no answer in time.
     Unknown,
@@ -69,7 +73,7 @@ enum Resident {
 
 /// Why a process is not admitted.
 #[derive(Debug, PartialEq, Eq)]
-enum Refusal {
+pub enum Refusal {
     /// Another one answers at the broker's address.
     Duplicate,
     /// Another one may be alive.
@@ -90,7 +94,11 @@ impl Table {
         self.admitted.get(&directory)?.upgrade()
     }
 
-    fn admit(
+    /// Decides whether to listen to `sender`, which counts as connected while the result lives.
+    ///
+    /// # Errors
+    /// [`Refusal`] if another process is the broker, or may be.
+    pub fn admit(
         &mut self,
         sender: &Sender,
         resident: Resident,

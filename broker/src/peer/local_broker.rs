@@ -149,10 +149,13 @@ impl Identity {
 
 /// The broker at the other end of a stream.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sender {
-    pub(super) broker: BrokerId,
-    pub(super) incarnation_id: Uuid,
-    pub(super) run_id: u64,
+pub struct Sender {
+    /// Its number.
+    pub broker: BrokerId,
+    /// UUID of its data directory.
+    pub incarnation_id: Uuid,
+    /// The id of its process.
+    pub run_id: u64,
 }
 
 /// A UUID as it crosses the network.

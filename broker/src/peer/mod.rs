@@ -24,7 +24,7 @@
 
 mod connection;
 mod counting;
-mod duplicates;
+pub mod duplicates;
 mod endpoint;
 mod incoming;
 mod leaders;

@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use highwater_tests::sim::{self, Bug, Options};
 
-const USAGE: &str = "usage: sim --seed N | --seeds A..B [--verbose] [--cached] [--bug NAME]";
+const USAGE: &str =
+    "usage: sim --seed N | --seeds A..B [--verbose] [--cached] [--cloned] [--bug NAME]";
 
 /// What the command line asks for.
 struct Wanted {
@@ -23,8 +24,8 @@ fn main() -> ExitCode {
         match sim::run(seed, wanted.options) {
             Ok(summary) => println!(
                 "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too \
-                 old, {} records compacted, {} segments repaired ({} while filling), {} leaders, \
-                 {} s",
+                 old, {} records compacted, {} segments repaired ({} while filling), {} clones \
+                 ({} refused), {} leaders, {} s",
                 summary.trace_hash,
                 summary.events,
                 summary.acked_batches,
@@ -32,6 +33,8 @@ fn main() -> ExitCode {
                 summary.compacted_records,
                 summary.repaired_segments,
                 summary.repaired_while_filling,
+                summary.clones,
+                summary.refused_clones,
                 summary.leaders,
                 summary.time
             ),
@@ -56,6 +59,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
         match word.as_str() {
             "--verbose" => options.prints = true,
             "--cached" => options.caches = true,
+            "--cloned" => options.clones = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

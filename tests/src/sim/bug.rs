@@ -29,11 +29,13 @@ pub enum Bug {
     DamageAccepted,
     /// A broker expires records by its own clock, even if the others disagree with it.
     ClockBelieved,
+    /// A broker takes any caller for the process at that caller's address, without asking there.
+    CloneAdmitted,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
@@ -46,5 +48,6 @@ impl Bug {
         Self::DamageUnnoticed,
         Self::DamageAccepted,
         Self::ClockBelieved,
+        Self::CloneAdmitted,
     ];
 }

@@ -89,6 +89,11 @@ impl SimDisk {
         self.image_after(CrashMode::Process)
     }
 
+    /// Another disk with what this one holds now.
+    pub(super) fn copy(&self) -> Self {
+        Self::with(self.image(), self.bug)
+    }
+
     fn image_after(&self, mode: CrashMode) -> SimFs {
         let image = self.fs.crash(mode, 0);
         image.set_capacity_bytes(ROOM_BYTES);

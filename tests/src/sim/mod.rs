@@ -15,7 +15,8 @@
 //! Some runs have a coordinator of consumer groups beside the partitions, to which a `committer`
 //! commits offsets. In some, records grow old and clocks are days off (`ageing`). Some have
 //! `transactions`, some `compaction`, and some both in the same partitions.
-//! [`Options::caches`] adds a partition with `write.caching` (`caching`).
+//! [`Options::caches`] adds a partition with `write.caching` (`caching`), and
+//! [`Options::clones`] processes on copies of the disks of running brokers (`clones`).
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
 //! `replica_repair`, `range_repair` and `ending` are what it does.
@@ -23,9 +24,9 @@
 //! (disks) are the judges. `node`, `process`, `checkpointing`, `disk` and `threads` stand in for a
 //! broker's threads, `log_copy` for what copies logs from broker to broker.
 //!
-//! Left out: the services and the network code above the shard, the controller,
-//! damage to a running broker's files, to the end of a journal, and to a replica that is being
-//! moved. Copies of brokers are refused above the shard, so they are left to `ordeal`.
+//! Left out: the services and the network code above the shard (but for the table that refuses
+//! clones), the controller, a clone of a broker that is down or out of reach, and damage to a
+//! running broker's files, to the end of a journal, and to a replica that is being moved.
 
 mod ageing;
 mod attempt;
@@ -33,6 +34,7 @@ mod bug;
 mod caching;
 mod chance;
 mod checkpointing;
+mod clones;
 mod committer;
 mod compaction;
 mod damage;
@@ -90,6 +92,10 @@ pub struct Summary {
     pub repaired_segments: u64,
     /// Those of them that were repaired while another replica was being filled.
     pub repaired_while_filling: u64,
+    /// Processes that started on a copy of a running broker's disk.
+    pub clones: u64,
+    /// Those of them that a broker refused as duplicates.
+    pub refused_clones: u64,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -107,6 +113,8 @@ pub struct Options {
     pub is_plain: bool,
     /// Adds a cached partition and power losses, and leaves out failing and damaged disks.
     pub caches: bool,
+    /// Adds processes that start on a copy of a running broker's disk.
+    pub clones: bool,
 }
 
 /// Runs one seed.
@@ -129,6 +137,8 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             lost_cached_batches: world.caching.lost,
             repaired_segments: world.range_repairs.segments,
             repaired_while_filling: world.range_repairs.while_filling,
+            clones: world.clones.started,
+            refused_clones: world.clones.refused,
             leaders: world.witness.leaders() as u64,
             time,
         }),

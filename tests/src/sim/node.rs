@@ -121,6 +121,18 @@ impl Node {
         }
     }
 
+    /// Another machine with a copy of its disk, on which nothing runs yet.
+    pub(super) fn copy(&self, plan: &Plan, chance: Chance) -> Self {
+        Self {
+            disk: self.disk.copy(),
+            is_excused: self.is_excused,
+            is_full: self.is_full,
+            is_journal_damaged: self.is_journal_damaged,
+            durable_logs: self.durable_logs.clone(),
+            ..Self::new(self.id, plan, chance, self.bug)
+        }
+    }
+
     /// Its wall clock.
     pub(super) fn clock(&self, now: Time) -> Timestamp {
         Timestamp(self.reading(now).day_ms)

@@ -58,6 +58,7 @@ impl World {
             Peril::DamageWhileFilling => self.damage_before_filling(),
             Peril::DiskLost => self.lose_disk(),
             Peril::ClockSet => self.set_clock(),
+            Peril::Cloning => self.start_clone(node)?,
         }
         Ok(())
     }
@@ -267,8 +268,8 @@ impl World {
             group: message.group,
             message: reply,
         };
-        self.schedule
-            .after(MS, Event::Deliver(leader, Box::new(reply)));
+        let delivery = Event::Deliver(leader, self.origin(to), Box::new(reply));
+        self.schedule.after(MS, delivery);
     }
 
     /// Reports a promise that concerns the whole cluster.

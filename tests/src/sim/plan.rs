@@ -61,6 +61,8 @@ pub(super) enum Peril {
     DiskLost,
     /// A clock is set days off, or right again. Only where records grow old.
     ClockSet,
+    /// A second process starts on a copy of a broker's disk. Only in the runs that ask for it.
+    Cloning,
 }
 
 impl Peril {

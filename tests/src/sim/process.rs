@@ -24,6 +24,7 @@ use super::bug::Bug;
 use super::caching::CACHED_GROUP;
 use super::chance::Chance;
 use super::checkpointing::Checkpointing;
+use super::clones::Admissions;
 use super::disk::SyncInFlight;
 use super::node::Placed;
 use super::plan::Plan;
@@ -54,6 +55,8 @@ pub(super) struct Process {
     pub(super) timekeeping: Option<Timekeeping>,
     /// Whether it found no log.
     pub(super) began_empty: bool,
+    /// Whom it listens to, in runs with clones.
+    pub(super) admissions: Admissions,
     retention_ms: Option<u64>,
     bug: Option<Bug>,
 }
@@ -132,6 +135,7 @@ impl Process {
             is_checkpoint_planned: false,
             timekeeping: None,
             began_empty: false,
+            admissions: Admissions::default(),
             retention_ms: plan.retention_ms,
             bug,
         }

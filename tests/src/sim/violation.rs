@@ -23,6 +23,8 @@ pub enum Check {
     NoUncommittedRead,
     /// A group has one leader per term.
     OneLeaderPerTerm,
+    /// The process at a broker's address is listened to, and nothing of a clone reaches Raft.
+    OneProcessPerBroker,
     /// What is sent after an acknowledgement comes behind it.
     RealTimeOrder,
     /// A producer's batches stand in order of sequence, without a gap.
@@ -66,6 +68,7 @@ impl fmt::Display for Check {
             Self::MarksOnlyGrow => "high watermark and log start never go back",
             Self::NoUncommittedRead => "no uncommitted read",
             Self::OneLeaderPerTerm => "one leader per term",
+            Self::OneProcessPerBroker => "a broker is the process at its address",
             Self::RealTimeOrder => "real-time order",
             Self::ProducerOrder => "producer order",
             Self::NoPhantom => "no phantom",

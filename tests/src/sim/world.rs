@@ -11,6 +11,7 @@ use super::attempt::Attempt;
 use super::bug::Bug;
 use super::caching::{CACHED_GROUP, Caching};
 use super::chance::Chance;
+use super::clones::{Clones, Origin};
 use super::committer::Committer;
 use super::compaction::{Cleaning, Compaction};
 use super::ledger::Ledger;
@@ -18,7 +19,7 @@ use super::log_copy::Pulling;
 use super::membership::Move;
 use super::network::Network;
 use super::node::{Node, Placed};
-use super::plan::{COORDINATOR_GROUP, NodeId, Plan};
+use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan};
 use super::process::Turned;
 use super::producer::{AttemptId, Producer};
 use super::range_repair::RangeRepairs;
@@ -38,7 +39,7 @@ const MOST_AT_ONCE: u32 = 10_000;
 pub(super) enum Event {
     Turn(NodeId, u64),
     Tick(NodeId, u64),
-    Deliver(NodeId, Box<PeerMessage>),
+    Deliver(NodeId, Origin, Box<PeerMessage>),
     BeginSync(NodeId, u64),
     EndSync(NodeId, u64),
     Heartbeat(NodeId, u64, u64),
@@ -50,6 +51,8 @@ pub(super) enum Event {
     Clean(NodeId, u64, Box<Cleaning>),
     LookForDirt,
     Restart(NodeId),
+    /// The next tick of the clone with this run id.
+    StepClone(u64),
     EndShortage(NodeId),
     /// A pause is over.
     Resume(NodeId),
@@ -106,6 +109,7 @@ pub(super) struct World {
     pub(super) ageing: Ageing,
     pub(super) compaction: Compaction,
     pub(super) caching: Caching,
+    pub(super) clones: Clones,
     /// When the trouble was over, once it is.
     pub(super) calm_since: Option<Time>,
     pub(super) is_done: bool,
@@ -118,6 +122,7 @@ impl World {
             bug,
             is_plain,
             caches,
+            clones,
         } = options;
         let mut chance = Chance::new(seed);
         let mut plan = Plan::draw(&mut chance);
@@ -127,6 +132,10 @@ impl World {
         }
         if caches || bug == Some(Bug::LostTailForgotten) {
             plan.add_cached(&mut chance);
+        }
+        if clones || bug == Some(Bug::CloneAdmitted) {
+            // Twice, because many clones end before they have spoken.
+            plan.perils.extend([Peril::Cloning; 2]);
         }
         let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
         let mut world = Self {
@@ -153,6 +162,7 @@ impl World {
             ageing: Ageing::new(chance.clone().split().split()),
             compaction: Compaction::new(Chance::new(!seed)),
             caching: Caching::new(Chance::new(!seed)),
+            clones: Clones::new(Chance::new(!seed)),
             schedule: Schedule::new(),
             trace: Trace::new(prints),
             calm_since: None,
@@ -214,7 +224,7 @@ impl World {
             | Event::DiskRead(node, life, _)
             | Event::NewFile(node, life, _)
             | Event::Pull(node, life, _) => self.happen_to(node, life, event),
-            Event::Deliver(node, _) | Event::Request(node, _) if self.is_paused(node) => {
+            Event::Deliver(node, ..) | Event::Request(node, _) if self.is_paused(node) => {
                 self.nodes[node.0].unread.push(event);
                 Ok(())
             }
@@ -222,8 +232,14 @@ impl World {
                 self.resume(node);
                 Ok(())
             }
-            Event::Deliver(node, message) => {
-                self.deliver(node, *message);
+            Event::Deliver(node, from, message) => {
+                if self.admits(node, from)? {
+                    self.deliver(node, *message);
+                }
+                Ok(())
+            }
+            Event::StepClone(run) => {
+                self.step_clone(run);
                 Ok(())
             }
             Event::Request(node, attempt) => {
@@ -526,12 +542,17 @@ impl World {
                 if raft.reject { " no" } else { "" }
             ),
         );
-        for delay in self.network.delays(from, to) {
-            let copy = Box::new(message.clone());
-            self.schedule.after(delay, Event::Deliver(to, copy));
-        }
+        self.transmit(self.origin(from), to, &message);
         self.plant_in_message(to, &message);
         Ok(())
+    }
+
+    /// Hands a message to the network.
+    pub(super) fn transmit(&mut self, from: Origin, to: NodeId, message: &PeerMessage) {
+        for delay in self.network.delays(from.node, to) {
+            let copy = Box::new(message.clone());
+            self.schedule.after(delay, Event::Deliver(to, from, copy));
+        }
     }
 
     /// The broker of a replica.
