@@ -35,8 +35,9 @@ impl EvictedProducers {
         self.0.insert(id, (progress, None));
     }
 
-    pub(super) fn remove(&mut self, id: ProducerId) {
-        self.0.remove(&id);
+    /// Forgets a producer, and says how far it had got.
+    pub(super) fn remove(&mut self, id: ProducerId) -> Option<Progress> {
+        self.0.remove(&id).map(|(progress, _)| progress)
     }
 
     /// Whether a note of this time would date or forget a producer.

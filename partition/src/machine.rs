@@ -201,8 +201,7 @@ impl PartitionMachine {
         first: FirstSequence,
     ) -> Result<Option<Decision<Response>>, Error> {
         self.check_fence(stamp)?;
-        let evicted = || self.evicted_progress(stamp.id);
-        let Some(progress) = self.progress(stamp).or_else(evicted) else {
+        let Some(progress) = self.known_progress(stamp) else {
             return check_first(stamp, first).map(|()| None);
         };
         match progress.place(stamp, record_count) {
@@ -230,6 +229,12 @@ impl PartitionMachine {
     fn progress(&self, stamp: &ProducerStamp) -> Option<Progress> {
         let applied = || self.state.producers.progress(stamp.id);
         self.pending.progress(stamp.id).unwrap_or_else(applied)
+    }
+
+    /// The same, or else how far it had got when it was evicted.
+    fn known_progress(&self, stamp: &ProducerStamp) -> Option<Progress> {
+        let evicted = || self.evicted_progress(stamp.id);
+        self.progress(stamp).or_else(evicted)
     }
 
     /// The answer to a batch that was sent before.
@@ -375,7 +380,7 @@ impl PartitionMachine {
                 let count = facts.offset_count;
                 self.project_batch(index, base_offset, &facts);
                 let producer = facts.producer.filter(|_| !facts.is_control).map(|stamp| {
-                    let progress = match self.progress(&stamp) {
+                    let progress = match self.known_progress(&stamp) {
                         Some(progress) => progress.after(&stamp, count),
                         None => Progress::begin(&stamp, count),
                     };

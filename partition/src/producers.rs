@@ -207,14 +207,23 @@ impl ProducerTable {
 
     /// Records a batch that is in the log. A non-consecutive batch resets the producer's state,
     /// which happens in a new epoch and after a data loss that an operator accepted.
-    pub(super) fn store(&mut self, stamp: &ProducerStamp, batch: StoredBatch) {
+    ///
+    /// A producer that returns continues from its `evicted` progress. A replica that has forgotten
+    /// that, as one of release 0.1.1 does, gets the same epoch, sequence and batches, and counts
+    /// fewer records. No entry is applied by that count: as a leader it recognizes fewer retries.
+    pub(super) fn store(
+        &mut self,
+        stamp: &ProducerStamp,
+        batch: StoredBatch,
+        evicted: Option<Progress>,
+    ) {
         let count = batch.record_count;
         let producer = self.producers.entry(stamp.id).or_insert_with(|| Producer {
-            progress: Progress {
+            progress: evicted.unwrap_or(Progress {
                 epoch: stamp.epoch,
                 next: stamp.sequence,
                 records: 0,
-            },
+            }),
             batches: VecDeque::with_capacity(1),
             last_seen: None,
         });
@@ -449,7 +458,7 @@ mod tests {
                 base_offset: Offset(100 + number.unsigned_abs() as u64),
                 log_append_time: None,
             };
-            table.store(&stamp(0, number * 2), batch);
+            table.store(&stamp(0, number * 2), batch, None);
         }
         let offset = |sequence| {
             table
@@ -472,7 +481,7 @@ mod tests {
             base_offset: Offset(0),
             log_append_time: None,
         };
-        table.store(&stamp(0, 0), batch);
+        table.store(&stamp(0, 0), batch, None);
         assert!(table.wants_time());
         assert_eq!(table.silent(Timestamp(i64::MAX), 0), vec![]);
         table.note_time(Timestamp(1_000));
@@ -485,7 +494,7 @@ mod tests {
             vec![],
             "the clock went back"
         );
-        table.store(&stamp(1, 0), batch);
+        table.store(&stamp(1, 0), batch, None);
         assert_eq!(table.silent(Timestamp(1_500), 500), vec![]);
     }
 

@@ -1,5 +1,6 @@
 //! The applied state of a partition: what its log says up to the applied index, the same on every
-//! replica.
+//! replica. Only how far back a producer's retries are recognized may differ: see
+//! `ProducerTable::store`.
 
 use std::sync::Arc;
 
@@ -109,9 +110,9 @@ impl State {
         self.check_base(base_offset)?;
         // Markers are no part of a producer's sequence.
         if let Some(stamp) = facts.producer.as_ref().filter(|_| !facts.is_control) {
+            let evicted = self.evicted.remove(stamp.id);
             self.producers
-                .store(stamp, stored_batch(facts, base_offset));
-            self.evicted.remove(stamp.id);
+                .store(stamp, stored_batch(facts, base_offset), evicted);
         }
         self.transactions.apply_batch(base_offset, facts);
         self.next_offset = base_offset.plus(facts.offset_count);

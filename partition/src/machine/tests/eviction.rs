@@ -51,6 +51,56 @@ fn a_repeated_batch_of_an_evicted_producer_is_not_stored_again() {
 }
 
 #[test]
+fn an_evicted_producer_that_returns_keeps_its_history() {
+    let repeated = || produce(stamp(2, 0, 0), 1);
+    let duplicate = Error::DuplicateSequence {
+        producer_id: ProducerId(2),
+        sequence: Sequence(0),
+    };
+    for is_eviction_applied in [false, true] {
+        let mut leader = full();
+        leader.offset_of(produce(stamp(4, 0, 0), 1));
+        if is_eviction_applied {
+            leader.commit_all();
+        }
+        assert_eq!(leader.offset_of(produce(stamp(2, 0, 1), 1)), (5, None));
+        if is_eviction_applied {
+            assert_eq!(leader.refusal_of(repeated()), duplicate);
+        } else {
+            assert_eq!(leader.offset_of(repeated()), (1, Some(RaftIndex(0))));
+        }
+        leader.commit_all();
+        assert_eq!(leader.refusal_of(repeated()), duplicate);
+        leader.machine = PartitionMachine::new(&leader.machine.snapshot(), LIMITS).unwrap();
+        assert_eq!(leader.refusal_of(repeated()), duplicate);
+    }
+}
+
+#[test]
+fn a_replica_that_forgot_the_evicted_follows_and_stores_nothing_twice() {
+    let mut leader = full();
+    leader.offset_of(produce(stamp(4, 0, 0), 1));
+    leader.commit_all();
+    let mut forgetful = PartitionMachine::new(&leader.machine.snapshot(), LIMITS).unwrap();
+    forgetful.state.evicted = crate::EvictedProducers::default();
+    let known = leader.log.len();
+    leader.offset_of(produce(stamp(2, 0, 1), 1));
+    leader.commit_all();
+    for entry in &leader.log[known..] {
+        forgetful.apply(entry).unwrap();
+    }
+    let producers = |machine: &PartitionMachine| State::producers_in(&machine.snapshot(), NOW);
+    assert_eq!(producers(&forgetful), producers(&leader.machine));
+
+    leader.machine = forgetful;
+    let refusal = leader.refusal_of(produce(stamp(2, 0, 0), 1));
+    assert!(matches!(refusal, Error::OutOfOrderSequence { .. }));
+    let repeated = leader.offset_of(produce(stamp(2, 0, 1), 1));
+    assert_eq!(repeated, (5, Some(RaftIndex(0))));
+    assert_eq!(leader.offset_of(produce(stamp(2, 0, 2), 1)), (6, None));
+}
+
+#[test]
 fn evicted_producers_are_bounded_and_forgotten_when_no_client_retries() {
     let mut leader = full();
     let progress = Progress::begin(&stamp(0, 0, 0).unwrap(), 1);
