@@ -1,11 +1,12 @@
-//! Where the records of a partition end. Compaction and aborted transactions can leave offsets
-//! without records behind them, at which a reader that counts records would wait for ever.
+//! Where the records of a partition end. Compaction, aborted transactions and power losses can
+//! leave offsets without records behind them, at which a reader that counts records would wait for
+//! ever.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use highwater_proto::batch::{BatchHeader, Records};
-use highwater_storage::{Error, Frame, FrameKind, LogReader, Offset};
+use highwater_storage::{Batches, Error, Frame, FrameKind, LogReader, Offset};
 
 use crate::{AbortedIndex, PartitionShared};
 
@@ -23,14 +24,26 @@ struct Search {
     found: Option<Offset>,
 }
 
-/// Whether the offset before `end` may hold no committed record. Reads nothing.
+/// Whether the offset before `end` may hold no committed record. Never waits for the disk: where
+/// it would have to, there may be a gap.
 pub fn may_end_in_gap(shared: &PartitionShared, log: &LogReader, end: Offset) -> bool {
+    may_end_in_gap_by(shared, log, end, |last| log.read_cached(last, end, 0))
+}
+
+/// The same with a way to `read` the frame of the last offset. One that is trimmed or damaged is no
+/// gap: a reader does not wait there.
+fn may_end_in_gap_by(
+    shared: &PartitionShared,
+    log: &LogReader,
+    end: Offset,
+    read: impl FnOnce(Offset) -> Result<Option<Batches>, Error>,
+) -> bool {
+    let is_skip = |found: Batches| found.frames.iter().any(|one| one.kind != FrameKind::Batch);
     let aborted = &shared.transactions().aborted;
     end.0.checked_sub(1).map(Offset).is_some_and(|last| {
         last < log.cleaned().clean_offset
             || !aborted.overlapping(last..end).is_empty()
-            // Offsets are skipped after a power loss.
-            || shared.config().write_caching
+            || read(last).is_ok_and(|found| found.is_none_or(is_skip))
     })
 }
 
@@ -56,6 +69,9 @@ pub fn readable_end(
         false => (shared.high_watermark(), Default::default()),
     };
     let (start, log_version) = (shared.log_start(), log.cleaned().version);
+    if !may_end_in_gap_by(shared, log, end, |last| log.read(last, end, 0).map(Some)) {
+        return Ok(end.max(start));
+    }
     let known = last.filter(|known| known.log_version == log_version);
     let from = known.map_or(start, |known| known.end.max(start));
     let found = match search_backwards(log, &aborted, from..end)? {

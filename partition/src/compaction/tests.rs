@@ -5,9 +5,11 @@ mod replica;
 
 use highwater_proto::transaction::Outcome;
 use highwater_storage::Offset;
+use highwater_storage::fs::CrashMode;
 
 use self::replica::Replica;
 use super::Activity;
+use crate::readable_end::{may_end_in_gap, readable_end};
 use crate::retention::{Appended, new_log_start};
 
 #[test]
@@ -217,4 +219,26 @@ fn joined_segments_leave_neither_early_nor_never() {
             expected
         );
     }
+}
+
+#[test]
+fn skipped_offsets_at_the_end_are_a_gap_whatever_the_configuration_says() {
+    let ends = |replica: &Replica| {
+        let (shared, log) = (&replica.shared, replica.log.reader());
+        let end = readable_end(shared, &log, true, 1 << 20).unwrap();
+        (end.0, may_end_in_gap(shared, &log, shared.high_watermark()))
+    };
+    let mut replica = Replica::new(|config| config.write_caching = false);
+    replica.write("a=1 b=1");
+    assert_eq!(ends(&replica), (2, false));
+    replica.skip(1000);
+    assert_eq!(ends(&replica), (2, true));
+
+    replica.checkpoint();
+    let fs = replica.fs.crash(CrashMode::Process, 0);
+    let mut replica = Replica::open(fs, replica.shared.config(), 1);
+    assert_eq!(replica.shared.high_watermark(), Offset(1002));
+    assert_eq!(ends(&replica), (2, true));
+    replica.write("c=1");
+    assert_eq!(ends(&replica), (1003, false));
 }

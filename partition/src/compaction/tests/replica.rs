@@ -123,6 +123,32 @@ impl Replica {
         });
     }
 
+    /// Skips offsets, as a leader does after a power loss.
+    pub(super) fn skip(&mut self, offset_count: u32) {
+        let (index, base_offset) = (self.log.last_index().next(), self.log.next_offset());
+        let frame = NewFrame {
+            index,
+            term: TERM,
+            kind: FrameKind::Lost,
+            offset_count,
+            max_timestamp_ms: -1,
+            payload: bytes::Bytes::new(),
+        };
+        let mut turn = self.store.turn();
+        self.log.append(&mut turn, &[frame]).unwrap();
+        let hard_state = HardState {
+            commit: index,
+            ..self.log.hard_state()
+        };
+        self.log.set_hard_state(&mut turn, hard_state);
+        self.store.submit(turn);
+        self.store.sync().unwrap();
+        self.machine
+            .apply_lost(index, base_offset, offset_count)
+            .unwrap();
+        self.machine.publish();
+    }
+
     pub(super) fn roll(&mut self) {
         self.log.roll();
     }
