@@ -28,7 +28,8 @@ pub(crate) struct PartitionLag {
     pub(crate) group: String,
     pub(crate) topic: String,
     pub(crate) partition: u32,
-    /// Records that are not committed yet.
+    /// Records that are not committed yet. It is a difference of offsets, so those that were
+    /// aborted, compacted or skipped before the last record count too.
     pub(crate) records: u64,
     /// The age of the oldest of them, or 0 if there is none. `None` if it has no timestamp or
     /// cannot be read.
