@@ -8641,6 +8641,9 @@ pub struct ReplicaState {
     /// voters have not, an election needs all of them.
     #[prost(bool, tag = "15")]
     pub has_lost_cache: bool,
+    /// Whether it knows of old entries that it cannot read. It votes all the same.
+    #[prost(bool, tag = "16")]
+    pub is_damaged: bool,
 }
 /// Recovers a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
