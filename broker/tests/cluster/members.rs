@@ -1,6 +1,8 @@
 //! Brokers leave, and are replaced.
 
 use highwater_proto::{ApiError, Reason, v1};
+use serde_json::Value;
+use tonic::transport::Endpoint;
 
 use crate::cluster::{Client, Cluster, look_again, within};
 
@@ -121,4 +123,45 @@ async fn a_wiped_broker_is_replaced_where_that_was_asked_for_and_nobody_else_is(
         assert_eq!(cluster.produce("t", partition, "c").await, 2);
     }
     cluster.stop(&[1, 2, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_and_a_decommissioning_name_their_user_in_the_audit_log() {
+    let mut cluster = Cluster::running(4).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    cluster.stop(&[3]).await;
+    let audited = cluster.builder(3);
+    let audited = audited.configure(|config| config.audit.file = file.path().to_owned());
+    let audited = within(audited.start()).await.unwrap();
+    let address = format!("http://{}", audited.address());
+    let client = Client {
+        channel: Endpoint::from_shared(address).unwrap().connect_lazy(),
+    };
+    cluster.until_up(3).await;
+    client.create("t", 1, 3).await.unwrap();
+    cluster.produce("t", 0, "a").await;
+    let mut wanted = client.replicas("t", 0).await;
+    wanted[2] = (1..=4).find(|id| !wanted.contains(id)).unwrap();
+    client.move_to("t", 0, &wanted).await.unwrap();
+    within(async {
+        while !client.moves().await.unwrap().is_empty() {
+            look_again().await;
+        }
+    })
+    .await;
+    decommission(&client, 4).await.unwrap();
+    drop(client);
+    within(audited.shutdown()).await;
+
+    let text = std::fs::read_to_string(&file).unwrap();
+    let lines = Vec::from_iter(text.lines().map(|line| line.parse::<Value>().unwrap()));
+    for (event, field, value) in [
+        ("move_started", "topic", "t"),
+        ("decommission_started", "broker", "4"),
+    ] {
+        let line = lines.iter().find(|line| line["event"] == event);
+        let line = line.expect(event);
+        assert_eq!(line["principal"], "User:ANONYMOUS");
+        assert_eq!(line[field], value);
+    }
 }
