@@ -5,7 +5,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use highwater_client::{Admin, Moves, Reason, Record, StartOffset};
+use highwater_client::{Admin, Reason, Reassignment, Record, StartOffset};
 use highwater_proto::{Offset, v1};
 use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, files};
@@ -197,15 +197,18 @@ fn a_leader_without_an_old_segment_keeps_its_vote_until_a_new_replica_is_filled(
 #[test]
 fn a_partition_is_not_shrunk_to_a_replica_that_is_damaged() {
     let mut filled = Filled::new(setup(), 3);
-    // A missing file is not fetched, and without broker 3 the replica is not rebuilt.
-    filled.scene.cluster.kill(3).unwrap();
-    filled.while_stopped(1, |filled| {
-        fs::remove_file(filled.find(1, EARLY).unwrap().0).unwrap();
+    let [kept, whole, down] = filled.holders()[..] else {
+        panic!("three brokers hold it")
+    };
+    // A missing file is not fetched, and without the third broker the replica is not rebuilt.
+    filled.scene.cluster.kill(down).unwrap();
+    filled.while_stopped(kept, |filled| {
+        fs::remove_file(filled.find(kept, EARLY).unwrap().0).unwrap();
     });
     filled.send(10);
     let (scene, admin) = (&filled.scene, &filled.admin);
-    scene.wait_for("a move", || {
-        let moving = admin.reassign(Moves::new().partition("events", 0, &[1]));
+    scene.wait_for("a move to the preferred leader alone", || {
+        let moving = admin.reassign(Reassignment::replication_factor("events", 1));
         scene.runtime.block_on(moving).ok()
     });
     scene.wait_for("the move to wait, and to say why", || {
@@ -218,7 +221,7 @@ fn a_partition_is_not_shrunk_to_a_replica_that_is_damaged() {
         };
         let mut found = findings(scene, "SEGMENT_DAMAGED").into_iter();
         let is_told = found.any(|at| at.message.contains("`highwater cluster cancel`"));
-        (is_told && (waits(1) || waits(2))).then_some(())
+        (is_told && (waits(kept) || waits(whole))).then_some(())
     });
     filled.read().unwrap();
     assert_eq!(filled.holders().len(), 3);
@@ -226,7 +229,7 @@ fn a_partition_is_not_shrunk_to_a_replica_that_is_damaged() {
         let cancelling = admin.cancel_reassignments(Some("events"), Some(0));
         scene.runtime.block_on(cancelling).ok()
     });
-    filled.scene.cluster.start(3).unwrap();
+    filled.scene.cluster.start(down).unwrap();
     filled.assert_back();
     assert_eq!(filled.holders().len(), 3);
 }

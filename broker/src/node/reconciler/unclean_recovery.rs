@@ -142,8 +142,8 @@ impl Reconciler {
     }
 
     /// Keeps spare replicas until their partition has its replicas again, and deletes them then. A
-    /// broker that restarts in between keeps them as unknown, like those that may hold more than the
-    /// kept replica.
+    /// broker that restarts in between keeps them as unknown, like those that may hold more than
+    /// the kept replica.
     pub(super) fn plan_spares(&mut self, image: &ClusterImage, plan: &mut Plan) {
         if let Some(last) = &self.last {
             self.spares.extend(spare_replicas(last, image, self.me));

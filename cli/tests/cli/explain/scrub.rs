@@ -2,17 +2,20 @@
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::process::ExitCode;
 
+use highwater_broker::{Clock, command_line};
 use highwater_client::{Client, Record};
 use serde_json::Value;
 
-use super::stage::{Cluster, attempt, run, seek};
+use super::stage::{Cluster, attempt, of_topic, run, seek};
 use super::topic::segments;
+use super::unwritable::insist;
 
-const DAMAGED: &str = "the second";
+pub(super) const DAMAGED: &str = "the second";
 
 /// Changes a byte of the record [`DAMAGED`].
-fn damage(data: &Path) {
+pub(super) fn damage(data: &Path) {
     let place = |path| {
         let bytes = std::fs::read(&path).unwrap();
         let mut windows = bytes.windows(DAMAGED.len());
@@ -24,11 +27,9 @@ fn damage(data: &Path) {
     file.write_all_at(b"T", at as u64).unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn damage_in_the_replica_that_a_recovery_keeps_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = |broker: usize| folder.path().join(broker.to_string());
-    let mut cluster = Cluster::start_with(|broker, config| config.data_dir = data(broker)).await;
+/// Three records on two brokers. The first broker that is returned has damage, the second is down.
+async fn damaged_and_down() -> (Cluster, usize, usize) {
+    let mut cluster = Cluster::start().await;
     let all = cluster.addresses();
     run(&all, &["topic", "create", "t", "-p", "1", "-r", "2"]).await;
     let client = Client::connect(&all).await.unwrap();
@@ -44,9 +45,21 @@ async fn damage_in_the_replica_that_a_recovery_keeps_is_named() {
     let [kept, gone] = holders.map(number).collect::<Vec<_>>()[..] else {
         panic!("two brokers hold it: {whole:#}");
     };
-
+    let admin = client.admin();
+    let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
+    seek(async || {
+        let described = admin.raw().describe_topic_on(&brokers[kept - 1], "t");
+        (described.await.ok()?.partitions[0].high_watermark == 3).then_some(())
+    })
+    .await;
     cluster.stop(gone).await;
-    damage(&data(kept));
+    damage(&cluster.data_dir(kept));
+    (cluster, kept, gone)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_in_the_replica_that_a_recovery_keeps_is_named() {
+    let (cluster, kept, _) = damaged_and_down().await;
     let left = cluster.addresses();
     let told = seek(async || {
         let output = attempt(&left, &["cluster", "recover", "t", "--dry-run"]).await;
@@ -63,4 +76,39 @@ async fn damage_in_the_replica_that_a_recovery_keeps_is_named() {
     let range = &found[0]["damaged"][0];
     assert_eq!(range["topic"], "t", "{found:#}");
     assert_eq!([&range["start_offset"], &range["end_offset"]], [1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_from_a_damaged_replica_has_a_loss_and_serves_the_rest_after_a_repair() {
+    let (mut cluster, kept, gone) = damaged_and_down().await;
+    let left = cluster.addresses();
+    insist(&left, &["cluster", "replace", &gone.to_string()]).await;
+    let recovered = seek(async || {
+        let output = attempt(&left, &["cluster", "recover", "t", "--yes"]).await;
+        let lost: Value = serde_json::from_slice(&output.stdout).ok()?;
+        lost.get(0).cloned()
+    });
+    assert_eq!(recovered.await["lossless"], false);
+    of_topic(&left, 0, "serving").await;
+
+    cluster.stop(kept).await;
+    let data = cluster.data_dir(kept);
+    let repaired = tokio::task::spawn_blocking(move || {
+        let repair = ["highwater-broker", "repair", "--accept-loss", "--yes"];
+        let repair = repair
+            .into_iter()
+            .chain(["--data-dir", data.to_str().unwrap()]);
+        command_line::main_with(repair, Clock::default())
+    });
+    assert_eq!(repaired.await.unwrap(), ExitCode::SUCCESS);
+    cluster.restart(kept).await;
+    let left = cluster.addresses();
+    let read = insist(&left, &["consume", "t", "-e"]).await;
+    let records = serde_json::Deserializer::from_slice(&read.stdout).into_iter::<Value>();
+    let values: Vec<_> = records
+        .map(|record| record.unwrap()["value"].take())
+        .collect();
+    assert_eq!(values, ["the first", "the third"]);
+    let lost = insist(&left, &["cluster", "recover", "t", "--dry-run"]).await;
+    assert_eq!(lost.stdout, b"[]\n", "{lost:?}");
 }

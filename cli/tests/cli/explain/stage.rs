@@ -2,6 +2,7 @@
 //! them.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -403,15 +404,19 @@ impl Cluster {
         running.filter_map(|one| one.addresses().http).collect()
     }
 
+    pub(crate) fn data_dir(&self, broker: usize) -> PathBuf {
+        self.directories[broker - 1].path().join("data")
+    }
+
     /// How many logs of a topic are on a broker's disk.
     pub(crate) fn logs_of(&self, broker: usize, topic_id: &str) -> usize {
-        let topics = self.directories[broker - 1].path().join("data/topics");
+        let topics = self.data_dir(broker).join("topics");
         std::fs::read_dir(topics.join(topic_id)).unwrap().count()
     }
 
     /// Makes a stopped broker take its stop for a power loss.
     pub(crate) fn forget_clean_stop(&self, broker: usize) {
-        std::fs::remove_file(self.directories[broker - 1].path().join("data/run")).unwrap();
+        std::fs::remove_file(self.data_dir(broker).join("run")).unwrap();
     }
 
     /// Gives a stopped broker an empty disk.

@@ -15,7 +15,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::faults::is_stored;
-use super::stage::{Cluster, Passages, Stage, attempt, of_topic, run, seek};
+use super::scrub::{DAMAGED, damage};
+use super::stage::{Cluster, Passages, Stage, attempt, of_topic, run, seek, until_says};
 
 /// What is waited for takes less than this, or never comes.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -25,6 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 enum Way {
     DiskFull,
     OnlyLogFailed,
+    OnlyLogDamaged,
     TooFewInSync,
     OnlyReplicaDown,
     MajorityDown,
@@ -88,6 +90,14 @@ const TABLE: &[Row] = &[
         finding: "LOG_FAILED",
         cause: "log_failed",
         words: &["No other broker holds the partition"],
+        recovery: Some((&[1], false)),
+        ..LEADERLESS
+    },
+    Row {
+        way: Way::OnlyLogDamaged,
+        finding: "LOG_DAMAGED",
+        cause: "quarantined",
+        words: &["No other broker holds the partition", "--accept-loss"],
         recovery: Some((&[1], false)),
         ..LEADERLESS
     },
@@ -236,6 +246,7 @@ async fn provoke(way: Way) -> Scene {
     let size = match way {
         Way::DiskFull | Way::OnlyLogFailed => return Scene::One(Box::new(alone(way).await)),
         Way::TooFewInSync
+        | Way::OnlyLogDamaged
         | Way::OnlyReplicaDown
         | Way::MajorityDown
         | Way::CutOff
@@ -248,6 +259,7 @@ async fn provoke(way: Way) -> Scene {
         Way::MajorityMovesToTheDead => {
             move_to_the_dead(&mut cluster, &passages, "1,2,3", "1,4,5").await;
         }
+        Way::OnlyLogDamaged => damage_the_only_log(&mut cluster).await,
         Way::OnlyReplicaDown => create_on(&cluster, "t", "3").await,
         _ => create_on(&cluster, "t", "1,2,3").await,
     }
@@ -309,7 +321,7 @@ async fn alone(way: Way) -> Stage {
 }
 
 /// Repeats a command until it succeeds.
-async fn insist(address: &str, arguments: &[&str]) -> Output {
+pub(super) async fn insist(address: &str, arguments: &[&str]) -> Output {
     seek(async || Some(attempt(address, arguments).await).filter(|it| it.status.success())).await
 }
 
@@ -362,6 +374,36 @@ async fn lose_cache_and_broker(cluster: &mut Cluster) {
     cluster.stop(2).await;
     cluster.forget_clean_stop(2);
     cluster.restart(2).await;
+}
+
+/// Creates `t` on broker 1 and damages its record. Then a reader meets that, and a writer comes.
+async fn damage_the_only_log(cluster: &mut Cluster) {
+    create_on(cluster, "t", "1").await;
+    let client = Client::connect(&cluster.addresses()).await.unwrap();
+    let producer = client.producer().build().unwrap();
+    let delivery = producer.send(Record::to("t").value(DAMAGED)).await.unwrap();
+    delivery.await.unwrap();
+    cluster.stop(1).await;
+    damage(&cluster.data_dir(1));
+    cluster.restart(1).await;
+    let address = cluster.addresses();
+    seek(async || {
+        let read = attempt(&address, &["consume", "t", "-e"]).await;
+        noted(&read).contains("DATA_LOSS").then_some(())
+    })
+    .await;
+    let client = Client::connect(&address).await.unwrap();
+    let producer = client.producer().build().unwrap();
+    let _refused = producer.send(Record::to("t").value("while")).await.unwrap();
+    let (explain, place) = (["topic", "explain", "t"], (Some("t"), Some(0)));
+    until_says(
+        &address,
+        &explain,
+        place,
+        "quarantined",
+        &["No other broker"],
+    )
+    .await;
 }
 
 /// Starts a stopped broker with an empty disk. Returns what the command noted.
