@@ -13,8 +13,8 @@ use crate::login_options::LoginOptions;
 use crate::profile::{Given, Said, file};
 use crate::tls_options::TlsOptions;
 
-/// The timeout of a completion. It is short because the shell blocks meanwhile.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The default timeout of a completion. It is short because the shell blocks meanwhile.
+const PATIENCE_MS: u64 = 500;
 
 /// Completes arguments by names that `ask` has from the cluster.
 pub(crate) fn of<F>(ask: fn(Client) -> F) -> ArgValueCompleter
@@ -49,9 +49,12 @@ fn known<F: Future<Output = Result<Vec<String>, Error>>>(ask: fn(Client) -> F) -
     let Ok(runtime) = runtime else {
         return Vec::new();
     };
+    let patience = (line.variable)("HIGHWATER_COMPLETION_TIMEOUT_MS");
+    let patience = patience.and_then(|text| text.parse().ok());
+    let patience = Duration::from_millis(patience.unwrap_or(PATIENCE_MS));
     runtime.block_on(async {
         let names = async { ask(client.connect(&connection.brokers.join(",")).await?).await };
-        let asked = tokio::time::timeout(PATIENCE, names).await;
+        let asked = tokio::time::timeout(patience, names).await;
         asked.ok().and_then(Result::ok).unwrap_or_default()
     })
 }

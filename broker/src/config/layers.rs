@@ -30,6 +30,7 @@ const OTHER_VARIABLES: &[(&str, Option<&str>)] = &[
     ("HIGHWATER_MECHANISM", None),
     ("HIGHWATER_TOKEN_FILE", None),
     ("HIGHWATER_TOKEN_COMMAND", None),
+    ("HIGHWATER_COMPLETION_TIMEOUT_MS", None),
     ("HIGHWATER_LOG", Some("log.level")),
 ];
 

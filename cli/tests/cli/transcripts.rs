@@ -178,6 +178,7 @@ fn execute(command: &str, broker_address: &str, directory: &Path) -> Vec<String>
         .current_dir(directory)
         .env("PATH", join_paths(&search_path))
         .env("HIGHWATER_BROKERS", broker_address)
+        .env("HIGHWATER_COMPLETION_TIMEOUT_MS", "10000")
         .env("COLUMNS", "100")
         .env("XDG_CONFIG_HOME", directory)
         .env_remove("HIGHWATER_PROFILE")
