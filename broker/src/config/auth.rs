@@ -60,8 +60,8 @@ settings! {
         pub keys_ca: PathBuf = PathBuf::new();
         /// File with a bearer token to send to that URL.
         pub keys_token_file: PathBuf = PathBuf::new();
-        /// Reaches that URL through the proxy in `HTTPS_PROXY`, and never without it, unless the URL
-        /// is on loopback.
+        /// Reaches that URL through the proxy in `HTTPS_PROXY`, and never without it, unless the
+        /// URL is on loopback.
         pub keys_use_proxy: bool = false;
         /// The `typ` that the header must have, such as `at+jwt`; empty: any that does not name
         /// another kind of token.

@@ -283,7 +283,7 @@ impl Reassigner {
                 let group = here.group;
                 let elect = ShardOperation::ElectIfNeeded { group };
                 if let Err(error) = self.shards.operate(group, elect) {
-                    debug!(group = group.0, %error, "a moved partition cannot elect its leader yet");
+                    debug!(group = group.0, %error, "a moved partition cannot elect a leader yet");
                 }
                 return None;
             };

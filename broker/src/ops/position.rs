@@ -160,8 +160,8 @@ pub(super) fn check_end_is_known(shared: &PartitionShared) -> Result<(), ApiErro
     let offset = shared.high_watermark();
     let message = format!(
         "the partition's only replica has failed, and where it ends is not known: records from \
-         offset {offset} on may be missing. Retrying does not help; `highwater cluster health` says \
-         what does"
+         offset {offset} on may be missing. Retrying does not help; `highwater cluster health` \
+         says what does"
     );
     Err(ApiError::new(Reason::DataLoss, message).with("offset", offset))
 }

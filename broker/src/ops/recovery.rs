@@ -351,8 +351,8 @@ impl Recovery {
     }
 
     /// Checks what the controller cannot know if a majority of the placed replicas remains: that a
-    /// reassigned partition lacks a majority of the voters that it has now, as its new replicas count
-    /// only once they are promoted, or that a cached one elects nobody.
+    /// reassigned partition lacks a majority of the voters that it has now, as its new replicas
+    /// count only once they are promoted, or that a cached one elects nobody.
     async fn check_voters(&self, recover: &RecoverPartition) -> Result<(), ApiError> {
         let (image, index) = (self.partitions.cluster.image(), recover.partition);
         let in_doubt = image.any_topic_named(&recover.topic).and_then(|topic| {

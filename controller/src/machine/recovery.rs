@@ -119,8 +119,8 @@ impl ControllerMachine {
         let lacks_target = partition.reassignment.as_ref().is_some_and(|moving| {
             moving.target.iter().filter(is_left).count() * 2 <= moving.target.len()
         });
-        // After a power loss a cached partition may need all its replicas. The survivor's broker has
-        // checked that it elects nobody.
+        // After a power loss a cached partition may need all its replicas. The survivor's broker
+        // has checked that it elects nobody.
         let lacks_cached = topic.config.write_caching && left < partition.replicas.len();
         if left * 2 > partition.replicas.len() && !lacks_target && !lacks_cached {
             return cannot(format!(

@@ -348,7 +348,9 @@ fn a_file_that_a_socket_refers_to_is_not_recycled_even_after_a_restart() {
         assert!(!region.is_sendable());
         region.mark();
         if !region.is_sendable() {
-            eprintln!("skipped: the temporary directory has no extended attributes");
+            // Past the harness, which keeps what succeeding tests print to itself.
+            let skip = b"skipped: the temporary directory has no extended attributes\n";
+            std::io::Write::write_all(&mut std::io::stderr(), skip).unwrap();
             return;
         }
         let count = region.send(socket.as_fd()).unwrap();

@@ -338,12 +338,8 @@ impl World {
         else {
             return Ok(());
         };
-        let holds_records = |(group, _): &(&GroupId, _)| {
-            group.0 != COORDINATOR_GROUP
-                && **group != CACHED_GROUP
-                && !TRANSACTIONAL_GROUPS.contains(group)
-        };
-        let hosted: Vec<_> = process.hosted().iter().filter(holds_records).collect();
+        let hosted = process.hosted().iter();
+        let hosted: Vec<_> = hosted.filter(|(group, _)| is_plain(**group)).collect();
         if hosted.is_empty() {
             return Ok(());
         }
@@ -471,4 +467,9 @@ fn told_of(error: &replica::Error, asked: &Attempt) -> Checked<Told> {
         Refusal::UnknownGroup | Refusal::Failed { .. } => Told::NotLeader(None),
         _ => Told::Refused,
     })
+}
+
+/// Whether the ledger knows the records of this group. The others have judges of their own.
+fn is_plain(group: GroupId) -> bool {
+    group.0 != COORDINATOR_GROUP && group != CACHED_GROUP && !TRANSACTIONAL_GROUPS.contains(&group)
 }
