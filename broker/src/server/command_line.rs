@@ -384,7 +384,12 @@ fn print(text: &str) -> anyhow::Result<()> {
 }
 
 fn start_logging(config: &LogConfig) -> anyhow::Result<()> {
-    tracing_subscriber::registry().with(lines(config)?).init();
+    // A process that runs several commands keeps the log of the first.
+    drop(
+        tracing_subscriber::registry()
+            .with(lines(config)?)
+            .try_init(),
+    );
     Ok(())
 }
 
