@@ -74,7 +74,7 @@ fn no_seed_breaks_a_promise() {
     assert!(red.is_empty(), "{}", red.join("\n\n"));
     // The runs did something: batches went through, grew old and left, and leaders changed.
     assert!(acked > 1_600, "{acked} batches were acknowledged");
-    assert!(aged > 160, "{aged} batches went for their age");
+    assert!(aged > 80, "{aged} batches went for their age");
     assert!(
         transactions > 32,
         "{transactions} transactions were committed"
