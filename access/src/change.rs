@@ -73,10 +73,26 @@ pub struct Outcome {
     pub removed_rules: Vec<Rule>,
     /// Rules that were added and did not exist before.
     pub added_rules: Vec<Rule>,
-    /// Brokers on which the change is in force.
+    /// Brokers on which the change is in force, unless [`Self::has_caveat`].
     pub in_force_on: Vec<u32>,
     /// Brokers that are down or behind. They apply the change when they catch up.
     pub pending_on: Vec<u32>,
     /// Human-readable notes for the caller.
     pub warnings: Vec<String>,
+}
+
+impl Outcome {
+    /// How a caveat begins. Brokers and clients of different versions agree on it.
+    const CAVEAT: &str = "do not rely on this: ";
+
+    /// Adds a warning that the change is stored but may lack its effect.
+    pub fn add_caveat(&mut self, why: &str) {
+        self.warnings.push(format!("{}{why}", Self::CAVEAT));
+    }
+
+    /// Whether a warning says that the change may lack its effect, even on brokers that have it.
+    pub fn has_caveat(&self) -> bool {
+        let mut warnings = self.warnings.iter();
+        warnings.any(|warning| warning.starts_with(Self::CAVEAT))
+    }
 }

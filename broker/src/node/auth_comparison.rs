@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::describe::describe;
 use super::tasks;
 use crate::config::AuthConfig;
 use crate::health::{Health, HealthState, finding};
-use crate::peer::Peers;
+use crate::peer::{Peers, describe};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// The settings that brokers compare; empty without logins.
+/// The settings that brokers compare; empty without logins. Other brokers read from its end
+/// whether this one enforces rules.
 pub(super) fn summary(auth: &AuthConfig) -> String {
     if !auth.is_on() {
         return String::new();

@@ -12,7 +12,6 @@ mod controller_service;
 mod controller_start;
 mod copies;
 mod data_directory;
-mod describe;
 mod engine;
 mod error;
 mod founding;

@@ -10,9 +10,8 @@ use std::time::Duration;
 use highwater_proto::{ApiError, BrokerId};
 use tracing::debug;
 
-use super::describe::describe;
 use crate::controller::ClusterView;
-use crate::peer::Peers;
+use crate::peer::{Peers, describe};
 
 /// Time between two questions, each to another broker.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -21,9 +21,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::controller_membership;
-use super::describe::describe;
 use crate::controller::Registrations;
-use crate::peer::Peers;
+use crate::peer::{Peers, describe};
 use crate::raft::Members;
 
 /// How long to wait for the peers.

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use highwater_access::{
     Actor, Change, Delta, Effect, Explanation, Login, Method, Outcome, Policy, Quota, QuotaEntity,
     Rule, RuleFilter, User, UserAction, Verifier,
 };
 use highwater_consensus::Clock;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -21,9 +22,14 @@ use crate::audit::{Audit, Event};
 use crate::cluster::{ControllerClient, unexpected};
 use crate::config::{AuthMethod, Config};
 use crate::controller::{Command, Feature, Response};
+use crate::peer::{Peers, describe};
 
 /// The longest wait before a failed confirmation of the rules is tried again.
 const RETRY_CONFIRMATION: Duration = Duration::from_millis(500);
+/// How long a broker that has just applied a change may take to say whether it enforces rules.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const NO_GROUPS: &str = "nobody is in a group on this broker, because that takes `token` in \
+     auth.methods and a claim in auth.token.groups_claim";
 const NO_ADMINISTRATOR: &str = "this leaves the cluster without an administrator: to get one, run \
      `highwater user create NAME --admin --local DATA_DIR` on a broker's machine";
 
@@ -32,6 +38,7 @@ const NO_ADMINISTRATOR: &str = "this leaves the cluster without an administrator
 pub(crate) struct AccessControl {
     pub(crate) config: Arc<Config>,
     pub(crate) controller: ControllerClient,
+    pub(crate) peers: Peers,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) audit: Audit,
     pub(crate) clock: Clock,
@@ -133,6 +140,10 @@ impl AccessControl {
             warnings,
             ..Outcome::default()
         };
+        if self.names_memberless_group(&change) {
+            outcome.add_caveat(NO_GROUPS);
+        }
+        let needs_enforcement = !matches!(change, Change::Quota(_));
         if validate_only {
             self.controller.check_support(Feature::Security).await?;
             (outcome.removed_rules, outcome.added_rules) =
@@ -156,7 +167,38 @@ impl AccessControl {
                 false => outcome.pending_on.push(broker.0),
             }
         }
+        // A broker that enforces nothing has warned of itself.
+        if needs_enforcement && self.config.auth.requires_login() {
+            let asking = outcome.in_force_on.iter();
+            let asking = asking.map(|id| self.caveat_about(BrokerId(*id), caller.deadline()));
+            let caveats = join_all(asking).await;
+            for why in caveats.into_iter().flatten() {
+                outcome.add_caveat(&why);
+            }
+        }
         Ok(outcome)
+    }
+
+    /// Why another broker may serve what users and rules forbid. Waits for at most half the time to
+    /// `deadline`.
+    async fn caveat_about(&self, broker: BrokerId, deadline: Option<Instant>) -> Option<String> {
+        if broker == self.peers.me().broker {
+            return None;
+        }
+        let timeout = deadline.map_or(ANSWER_TIMEOUT, |end| {
+            ANSWER_TIMEOUT.min((end - Instant::now()) / 2)
+        });
+        let why = match describe(&self.peers, broker, timeout).await {
+            Ok(Some(other)) if other.client_auth.is_empty() => {
+                "enforces nothing, because its auth.methods is empty"
+            }
+            Ok(Some(other)) if other.client_auth.ends_with("auth.enforce = false") => {
+                "enforces nothing, because its auth.enforce is false"
+            }
+            Ok(Some(_)) => return None,
+            Ok(None) | Err(_) => "did not say whether it enforces rules; try again",
+        };
+        Some(format!("broker {} {why}", broker.0))
     }
 
     /// Creates an administrator, unless the cluster has ever had a user.
@@ -306,6 +348,16 @@ impl AccessControl {
         self.config.auth.has(AuthMethod::Certificate) || self.config.auth.has(AuthMethod::Token)
     }
 
+    /// Whether a change adds a rule for a group, while no login here can have groups.
+    fn names_memberless_group(&self, change: &Change) -> bool {
+        let (auth, Change::Rules(rules)) = (&self.config.auth, change) else {
+            return false;
+        };
+        let has_groups = auth.has(AuthMethod::Token) && !auth.token.groups_claim.is_empty();
+        let is_for_group = |rule: &Rule| rule.principal.user_name().is_none();
+        auth.is_on() && !has_groups && rules.add.iter().any(is_for_group)
+    }
+
     fn warnings(&self, change: &Change) -> Vec<String> {
         let auth = &self.config.auth;
         let warning = match change {
@@ -313,7 +365,7 @@ impl AccessControl {
             _ if !auth.is_on() => {
                 Some("auth.methods is empty on this broker, so users and rules have no effect yet")
             }
-            Change::Rules(_) if !auth.enforce => {
+            Change::Rules(_) | Change::User(_, UserAction::SetBlocked(true)) if !auth.enforce => {
                 Some("auth.enforce is false on this broker, so refusals are only reported")
             }
             Change::User(_, UserAction::Create { .. } | UserAction::SetAdmin(true))

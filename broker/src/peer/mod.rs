@@ -24,6 +24,7 @@
 
 mod connection;
 mod counting;
+mod describe;
 pub mod duplicates;
 mod endpoint;
 mod incoming;
@@ -68,6 +69,7 @@ use crate::tls::Tls;
 use crate::trusted_clock::{Doubt, TrustedClock};
 
 pub(crate) use counting::{CountedChannel, Counting};
+pub(crate) use describe::describe;
 pub(crate) use duplicates::RUNNING_AT;
 pub(crate) use leaders::LeaderTable;
 pub(crate) use listener::serve;

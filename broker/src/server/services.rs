@@ -117,6 +117,7 @@ impl Services<'_> {
         ops::AccessControl {
             config: Arc::clone(self.config),
             controller: self.node.controller.clone(),
+            peers: self.node.peers.clone(),
             authorizer: Arc::new(authorizer),
             audit: self.audit.clone(),
             clock: self.clock.clone(),

@@ -1,12 +1,38 @@
 //! What the commands about access say, on a broker that enforces its rules.
 
+use std::time::{Duration, Instant};
+
 use highwater_broker::Broker;
+use highwater_broker::config::Config;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
+use crate::explain::stage::Cluster;
 use crate::support::highwater;
 
 const PASSWORD: &str = "correct horse battery";
+/// Lets a broker start with the method `token`.
+const KEY_SET: &str = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k",
+    "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+
+fn first_admin() -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("admin:{PASSWORD}")).unwrap();
+    file
+}
+
+/// The exit status, stdout and stderr of a command line. `_` in it stands for a space.
+fn run_at(broker: &str, user: &str, password: &str, line: &str) -> (i32, String, String) {
+    let output = highwater()
+        .env("HIGHWATER_PASSWORD", password)
+        .args(["--brokers", broker, "--user", user])
+        .args(line.split(' ').map(|word| word.replace('_', " ")))
+        .output()
+        .unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    let status = output.status.code().unwrap();
+    (status, text(output.stdout), text(output.stderr))
+}
 
 /// A broker with the users `admin` and `ada`, and the topics `secret` and `orders`.
 struct Guarded {
@@ -17,11 +43,15 @@ struct Guarded {
 
 impl Guarded {
     async fn start() -> Self {
-        let first_admin = NamedTempFile::new().unwrap();
-        std::fs::write(&first_admin, format!("admin:{PASSWORD}")).unwrap();
+        Self::start_with(|_| ()).await
+    }
+
+    async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
+        let first_admin = first_admin();
         let builder = Broker::builder().in_memory().configure(|config| {
             config.auth.methods = "scram".into();
             config.auth.first_admin_file = first_admin.path().to_owned();
+            change(config);
         });
         let mut guarded = Self {
             broker: builder.start().await.unwrap(),
@@ -37,17 +67,8 @@ impl Guarded {
         guarded
     }
 
-    /// The exit status, stdout and stderr of a command line. `_` in it stands for a space.
     fn run_as(&self, user: &str, password: &str, line: &str) -> (i32, String, String) {
-        let output = highwater()
-            .env("HIGHWATER_PASSWORD", password)
-            .args(["--brokers", self.broker.address(), "--user", user])
-            .args(line.split(' ').map(|word| word.replace('_', " ")))
-            .output()
-            .unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        let status = output.status.code().unwrap();
-        (status, text(output.stdout), text(output.stderr))
+        run_at(self.broker.address(), user, password, line)
     }
 
     fn run(&self, line: &str) -> (i32, String, String) {
@@ -80,6 +101,7 @@ async fn a_mistyped_block_or_rule_is_not_called_in_force() {
         ("user block Ada", "did you mean ada?"),
         ("user block user:ada", "did you mean User:ada?"),
         ("quota set Ada --requests 5", "did you mean ada?"),
+        ("quota set admin --connections 9", "is an administrator"),
         ("revoke Ada read topic secret", "did you mean ada?"),
     ] {
         guarded.assert_doubted(line, note);
@@ -94,6 +116,7 @@ async fn a_mistyped_block_or_rule_is_not_called_in_force() {
         ("ada read topic secret,orders", "no topic can be called"),
         ("ada read topic secrte", "did you mean secret?"),
         ("ada read group a,b", "a comma does not separate"),
+        ("ada read topic secret --host 0.0.0.0", "0.0.0.0/0?"),
         ("admin read topic secret", "whom no deny rule binds"),
     ] {
         guarded.assert_doubted(&format!("grant {rule} --deny"), note);
@@ -104,11 +127,91 @@ async fn a_mistyped_block_or_rule_is_not_called_in_force() {
     for line in [
         "grant ada read topic secret --deny",
         "grant * write topic future-* --deny",
-        "grant Group:cn=ops,o=example all topic * --deny",
         "revoke user:ada read topic secret --deny",
         "user block ada",
     ] {
         guarded.assert_in_force(line);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_for_a_group_is_in_force_only_where_logins_have_groups() {
+    let keys = NamedTempFile::new().unwrap();
+    std::fs::write(&keys, KEY_SET).unwrap();
+    for (methods, claim, has_groups) in [
+        ("scram", "groups", false),
+        ("scram,token", "", false),
+        ("scram,token", "groups", true),
+    ] {
+        let guarded = Guarded::start_with(|config| {
+            config.auth.methods = methods.into();
+            let token = &mut config.auth.token;
+            (token.issuer, token.audience) = ("i".into(), "a".into());
+            token.keys = keys.path().display().to_string();
+            token.groups_claim = claim.into();
+        })
+        .await;
+        let rule = "Group:cn=ops,o=example all topic * --deny";
+        match has_groups {
+            true => guarded.assert_in_force(&format!("grant {rule}")),
+            false => guarded.assert_doubted(&format!("grant {rule}"), "auth.token.groups_claim"),
+        }
+        guarded.assert_in_force(&format!("revoke {rule}"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_not_in_force_while_another_broker_enforces_nothing() {
+    let first_admin = first_admin();
+    for (methods, enforce, why) in [
+        ("scram", false, Some("auth.enforce is false")),
+        ("", true, Some("auth.methods is empty")),
+        ("scram", true, None),
+    ] {
+        let cluster = Cluster::start_with(|broker, config| {
+            config.auth.methods = if broker == 3 { methods } else { "scram" }.into();
+            config.auth.enforce = broker != 3 || enforce;
+            if broker == 1 {
+                config.auth.first_admin_file = first_admin.path().to_owned();
+            }
+        })
+        .await;
+        let run = |line| run_at(&cluster.addresses_of(&[1]), "admin", PASSWORD, line);
+        assert_eq!(run("user create ada").0, 0);
+        for line in ["grant ada read topic secret --deny", "user block ada"] {
+            // A broker that has just started may count as down.
+            let deadline = Instant::now() + Duration::from_secs(60);
+            let (said, notes) = loop {
+                let (status, said, notes) = run(line);
+                assert_eq!(status, 0, "{line}: {notes}");
+                if said.contains("on 3 of 3") && !notes.contains("did not say") {
+                    break (said, notes);
+                }
+                assert!(Instant::now() < deadline, "{line}: {said}{notes}");
+            };
+            let state = why.map_or("in force on", |_| "stored on");
+            assert!(said.contains(state), "{line}: {said}{notes}");
+            if let Some(why) = why {
+                let note = format!("broker 3 enforces nothing, because its {why}");
+                assert!(notes.contains(&note), "{line}: {notes}");
+                assert!(!notes.contains("broker 2"), "{line}: {notes}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_rule_and_a_denied_describe_are_noted() {
+    let guarded = Guarded::start().await;
+    guarded.assert_in_force("grant ada read topic secret");
+    guarded.assert_in_force("grant ada describe topic secret --deny");
+    for (line, note) in [
+        ("revoke ada read topic order", "there is no such rule"),
+        ("explain ada read topic secret", "also need describe"),
+    ] {
+        let (status, _, notes) = guarded.run(line);
+        assert_eq!(status, 0, "{line}: {notes}");
+        assert!(notes.contains(note), "{line}: {notes}");
     }
 }
 

@@ -173,7 +173,7 @@ fn suggest<'a>(name: &str, known: impl Iterator<Item = &'a String>) -> Option<St
         .map(|near| format!("did you mean {}?", quoted(near)))
 }
 
-/// A note for each resource or operation that may be mistyped.
+/// A note for each resource, operation or host that may be mistyped.
 pub(super) async fn of_resources(admin: &Admin, rules: &[Rule]) -> BTreeSet<String> {
     let denies_topic =
         |rule: &Rule| rule.effect == Effect::Deny && rule.resource_type == ResourceType::Topic;
@@ -190,6 +190,12 @@ pub(super) async fn of_resources(admin: &Admin, rules: &[Rule]) -> BTreeSet<Stri
             && let Err(error) = words::check_operation(rule.operation, kind)
         {
             return Some(format!("`{rule}` has no effect: {error}"));
+        }
+        let host = rule.host.to_string();
+        if matches!(host.as_str(), "0.0.0.0" | "::") {
+            return Some(format!(
+                "no client has the address {host}; did you mean {host}/0?"
+            ));
         }
         if kind != ResourceType::Topic {
             return slip.map(|slip| format!("this names the one {kind} {name}; {slip}"));

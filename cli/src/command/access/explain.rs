@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use clap::Args;
+use highwater_client::Admin;
 use highwater_client::access::{
     Effect, Explanation, Host, Login, Operation, Pattern, Principal, Resource, ResourceType, Rule,
     Verdict,
@@ -67,6 +68,11 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         if operation == Operation::Delete && by.is_some_and(|kind| kind != resource.kind()) {
             notes.push("this allows deleting the topic, but not trimming its records".to_owned());
         }
+        if answer.verdict == Verdict::Allowed
+            && matches!(operation, Operation::Read | Operation::Write)
+        {
+            notes.extend(undescribable(&admin, &login, resource).await);
+        }
         Ok((answer, by_address, notes))
     })
     .await?;
@@ -97,6 +103,19 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     Ok(())
+}
+
+/// A note if a rule denies describing a topic, which clients do before they read or write it.
+async fn undescribable(admin: &Admin, login: &Login, resource: Resource<'_>) -> Option<String> {
+    if resource.kind() != ResourceType::Topic {
+        return None;
+    }
+    let answer = admin.explain_access(login, Operation::Describe, resource);
+    let denial = answer.await.ok()?.rule;
+    let denial = denial.filter(|rule| rule.effect == Effect::Deny)?;
+    Some(format!(
+        "clients also need describe, which is refused by the rule: {denial}"
+    ))
 }
 
 /// Keeps the rules with a host that apply, if any of them could change the answer.

@@ -124,7 +124,17 @@ pub(super) async fn revoke(options: Options, context: &CommandContext) -> Result
         notes.extend(still_allowed(&admin, &named, &outcome.removed_rules).await);
     }
     let doubts = Doubts::with(&admin, notes).await;
-    rules::print(context, &outcome, &doubts, options.dry_run)
+    rules::print(context, &outcome, &doubts, options.dry_run)?;
+    if outcome.removed_rules.is_empty()
+        && doubts.notes.is_empty()
+        && let Some(rule) = named.first()
+    {
+        context.note(&format!(
+            "note: there is no such rule; see: highwater rules {}",
+            words::quoted(rule.principal.as_str())
+        ));
+    }
+    Ok(())
 }
 
 async fn has_no_group(admin: &Admin, rule: &Rule) -> bool {

@@ -2,7 +2,9 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use highwater_client::access::{Limit, Quota, QuotaChange, QuotaEntity, QuotaKind};
+use highwater_client::access::{
+    Limit, Principal, Quota, QuotaChange, QuotaEntity, QuotaKind, Verdict,
+};
 use highwater_terminal::{Size, Table, human_bytes};
 use serde_json::{Map, Value, json};
 
@@ -106,6 +108,13 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
             && !change.set.limits.is_empty()
         {
             doubts.notes = doubts::of_user(&admin, name).await;
+            if change.set.limits.contains_key(&QuotaKind::Connections)
+                && let Ok(who) = Principal::user(name)
+                && doubts::standing(&admin, &who).await == Some(Verdict::Administrator)
+            {
+                let note = format!("{who} is an administrator, whom no limit on connections binds");
+                doubts.notes.push(note);
+            }
         }
         Ok((outcome, doubts))
     })

@@ -63,7 +63,7 @@ fn reach(outcome: &Outcome, doubts: &Doubts) -> String {
         return String::new();
     }
     let brokers = counted((applied + pending.len()) as u64, "broker");
-    let state = if doubts.is_empty() {
+    let state = if doubts.is_empty() && !outcome.has_caveat() {
         "in force"
     } else {
         "stored"

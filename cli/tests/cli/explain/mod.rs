@@ -8,7 +8,7 @@ mod group;
 mod reserved_port;
 mod scrub;
 mod silence;
-mod stage;
+pub(crate) mod stage;
 mod topic;
 mod transaction;
 mod unwritable;

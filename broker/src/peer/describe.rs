@@ -7,11 +7,11 @@ use highwater_proto::internal::v1::{DescribeRequest, DescribeResponse};
 use highwater_proto::{ApiError, BrokerId};
 use uuid::Uuid;
 
-use crate::peer::Peers;
+use super::Peers;
 
 /// A broker's description of itself and of this broker; `None` if a different broker answers, or
 /// one of another cluster.
-pub(super) async fn describe(
+pub(crate) async fn describe(
     peers: &Peers,
     broker: BrokerId,
     timeout: Duration,
