@@ -75,6 +75,9 @@ fn explain_tls(what: impl Into<String>, addresses: &str, problem: &TlsProblem) -
         }
         TlsProblem::CertificateWanted | TlsProblem::CertificateRefused => failure
             .remedy("present a certificate that it accepts: --tls-certificate FILE --tls-key FILE"),
+        TlsProblem::CertificateNotForClients => failure.remedy(
+            "present one with extendedKeyUsage=clientAuth: --tls-certificate FILE --tls-key FILE",
+        ),
         _ => failure,
     }
 }
@@ -235,6 +238,8 @@ mod tests {
         );
         let not_spoken = explained(TlsProblem::NotSpoken);
         assert!(not_spoken.contains("leave out --tls"), "{not_spoken}");
+        let usage = explained(TlsProblem::CertificateNotForClients);
+        assert!(usage.contains("extendedKeyUsage=clientAuth"), "{usage}");
     }
 
     #[test]

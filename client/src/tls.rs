@@ -170,6 +170,8 @@ const OF_CERTIFICATES: &[AlertDescription] = &[
     AlertDescription::CertificateUnknown,
     AlertDescription::CertificateExpired,
     AlertDescription::CertificateRevoked,
+    AlertDescription::UnsupportedCertificate,
+    AlertDescription::AccessDenied,
 ];
 
 /// The TLS problem that prevented a connection.
@@ -203,6 +205,12 @@ pub enum TlsProblem {
     /// The broker refuses the client's certificate.
     #[error("the broker refused the client's certificate")]
     CertificateRefused,
+    /// The broker refuses the client's certificate as one of the wrong kind.
+    #[error(
+        "the broker refused the client's certificate, which probably lacks the extended key usage \
+         clientAuth"
+    )]
+    CertificateNotForClients,
     /// Something else.
     #[error("TLS failed: {0}")]
     Other(String),
@@ -247,6 +255,7 @@ impl TlsProblem {
     fn of_alert(alert: AlertDescription) -> Self {
         match alert {
             AlertDescription::CertificateRequired => Self::CertificateWanted,
+            AlertDescription::UnsupportedCertificate => Self::CertificateNotForClients,
             _ => Self::CertificateRefused,
         }
     }
