@@ -104,8 +104,9 @@ settings! {
         /// other brokers in the same way (`server.tls`). Set it on all brokers or on none, unless
         /// the next two settings bridge the difference.
         pub tls: bool = false;
-        /// With `tls`, also accepts connections without TLS, from any host: for turning TLS on one
-        /// broker at a time.
+        /// With `tls`, also accepts connections without TLS: for turning TLS on one broker at a
+        /// time. While logins are enforced, only those of the broker's own system user and root,
+        /// unless `insecure` is set.
         pub accept_plaintext: bool = false;
         /// With `tls`, still connects to other brokers without TLS: until all of them have `tls`.
         pub connect_plaintext: bool = false;

@@ -23,8 +23,14 @@ const ROOT: u32 = 0;
 /// How often a connection is looked at until the other end has accepted it.
 const ACCEPT_POLL: Duration = Duration::from_millis(5);
 const REMEDY: &str = "with logins enforced, brokers without TLS must run as one system user on one \
-     machine; otherwise set `server.peer.tls = true`, or, if everybody who can reach the peer port \
-     may administer the cluster, `cluster.seeds` and `insecure = true`";
+     machine; otherwise set `server.peer.tls = true` on all brokers, without \
+     `server.peer.connect_plaintext`, or, if everybody who can reach the peer port may administer \
+     the cluster, `cluster.seeds` and `insecure = true`";
+/// For a broker that has TLS and still connects without it.
+const REMEDY_IN_ROUNDS: &str = "with logins enforced, `server.peer.connect_plaintext` needs \
+     brokers of one system user on one machine. Remove it if all brokers have `server.peer.tls`; \
+     otherwise set `insecure = true` until the last round of turning TLS on. Until then, everybody \
+     who can reach the peer port may administer the cluster";
 
 /// The ids of the system users who are let in.
 #[derive(Clone, Debug)]
@@ -63,7 +69,8 @@ impl Owners {
         if peer.tls && !peer.connect_plaintext {
             return Ok(());
         }
-        let refused = |problem| io::Error::other(format!("{problem}: {REMEDY}"));
+        let remedy = if peer.tls { REMEDY_IN_ROUNDS } else { REMEDY };
+        let refused = |problem| io::Error::other(format!("{problem}: {remedy}"));
         let seeds = config.cluster.seeds();
         for seed in seeds.iter().filter(|one| one.broker.0 != config.broker_id) {
             if self.judge(Wanted::listener(address).user().await).is_err() {
@@ -228,6 +235,13 @@ mod tests {
         owners.check_seeds(&config, address).await.unwrap();
         let error = others().check_seeds(&config, address).await.unwrap_err();
         assert!(error.to_string().contains("server.peer.tls"), "{error}");
+        config.server.peer.tls = true;
+        config.server.peer.connect_plaintext = true;
+        let error = others().check_seeds(&config, address).await.unwrap_err();
+        assert!(
+            error.to_string().contains("until the last round"),
+            "{error}"
+        );
     }
 
     #[tokio::test]
