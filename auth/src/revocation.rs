@@ -3,12 +3,12 @@
 //! A list counts for a certificate if the key that issued the certificate has signed it. Of those,
 //! the newest counts. An authority needs no list; if the file has some in its name and it signed
 //! none of them, its certificates cannot be judged and are refused. A list whose next update is
-//! overdue still counts.
+//! overdue still counts, and so does one that a changed file drops or sets back.
 //!
 //! Left out: delta lists and indirect lists. A file with one is refused.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, PoisonError};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustls::pki_types::CertificateDer;
 use webpki::VerifiedPath;
@@ -26,7 +26,11 @@ const DELTA: &str = "2.5.29.27";
 
 /// The revocation lists of a file.
 #[derive(Debug, Default)]
-pub struct RevocationLists(Vec<List>);
+pub struct RevocationLists {
+    of_file: Vec<Arc<List>>,
+    /// Lists of earlier files that none of this file follows.
+    kept: Vec<Arc<List>>,
+}
 
 /// Why a file of revocation lists cannot be used. Lists are counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,6 +67,12 @@ pub struct Overdue {
     pub next_update: i64,
 }
 
+/// What the lists need to know of a trusted authority.
+struct Authority {
+    name: Vec<u8>,
+    key: Vec<u8>,
+}
+
 #[derive(Debug)]
 struct List {
     der: Vec<u8>,
@@ -92,19 +102,82 @@ impl RevocationLists {
                 let place = lists.len() + 1;
                 let parsed = CertificateRevocationList::from_der(rest);
                 let (after, list) = parsed.map_err(|_| Error::Damaged(place))?;
-                lists.push(List::new(&list).ok_or(Error::Unsupported(place))?);
+                lists.push(Arc::new(List::new(&list).ok_or(Error::Unsupported(place))?));
                 rest = after;
                 if rest.trim_ascii().is_empty() {
                     break;
                 }
             }
         }
-        Ok(Self(lists))
+        Ok(Self {
+            of_file: lists,
+            kept: Vec::new(),
+        })
+    }
+
+    /// Keeps the lists of `previous` that the file drops or sets back. That includes those of
+    /// unknown authorities, which may be intermediate ones that only clients present.
+    pub fn keep(&mut self, previous: &Self, trusted: &[CertificateDer<'_>]) {
+        let trusted = Authority::all(trusted);
+        for old in previous.all() {
+            let namesakes = Vec::from_iter(trusted.iter().filter(|one| one.name == old.issuer));
+            let is_of_trusted = namesakes.iter().any(|one| old.is_signed_by(&one.key));
+            let keys = old.known_signers();
+            // Keeping this one would only lock out the clients of the authority that it names.
+            let is_of_other_key = !namesakes.is_empty() && !is_of_trusted && keys.is_empty();
+            let is_followed = self
+                .of_file
+                .iter()
+                .any(|new| new.follows(old) && keys.iter().all(|key| new.is_signed_by(key)));
+            if !is_of_other_key && !is_followed {
+                self.kept.push(Arc::clone(old));
+            }
+        }
+    }
+
+    /// Forgets which issuers have signed the lists, for when other authorities are trusted.
+    pub fn forget_signers(&self) {
+        for list in self.all() {
+            list.signers().clear();
+        }
+    }
+
+    /// The names in the lists that are kept.
+    pub fn kept(&self) -> BTreeSet<&str> {
+        self.kept.iter().map(|list| &*list.issuer_name).collect()
+    }
+
+    /// Those of them that are known to count: a trusted authority has signed the list, or an
+    /// intermediate one that a client has presented.
+    pub fn kept_in_force(&self) -> BTreeSet<&str> {
+        let lists = self.kept.iter().filter(|list| list.has_known_signer());
+        lists.map(|list| &*list.issuer_name).collect()
+    }
+
+    /// The trusted authorities that have signed none of the lists in their name. Their certificates
+    /// are refused.
+    pub fn unverified(&self, trusted: &[CertificateDer<'_>]) -> BTreeSet<String> {
+        let name_if_unverified = |authority: &Authority| {
+            let lists = Vec::from_iter(self.all().filter(|list| list.issuer == authority.name));
+            let is_verified = lists.iter().any(|list| list.is_signed_by(&authority.key));
+            let first = lists.first().filter(|_| !is_verified)?;
+            Some(first.issuer_name.clone())
+        };
+        let trusted = Authority::all(trusted);
+        trusted.iter().filter_map(name_if_unverified).collect()
+    }
+
+    /// The names in the lists if none is that of a trusted authority, and otherwise nothing.
+    pub fn unrelated(&self, trusted: &[CertificateDer<'_>]) -> BTreeSet<String> {
+        if trusted.iter().any(|one| self.has_list_of(one)) {
+            return BTreeSet::new();
+        }
+        self.all().map(|list| list.issuer_name.clone()).collect()
     }
 
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all().next().is_none()
     }
 
     /// Checks each certificate of a path below its trusted authority.
@@ -140,7 +213,8 @@ impl RevocationLists {
 
     /// The lists that count and whose next update is before `now`, in seconds since the Unix epoch.
     pub fn overdue(&self, now: i64) -> Vec<Overdue> {
-        let all = Vec::from_iter(&self.0);
+        let kept = self.kept.iter().filter(|list| list.has_known_signer());
+        let all = Vec::from_iter(self.of_file.iter().chain(kept));
         let overdue = newest(&all).filter_map(|list| {
             Some(Overdue {
                 next_update: list.next_update.filter(|due| *due < now)?,
@@ -150,10 +224,14 @@ impl RevocationLists {
         overdue.collect()
     }
 
+    fn all(&self) -> impl Iterator<Item = &Arc<List>> {
+        self.of_file.iter().chain(&self.kept)
+    }
+
     fn has_list_of(&self, authority: &[u8]) -> bool {
         x509_parser::parse_x509_certificate(authority).is_ok_and(|(_, parsed)| {
             let name = parsed.subject().as_raw();
-            self.0.iter().any(|list| list.issuer == name)
+            self.all().any(|list| list.issuer == name)
         })
     }
 
@@ -161,7 +239,7 @@ impl RevocationLists {
         let parsed = x509_parser::parse_x509_certificate(certificate);
         let (_, certificate) = parsed.map_err(|_| Refusal::Unknown)?;
         let issuer = certificate.issuer().as_raw();
-        let mut lists = Vec::from_iter(self.0.iter().filter(|list| list.issuer == issuer));
+        let mut lists = Vec::from_iter(self.all().filter(|list| list.issuer == issuer));
         if lists.is_empty() {
             return Ok(());
         }
@@ -177,9 +255,22 @@ impl RevocationLists {
 }
 
 /// The lists that no other one replaces.
-fn newest<'a>(lists: &'a [&'a List]) -> impl Iterator<Item = &'a List> {
-    let is_newest = |list: &&List| !lists.iter().any(|other| other.replaces(list));
+fn newest<'a>(lists: &'a [&'a Arc<List>]) -> impl Iterator<Item = &'a Arc<List>> {
+    let is_newest = |list: &&Arc<List>| !lists.iter().any(|other| other.replaces(list));
     lists.iter().copied().filter(is_newest)
+}
+
+impl Authority {
+    fn all(certificates: &[CertificateDer<'_>]) -> Vec<Self> {
+        let of = |certificate: &CertificateDer<'_>| {
+            let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+            Some(Self {
+                name: parsed.subject().as_raw().to_vec(),
+                key: parsed.public_key().raw.to_vec(),
+            })
+        };
+        certificates.iter().filter_map(of).collect()
+    }
 }
 
 impl List {
@@ -221,13 +312,33 @@ impl List {
         is_newer && self.issuer == other.issuer && self.scope == other.scope
     }
 
+    /// Whether it is newer than `old`, or is not older and revokes all that `old` does.
+    fn follows(&self, old: &Self) -> bool {
+        let is_as_good = || !old.replaces(self) && self.serials.is_superset(&old.serials);
+        self.replaces(old) || (self.issuer == old.issuer && is_as_good())
+    }
+
+    fn signers(&self) -> MutexGuard<'_, HashMap<Vec<u8>, bool>> {
+        self.signers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn known_signers(&self) -> Vec<Vec<u8>> {
+        let signers = self.signers();
+        let signed = signers.iter().filter(|(_, has_signed)| **has_signed);
+        signed.map(|(key, _)| key.clone()).collect()
+    }
+
+    fn has_known_signer(&self) -> bool {
+        !self.known_signers().is_empty()
+    }
+
     fn is_signed_by(&self, key: &[u8]) -> bool {
         let verify = || {
             let (_, list) = CertificateRevocationList::from_der(&self.der).ok()?;
             let (_, key) = SubjectPublicKeyInfo::from_der(key).ok()?;
             list.verify_signature(&key).ok()
         };
-        let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut signers = self.signers();
         let known = signers.entry(key.to_vec());
         *known.or_insert_with(|| verify().is_some())
     }
@@ -244,6 +355,10 @@ mod tests {
 
     /// What a file says about `leaf`, which `intermediate` issued, which `root` issued.
     fn judge(content: impl AsRef<[u8]>) -> Result<(), Refusal> {
+        judge_by(&RevocationLists::parse(content.as_ref()).unwrap())
+    }
+
+    fn judge_by(lists: &RevocationLists) -> Result<(), Refusal> {
         let [leaf, intermediate, root] =
             ["leaf", "intermediate", "root"].map(|name| certificates(sample(name).as_bytes()));
         let [leaf, intermediate, root] = [leaf, intermediate, root].map(Result::unwrap);
@@ -253,12 +368,58 @@ mod tests {
         let (algorithms, usage) = (webpki::ALL_VERIFICATION_ALGS, KeyUsage::client_auth());
         let path =
             leaf.verify_for_usage(algorithms, &anchors, &intermediate, now, usage, None, None);
-        let lists = RevocationLists::parse(content.as_ref()).unwrap();
         lists.check(&path.unwrap())
     }
 
     fn joined(names: &[&str]) -> String {
         names.iter().map(|name| sample(name)).collect()
+    }
+
+    fn parsed(names: &[&str]) -> RevocationLists {
+        RevocationLists::parse(joined(names).as_bytes()).unwrap()
+    }
+
+    fn trusting(name: &str) -> Vec<CertificateDer<'static>> {
+        certificates(sample(name).as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_list_that_a_file_drops_or_sets_back_is_kept() {
+        for (next, is_kept) in [
+            (&["list-1-empty"][..], true),
+            (&["list-9-other-key"], true),
+            (&["list-1-empty", "list-9-other-key"], true),
+            (&["list-9-other-scope"], true),
+            (&["list-2-leaf"], false),
+            (&["list-3-empty"], false),
+            (&["list-version-1-leaf"], false),
+        ] {
+            let mut lists = parsed(next);
+            lists.keep(&parsed(&["list-2-leaf"]), &trusting("intermediate"));
+            assert_eq!(!lists.kept_in_force().is_empty(), is_kept, "{next:?}");
+            let verdict = judge_by(&lists);
+            assert!(!is_kept || verdict == Err(Refusal::Revoked), "{next:?}");
+        }
+    }
+
+    #[test]
+    fn the_list_of_an_intermediate_that_only_clients_present_is_kept() {
+        let mut lists = parsed(&["list-1-empty"]);
+        lists.keep(&parsed(&["list-2-leaf"]), &trusting("root"));
+        assert!(lists.kept_in_force().is_empty());
+        assert_eq!(judge_by(&lists), Err(Refusal::Revoked));
+        assert_eq!(Vec::from_iter(lists.kept_in_force()), ["CN=intermediate"]);
+    }
+
+    #[test]
+    fn lists_that_fit_no_trusted_authority_are_named() {
+        let (root, intermediate) = (trusting("root"), trusting("intermediate"));
+        let name = BTreeSet::from(["CN=intermediate".to_owned()]);
+        let (right, wrong) = (parsed(&["list-2-leaf"]), parsed(&["list-9-other-key"]));
+        assert_eq!(wrong.unverified(&intermediate), name);
+        assert!(right.unverified(&intermediate).is_empty());
+        assert_eq!(right.unrelated(&root), name);
+        assert!(right.unrelated(&intermediate).is_empty());
     }
 
     #[test]

@@ -137,6 +137,12 @@ impl AuthConfig {
         items(&self.super_users, ';')
     }
 
+    /// Those that look like several with commas between them. A name may have commas.
+    pub(crate) fn joined_super_users(&self) -> impl Iterator<Item = &str> {
+        self.super_users()
+            .filter(|one| items(one, ',').skip(1).any(is_principal))
+    }
+
     pub(super) fn check(&self, check: &mut Check, server: &ServerConfig) {
         let methods = format!("{:?}", self.methods);
         check.that(

@@ -26,6 +26,16 @@ pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
         let message = format!("{problem}. {effect}");
         findings.push(finding(state, "TLS_FILE_NOT_USED", message));
     }
+    for message in tls.kept_lists() {
+        findings.push(finding(HealthState::Critical, "TLS_FILE_NOT_USED", message));
+    }
+    for message in tls.unverified_lists() {
+        findings.push(finding(
+            HealthState::Warning,
+            "REVOCATION_LIST_UNVERIFIED",
+            message,
+        ));
+    }
     for list in tls.overdue_lists(now) {
         let late = now.saturating_sub(list.next_update.try_into().unwrap_or_default());
         let message = format!(

@@ -225,13 +225,24 @@ pub fn main_with(
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error:#}");
+            eprintln!("error: {}", with_causes(&error));
             match error.downcast_ref() {
                 Some(Error::Removed { .. }) => ExitCode::from(REMOVED_STATUS),
                 _ => ExitCode::FAILURE,
             }
         }
     }
+}
+
+/// The error and its causes, without those that its message already has.
+fn with_causes(error: &anyhow::Error) -> String {
+    let mut text = error.to_string();
+    for cause in error.chain().skip(1).map(ToString::to_string) {
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
 }
 
 fn configure(command: &ConfigCommand) -> anyhow::Result<()> {
@@ -242,6 +253,15 @@ fn configure(command: &ConfigCommand) -> anyhow::Result<()> {
             let config = effective.into_config();
             check_tls(&config)?;
             check_token_keys(&config)?;
+            for doubt in tls::doubts_about_lists(&config) {
+                eprintln!("warning: {doubt}");
+            }
+            for joined in config.auth.joined_super_users() {
+                eprintln!(
+                    "note: auth.super_users has {joined:?} as one principal: separate several with \
+                     semicolons"
+                );
+            }
             for exposed in super::secrets::files(&config, true).findings() {
                 eprintln!("warning: {}", exposed.message);
             }

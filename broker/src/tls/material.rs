@@ -1,5 +1,6 @@
 //! Builds the TLS configurations from the configured files.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -80,6 +81,10 @@ pub(super) struct Material {
     pub(super) probes: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
     pub(super) lists: Arc<RevocationLists>,
+    /// The authorities of clients that have signed none of the lists in their name.
+    unverified: BTreeSet<String>,
+    /// The names in the lists, if none is that of an authority of clients.
+    unrelated: BTreeSet<String>,
     /// The last second in which the certificate is valid, since the Unix epoch.
     pub(super) certificate_end: Option<u64>,
     /// The certificate of this broker, followed by those between it and its authority.
@@ -156,6 +161,15 @@ fn read(key: &'static str, path: &Path) -> Result<Content, Error> {
 impl Material {
     /// Builds the TLS configurations from the files.
     pub(super) fn of(files: Files, source: &Source) -> Result<Self, Error> {
+        Self::after(None, files, source)
+    }
+
+    /// Likewise, with the revocation lists of `previous` that the files drop or set back.
+    pub(super) fn after(
+        previous: Option<&Self>,
+        files: Files,
+        source: &Source,
+    ) -> Result<Self, Error> {
         let wrong = |key| move |problem| source.wrong(key, problem);
         let identity =
             Identity::parse(&files.certificate, &files.key).map_err(|(form, error)| {
@@ -166,12 +180,7 @@ impl Material {
                 };
                 source.wrong(key, error.into())
             })?;
-        let lists = files
-            .client_revoked
-            .as_ref()
-            .map(|pem| RevocationLists::parse(pem));
-        let lists = lists.transpose().map_err(Problem::from);
-        let lists = Arc::new(lists.map_err(wrong(CLIENT_REVOKED))?.unwrap_or_default());
+        let (lists, issuers) = lists_and_issuers(previous, &files, source)?;
         let clients = files
             .client_ca
             .as_ref()
@@ -201,6 +210,8 @@ impl Material {
             peers: server(BETWEEN_BROKERS, of_peers.map_err(wrong(PEER_CA))?, HTTP_2)?,
             probes: server(WITH_OTHERS, nobody(), HTTP_1)?,
             dial: Arc::new(client_config(&identity, trusted).map_err(wrong(CERTIFICATE))?),
+            unverified: lists.unverified(&issuers),
+            unrelated: lists.unrelated(&issuers),
             lists,
             certificate_end: names.and_then(|names| names.not_after.try_into().ok()),
             chain: identity.chain,
@@ -222,6 +233,54 @@ impl Material {
     pub(super) fn is_for_brokers(&self) -> bool {
         self.of_brokers.is_some()
     }
+
+    /// A message for each authority whose clients are refused for want of a list that it signed.
+    pub(super) fn unverified_lists(&self) -> Vec<String> {
+        let message = |name| {
+            format!(
+                "an authority {name} in {CLIENT_CA} has signed none of the lists in its name in \
+                 {CLIENT_REVOKED}, so all its clients are refused. Add a list that it has signed: \
+                 authorities with one name and different keys need a list each"
+            )
+        };
+        self.unverified.iter().map(message).collect()
+    }
+
+    /// Those messages, and one if the lists may revoke nothing.
+    pub(super) fn doubts_about_lists(&self) -> Vec<String> {
+        let mut doubts = self.unverified_lists();
+        if !self.unrelated.is_empty() {
+            let names = Vec::from_iter(self.unrelated.iter().map(String::as_str)).join("; ");
+            doubts.push(format!(
+                "no list in {CLIENT_REVOKED} is of an authority in {CLIENT_CA}. They are of \
+                 {names}, and revoke nothing unless clients present that as an intermediate \
+                 authority. Add the lists of the trusted authorities"
+            ));
+        }
+        doubts
+    }
+}
+
+/// The revocation lists, and the authorities of clients that they do not revoke.
+fn lists_and_issuers(
+    previous: Option<&Material>,
+    files: &Files,
+    source: &Source,
+) -> Result<(Arc<RevocationLists>, Vec<CertificateDer<'static>>), Error> {
+    let (Some(revoked), Some(trusted)) = (&files.client_revoked, &files.client_ca) else {
+        return Ok((Arc::default(), Vec::new()));
+    };
+    let lists = RevocationLists::parse(revoked);
+    let mut lists = lists.map_err(|error| source.wrong(CLIENT_REVOKED, error.into()))?;
+    let trusted = certificates(trusted).map_err(|error| source.wrong(CLIENT_CA, error.into()))?;
+    if let Some(previous) = previous {
+        if previous.files.client_ca != files.client_ca {
+            previous.lists.forget_signers();
+        }
+        lists.keep(&previous.lists, &trusted);
+    }
+    let issuers = lists.unrevoked(&trusted);
+    Ok((Arc::new(lists), issuers))
 }
 
 /// Checks that other brokers would accept the certificate as that of `broker`.

@@ -99,6 +99,9 @@ impl Tls {
                 "the certificate of this broker is in use, and others may refuse it"
             );
         }
+        for doubt in material.doubts_about_lists() {
+            warn!("{doubt}");
+        }
         let millis = |value: u32| Duration::from_millis(u64::from(value));
         Ok(Some(Self {
             source: Arc::new(source),
@@ -134,6 +137,18 @@ impl Tls {
     /// The revocation lists in use that should have been replaced by `now`, in the same unit.
     pub(crate) fn overdue_lists(&self, now: u64) -> Vec<Overdue> {
         self.current.load().lists.overdue(now.cast_signed())
+    }
+
+    /// A message for each trusted authority whose list the file has dropped or set back.
+    pub(crate) fn kept_lists(&self) -> Vec<String> {
+        let material = self.current.load();
+        let names = material.lists.kept_in_force();
+        names.into_iter().map(kept_list).collect()
+    }
+
+    /// A message for each authority whose clients are refused for want of a list that it signed.
+    pub(crate) fn unverified_lists(&self) -> Vec<String> {
+        self.current.load().unverified_lists()
     }
 
     /// The parts whose changed files are not in use, and why.
@@ -189,17 +204,33 @@ impl Tls {
         if current.files == files {
             return Ok(());
         }
-        let material = Material::of(files, &self.source)?;
+        let material = Material::after(Some(&*current), files, &self.source)?;
         if part == Part::Own
             && let Err(error) = material.check(&self.source, now)
             && !matches!(error.problem, Problem::Authority)
         {
             return Err(error);
         }
+        let mut doubts = material.doubts_about_lists();
+        if part == Part::Revocations {
+            doubts.extend(material.lists.kept().into_iter().map(kept_list));
+        }
         self.current.store(Arc::new(material));
         info!(?part, "changed TLS files are in use");
+        for doubt in doubts {
+            warn!("{doubt}");
+        }
         Ok(())
     }
+}
+
+fn kept_list(authority: &str) -> String {
+    format!(
+        "the file that server.tls.client_revoked names has lost the revocation list of \
+         {authority}, or has an older one. The previous list stays in use until a restart, which \
+         lets in what only that list revokes. Put the authority's newest list into the file; to \
+         drop the list on purpose, restart the broker"
+    )
 }
 
 /// Whether a listener has TLS.
@@ -220,6 +251,16 @@ pub fn check(config: &Config) -> Result<Option<Error>, Error> {
     let source = Source::of(config);
     let material = Material::of(source.read()?, &source)?;
     judge(&material, &source, UnixTime::now())
+}
+
+/// What a broker would warn of in its revocation lists; nothing for files that [`check`] refuses.
+pub(crate) fn doubts_about_lists(config: &Config) -> Vec<String> {
+    if !is_wanted(config) {
+        return Vec::new();
+    }
+    let source = Source::of(config);
+    let material = source.read().and_then(|files| Material::of(files, &source));
+    material.map_or_else(|_| Vec::new(), |material| material.doubts_about_lists())
 }
 
 /// Checks the certificate that a broker starts with. A problem is an error if it is certain and

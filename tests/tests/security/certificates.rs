@@ -7,8 +7,8 @@ use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{Client, Credentials, Error, Tls, TlsProblem};
 use highwater_proto::v1::alter_user_request::Action;
 use rcgen::{
-    CertificateParams, CertificateRevocationListParams, DnType, KeyIdMethod, RevokedCertParams,
-    date_time_ymd,
+    CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
+    KeyIdMethod, RevokedCertParams, date_time_ymd,
 };
 use serde_json::json;
 use tempfile::TempDir;
@@ -25,9 +25,13 @@ struct Company {
 
 impl Company {
     fn new() -> Self {
+        Self::named("company")
+    }
+
+    fn named(name: &str) -> Self {
         Self {
             files: tempfile::tempdir().unwrap(),
-            authority: Authority::new("company"),
+            authority: Authority::new(name),
         }
     }
 
@@ -200,6 +204,71 @@ async fn a_damaged_list_is_reported_and_holds_back_no_renewed_certificate() {
     eventually(async || connect(&broker, &bob).await.ok()).await;
     company.revoke(2);
     wait_until_gone(&broker, "TLS_FILE_NOT_USED").await;
+}
+
+#[tokio::test]
+async fn a_file_that_drops_a_list_or_sets_it_back_lets_no_revoked_certificate_in() {
+    let company = Company::new();
+    let (files, broker) = (company.files.path(), company.broker("certificate"));
+    company.revoke(2);
+    let broker = broker.start().await.unwrap();
+    let ada = company.certificate("ada", |params| params.serial_number = Some(2.into()));
+    for wrong in [
+        Company::named("other").list(3, 4000),
+        Company::new().list(3, 4000),
+        company.list(1, 4000),
+    ] {
+        write(files, "revoked.pem", &wrong);
+        wait_for_text(&broker, "/readyz", "lost the revocation list of CN=company").await;
+        wait_for_text(&broker, "/readyz", "critical TLS_FILE_NOT_USED").await;
+        assert_eq!(
+            problem(&broker, Some(ada.clone())).await,
+            TlsProblem::CertificateRefused
+        );
+        connect(&broker, &company.certificate("bob", |_| {}))
+            .await
+            .unwrap();
+        company.revoke(2);
+        wait_until_gone(&broker, "TLS_FILE_NOT_USED").await;
+    }
+}
+
+#[tokio::test]
+async fn the_list_of_an_authority_that_is_no_longer_trusted_may_go() {
+    let (company, next) = (Company::new(), Company::named("next"));
+    let (files, broker) = (company.files.path(), company.broker("certificate"));
+    let broker = broker.start().await.unwrap();
+    write(files, "revoked.pem", &next.list(1, 4000));
+    wait_for_text(&broker, "/readyz", "lost the revocation list of CN=company").await;
+    write(files, "ca.pem", &next.authority.0.pem());
+    wait_until_gone(&broker, "TLS_FILE_NOT_USED").await;
+}
+
+#[tokio::test]
+async fn an_authority_that_signed_no_list_in_its_name_is_reported() {
+    let (company, namesake) = (Company::new(), Company::new());
+    let (files, broker) = (company.files.path(), company.broker("certificate"));
+    write(files, "revoked.pem", &namesake.list(1, 4000));
+    let broker = broker.start().await.unwrap();
+    wait_for_text(&broker, "/readyz", "warning REVOCATION_LIST_UNVERIFIED").await;
+    company.revoke(1);
+    wait_until_gone(&broker, "REVOCATION_LIST_UNVERIFIED").await;
+    connect(&broker, &company.certificate("ada", |_| {}))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_certificate_that_is_only_for_servers_is_refused_as_such() {
+    let company = Company::new();
+    let broker = company.broker("certificate").start().await.unwrap();
+    let tls = company.certificate("ada", |params| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    });
+    assert_eq!(
+        problem(&broker, Some(tls)).await,
+        TlsProblem::CertificateNotForClients
+    );
 }
 
 #[tokio::test]
