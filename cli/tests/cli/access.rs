@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use highwater_broker::Broker;
-use highwater_broker::config::Config;
+use highwater_broker::{Broker, Config};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 

@@ -17,10 +17,10 @@ use uuid::Uuid;
 use super::{ControllerStart, JOIN_PAUSE};
 use crate::controller::{CONTROLLER_GROUP, ControllerLogs, Start};
 use crate::health::{HealthFinding, HealthState, finding};
-use crate::node::describe::describe;
 use crate::node::joining::Registered;
 use crate::node::stale_directory::{Testimony, Verdict};
 use crate::node::{Error, blocking, joining};
+use crate::peer::describe;
 use crate::raft::{FoundLog, Members, ReplicaId, ShardOperation};
 
 /// Why a replica in an old copy of the data directory is of no use.
