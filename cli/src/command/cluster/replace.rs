@@ -2,6 +2,7 @@
 
 use clap::Args;
 use highwater_client::election::{Election, Outlook, Remedy, Standing};
+use highwater_client::protocol::BrokerState;
 use highwater_terminal::counted;
 use serde::Serialize;
 
@@ -56,10 +57,14 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect(&what).await?.admin();
     let checked = admin.replace_broker(broker, true).await;
     checked.map_err(|error| explain(&what, &error))?;
+    let metadata = admin.raw().metadata(&[]).await.unwrap_or_default();
+    let brokers = metadata.brokers.iter();
+    let given_up = brokers.filter(|other| other.state() == BrokerState::Replaceable);
+    let given_up: Vec<_> = given_up.map(|other| other.broker_id).collect();
     let leaderless = elections(&admin).await.into_iter();
     let stranded = leaderless.filter_map(|(place, election)| {
         Some(Stranded {
-            cause: cause_without(broker, election)?,
+            cause: cause_without(broker, &given_up, election)?,
             topic: place.topic.to_string(),
             partition: place.partition,
         })
@@ -97,18 +102,40 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 /// Why a partition never gets a leader once its replica on `broker` is lost; `None` if it can get
-/// one, or has no replica to lose there.
-fn cause_without(broker: u32, mut election: Election) -> Option<String> {
+/// one, or has no replica to lose there. The brokers that are `given_up` wait for an empty data
+/// directory, so their replicas do not return either.
+fn cause_without(broker: u32, given_up: &[u32], mut election: Election) -> Option<String> {
     let was_down = election.standing(broker) == Standing::Down;
-    election.standings.insert(broker, Standing::Lost);
+    for lost in given_up.iter().chain([&broker]) {
+        election.standings.insert(*lost, Standing::Lost);
+    }
     let Outlook::NoQuorum(lack) = election.outlook() else {
         return None;
     };
     let is_needed = was_down && lack.missing.contains_key(&broker);
     (is_needed && lack.remedy != Remedy::Restart).then(|| {
-        lack.cause(|other, standing| match other == broker {
-            true => format!("broker {broker} is to be replaced"),
+        let is_replaced = |other: u32| other == broker || given_up.contains(&other);
+        lack.cause(|other, standing| match is_replaced(other) {
+            true => format!("broker {other} is to be replaced"),
             false => standing.describe(other),
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_waits_for_an_empty_directory_completes_no_majority() {
+        let election = || Election {
+            replicas: vec![4, 5, 1],
+            standings: [(1, Standing::Votes)].into(),
+            ..Election::default()
+        };
+        assert_eq!(cause_without(4, &[], election()), None, "5 may return");
+        let cause = cause_without(5, &[4], election()).unwrap();
+        let both = "broker 4 is to be replaced, broker 5 is to be replaced";
+        assert!(cause.ends_with(both), "{cause}");
+    }
 }
