@@ -8,6 +8,7 @@ mod limits;
 mod moves;
 mod policy;
 mod recovery;
+mod reports;
 mod topics;
 
 use std::collections::VecDeque;

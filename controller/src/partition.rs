@@ -130,6 +130,18 @@ impl Partition {
         is_meant && self.adding().any(|new| self.lost.contains(&new.id))
     }
 
+    /// Whether a reassignment that is not cancelled cannot reach its target, because a replica that
+    /// it adds is lost, or half of the target. Unless the voters already equal the target, it is
+    /// undone and starts again with new replicas on the same brokers.
+    pub fn needs_new_target(&self) -> bool {
+        let moving = self.reassignment.as_ref();
+        let lacks_majority = moving.is_some_and(|moving| {
+            let lost = moving.target.iter().filter(|at| self.lost.contains(&at.id));
+            !moving.is_cancelled && lost.count() * 2 >= moving.target.len()
+        });
+        lacks_majority || self.leads_to_lost()
+    }
+
     /// Whether a reassignment only replaces an unusable replica on the same broker.
     pub fn is_rebuilding(&self) -> bool {
         let brokers = |replicas: &[ReplicaAssignment]| -> BTreeSet<_> {

@@ -10,6 +10,9 @@
 //! damaged, because those that leave may have what the others lack. A new replica is whole, so only
 //! a change that adds none waits: for a repair, an accepted loss, or its cancellation.
 //!
+//! A change whose target is out of reach because replicas are lost is undone like a cancelled one.
+//! The controller then starts it again with new replicas.
+//!
 //! Three rules keep a stale leader from doing harm:
 //!
 //! - It acts on an image that it asked the controller for after it came to lead, and in that term
@@ -17,9 +20,10 @@
 //!   the present leader's election never acts later.
 //! - It reports the members only after a majority confirmed that it still leads, with an image that
 //!   it saw before that. So its report of a cancelled change stays true: the next leader has seen
-//!   the cancellation.
+//!   the cancellation, or the loss.
 //! - It reports a change as made when every voter knows that the joint configuration is left.
 //!   Otherwise a voter that does not could only be elected with votes of replicas that are deleted.
+//!   A lost voter is not waited for: it never runs again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,15 +98,13 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
         };
     }
     let members = role.members;
-    if moving.is_cancelled {
-        let mut joined = partition.adding().map(|replica| replica.id);
-        let joined = joined.find(|id| members.learners.contains(id));
+    if moving.is_cancelled || partition.needs_new_target() {
         let before = partition
             .replicas
             .iter()
             .map(|replica| replica.id)
             .collect();
-        return match joined {
+        return match members.learners.first().copied() {
             Some(learner) => Step::Change(vec![MemberChange::Remove(learner)]),
             None if role.are(&before) => Step::Report,
             None => Step::Wait,
@@ -144,10 +146,11 @@ impl ReassignmentView<'_> {
         adding.any(|replica| self.members.learners.contains(&replica.id))
     }
 
-    /// Whether every other voter knows that these are the members.
+    /// Whether every other voter that is not lost knows that these are the members.
     fn all_know(&self) -> bool {
+        let lost = &self.partition.lost;
         let mut voters = self.followers.iter().filter(|other| !other.is_learner);
-        voters.all(|voter| voter.committed >= self.members_since)
+        voters.all(|voter| voter.committed >= self.members_since || lost.contains(&voter.replica))
     }
 
     /// Whether most of these members are in sync. Otherwise a change to them would stop the group,

@@ -16,9 +16,7 @@ use super::cancelling::{cancellation, factor_set, settled_factor};
 use super::{
     ControllerMachine, Decided, check_min_insync_replicas, check_replication_factor, propose,
 };
-use crate::command::{
-    MembersReport, MoveReplicas, PartitionMove, PlannedMove, Response, SetReplicationFactor,
-};
+use crate::command::{MoveReplicas, PartitionMove, PlannedMove, Response, SetReplicationFactor};
 use crate::coordinators;
 use crate::error::Error;
 use crate::event::Event;
@@ -38,10 +36,10 @@ pub(super) struct Due {
 }
 
 /// Gives ids to new replicas.
-struct NewIds(ReplicaId);
+pub(super) struct NewIds(ReplicaId);
 
 impl NewIds {
-    fn of(view: &ClusterImage) -> Self {
+    pub(super) fn of(view: &ClusterImage) -> Self {
         Self(view.next.replica)
     }
 
@@ -57,17 +55,28 @@ impl NewIds {
         };
         let replica = |broker: &BrokerId| {
             let mut kept = partition.replicas.iter().filter(of_use);
-            if let Some(kept) = kept.find(|replica| replica.broker == *broker) {
-                return *kept;
-            }
-            let id = self.0;
-            self.0 = ReplicaId(id.0 + 1);
-            ReplicaAssignment {
-                id,
-                broker: *broker,
+            match kept.find(|replica| replica.broker == *broker) {
+                Some(kept) => *kept,
+                None => self.on(*broker),
             }
         };
         brokers.iter().map(replica).collect()
+    }
+
+    /// The target of a partition's reassignment, with new replicas in place of those that are lost
+    /// and those that it adds, which are deleted when it is undone.
+    pub(super) fn renewed(&mut self, partition: &Partition) -> Vec<ReplicaAssignment> {
+        let replica = |at: &ReplicaAssignment| {
+            let stays = partition.replicas.contains(at) && !partition.lost.contains(&at.id);
+            if stays { *at } else { self.on(at.broker) }
+        };
+        partition.coming().iter().map(replica).collect()
+    }
+
+    fn on(&mut self, broker: BrokerId) -> ReplicaAssignment {
+        let id = self.0;
+        self.0 = ReplicaId(id.0 + 1);
+        ReplicaAssignment { id, broker }
     }
 }
 
@@ -166,60 +175,6 @@ impl ControllerMachine {
         let planned = vec![plan(topic, index, partition, &brokers)];
         start(&mut events, topic_id, index, partition, target);
         Ok(self.begin(&events, planned, false))
-    }
-
-    /// A leader's report either ends its reassignment or changes nothing. Reports for an earlier
-    /// partition epoch are ignored.
-    pub(super) fn report_members(&self, report: &MembersReport) -> Decision<Response> {
-        let (topic_id, index) = (report.topic_id, report.partition);
-        let partition = self.view().partition(topic_id, index);
-        let partition = partition.filter(|partition| partition.epoch == report.epoch);
-        let ids = |replicas: &[ReplicaAssignment]| {
-            replicas.iter().map(|at| at.id).collect::<BTreeSet<_>>()
-        };
-        let is_done = partition.and_then(|partition| {
-            let moving = partition.reassignment.as_ref()?;
-            let is = |replicas| report.learners.is_empty() && report.voters == ids(replicas);
-            if is(&moving.target) {
-                Some(true)
-            } else if moving.is_cancelled && is(&partition.replicas) {
-                Some(false)
-            } else {
-                None
-            }
-        });
-        let (Some(is_done), Some(topic)) = (is_done, self.view().topic(topic_id)) else {
-            return self.unchanged(Response::Done);
-        };
-        let mut events = vec![Event::ReassignmentEnded {
-            topic_id,
-            partition: index,
-            is_done,
-        }];
-        // A cancelled reassignment may still have completed.
-        let ended = partition.and_then(|partition| partition.reassignment.as_ref());
-        if let Some(cancelled) = ended.filter(|moving| moving.is_cancelled) {
-            let settled =
-                settled_factor(topic, |other, partition| match is_done && other == index {
-                    true => cancelled.target.len(),
-                    false => partition.coming().len(),
-                });
-            events.extend(settled.map(|factor| factor_set(topic, factor)));
-        }
-        propose(&events, Response::Done)
-    }
-
-    /// A report may come twice.
-    pub(super) fn report_removal(
-        &self,
-        replica: ReplicaId,
-        broker: BrokerId,
-    ) -> Decision<Response> {
-        let removed = self.view().removed_replica(replica);
-        if removed.is_none_or(|removed| removed.broker != broker) {
-            return self.unchanged(Response::Done);
-        }
-        propose(&[Event::ReplicaRemovalReported { replica }], Response::Done)
     }
 
     pub(super) fn continue_moves(&self, avoid: &BTreeSet<BrokerId>) -> Decision<Response> {

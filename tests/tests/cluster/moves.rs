@@ -122,6 +122,27 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
 }
 
 #[test]
+fn a_move_ends_although_its_new_broker_gets_an_empty_disk() {
+    let mut scene = scene();
+    let places = scene.topic(TOPIC, 1);
+    let load = scene.load(places.clone());
+    let admin = scene.admin();
+    wait_for_acks_in(&load, &places, 20);
+    let before = scene.replicas(&admin, 0);
+    let new = (1..=BROKERS).find(|id| !before.contains(id)).unwrap();
+    let target = vec![before[0], before[1], new];
+    scene.cluster.kill(new).unwrap();
+    scene.begin_moves(&admin, &Moves::new().partition(TOPIC, 0, &target));
+    scene.replace(&admin, new);
+    scene.until_moved(&admin);
+    scene.wait_for("the replicas of the move", || {
+        (scene.replicas(&admin, 0) == target).then_some(())
+    });
+    wait_for_acks_in(&load, &places, 20);
+    Scene::judge(load, &calm());
+}
+
+#[test]
 fn a_broker_is_decommissioned_under_load() {
     let mut scene = Scene::steady(BROKERS);
     let places = scene.topic(TOPIC, 4);

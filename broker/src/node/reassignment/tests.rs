@@ -106,6 +106,45 @@ fn a_cancelled_change_is_undone_unless_it_was_made() {
 }
 
 #[test]
+fn a_lost_voter_need_not_know_that_a_change_was_made() {
+    for is_cancelled in [false, true] {
+        for (lost, expected) in [(4, Step::Report), (2, Step::Wait)] {
+            let mut partition = moving(&[1, 2, 3], &[1, 2, 4], is_cancelled);
+            partition.lost.insert(ReplicaId(lost));
+            let members = members(&[1, 2, 4], &[]);
+            let mut followers = followers(&members, 1, 5_000, 5_000);
+            followers[1].committed = RaftIndex(0);
+            let step = decide(&ReassignmentView {
+                partition: &partition,
+                members: &members,
+                members_since: SINCE,
+                is_changing: false,
+                followers: &followers,
+                commit: COMMIT,
+                may_begin: true,
+            });
+            assert_eq!(step, expected, "{lost}");
+        }
+    }
+}
+
+#[test]
+fn a_change_whose_target_is_lost_is_undone() {
+    let step = |target: &[u64], lost: u64, learners: &[u64]| {
+        let mut partition = moving(&[1, 2, 3], target, false);
+        partition.lost.insert(ReplicaId(lost));
+        decided(&partition, &members(&[1, 2, 3], learners), 5_000, 5_000)
+    };
+    let leave = change(&[MemberChange::Remove(ReplicaId(4))]);
+    assert_eq!(step(&[1, 2, 4], 4, &[4]), leave, "although it caught up");
+    assert_eq!(step(&[1, 2, 4], 4, &[]), Step::Report);
+    assert_eq!(step(&[1, 2], 2, &[]), Step::Report);
+    let join = change(&[MemberChange::AddLearner(ReplicaId(4))]);
+    assert_eq!(step(&[1, 2, 4], 2, &[]), join, "a majority is left");
+    assert_eq!(step(&[1, 2, 4], 3, &[]), join, "it leaves anyway");
+}
+
+#[test]
 fn no_change_is_made_to_voters_without_a_majority_in_sync() {
     for (target, learners, goes_on) in [
         (&[3][..], &[][..], false),
