@@ -349,6 +349,12 @@ fn tell(
         FailureKind::Damaged => Trouble::Damaged(reason),
         _ => Trouble::Failed(reason),
     };
+    // Until its recovery is durable, the log names the replicas that were given up.
+    let recovery = patient.partition.recovery.as_ref();
+    let repair_command = &match recovery.is_some_and(|recovery| !recovery.has_begun) {
+        true => format!("{repair_command} --include-replicated"),
+        false => repair_command.to_owned(),
+    };
     let help = match repair_plan {
         RepairPlan::Rebuild => Help::Rebuild,
         RepairPlan::AwaitChange => Help::RebuildLater,

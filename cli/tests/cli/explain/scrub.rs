@@ -8,7 +8,7 @@ use highwater_broker::{Clock, command_line};
 use highwater_client::{Client, Record};
 use serde_json::Value;
 
-use super::stage::{Cluster, attempt, of_topic, run, seek};
+use super::stage::{Cluster, attempt, run, seek};
 use super::topic::segments;
 use super::unwritable::insist;
 
@@ -89,16 +89,22 @@ async fn a_recovery_from_a_damaged_replica_has_a_loss_and_serves_the_rest_after_
         lost.get(0).cloned()
     });
     assert_eq!(recovered.await["lossless"], false);
-    of_topic(&left, 0, "serving").await;
+    // The replica stops if it meets the damage, as it does where it has to apply that entry again.
+    let advice = seek(async || {
+        let explained = run(&left, &["topic", "explain", "t"]).await;
+        let cause = explained[0]["cause"].as_str()?;
+        ["serving", "quarantined"].contains(&cause).then_some(())?;
+        let health = attempt(&left, &["cluster", "health"]).await.stdout;
+        let health = String::from_utf8(health).unwrap();
+        let mut quoted = health.split('`');
+        let command = quoted.find(|text| text.starts_with("highwater-broker repair"));
+        command.map(str::to_owned)
+    })
+    .await;
 
     cluster.stop(kept).await;
-    let data = cluster.data_dir(kept);
     let repaired = tokio::task::spawn_blocking(move || {
-        let repair = ["highwater-broker", "repair", "--accept-loss", "--yes"];
-        let repair = repair
-            .into_iter()
-            .chain(["--data-dir", data.to_str().unwrap()]);
-        command_line::main_with(repair, Clock::default())
+        command_line::main_with(advice.split(' ').chain(["--yes"]), Clock::default())
     });
     assert_eq!(repaired.await.unwrap(), ExitCode::SUCCESS);
     cluster.restart(kept).await;

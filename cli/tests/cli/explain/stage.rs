@@ -373,6 +373,10 @@ impl Cluster {
             .seeds(seeds.collect::<Vec<_>>().join(","))
             .configure(|config| {
                 config.server.peer.advertised = format!("127.0.0.1:{}", self.seeds[at]);
+                if self.ports.len() > 3 {
+                    // So that the second replica of a partition goes to broker 4.
+                    config.rack = if at == 3 { "b" } else { "a" }.to_owned();
+                }
                 config.shards.threads = 1;
                 config.groups.coordinators = 1;
                 // A busy machine must not move leaders.

@@ -59,8 +59,8 @@ impl Survivors {
         };
         Some(format!(
             "{replica} is damaged{place}, which a recovery from it loses too.{others} After the \
-             recovery, and before you add replicas, stop broker {broker} and run highwater-broker \
-             repair --accept-loss"
+             recovery, and before you add replicas, stop broker {broker} and run the `repair \
+             --accept-loss` that `highwater cluster health` names"
         ))
     }
 }
