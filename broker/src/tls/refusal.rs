@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::net::IpAddr;
 
+use futures::FutureExt as _;
 use highwater_access::Method;
 use highwater_auth::certificate::Names;
 use highwater_auth::tls::Flaw;
@@ -21,11 +22,13 @@ tokio::task_local! {
 }
 
 /// Runs a handshake, and also returns the certificate that the other end showed in it.
-pub(crate) async fn noting_certificate<T>(
+///
+/// An `async` function or block would hold the handshake twice, for each half-open connection.
+pub(crate) fn noting_certificate<T>(
     handshake: impl Future<Output = T>,
-) -> (T, Option<CertificateDer<'static>>) {
-    let noting = async { (handshake.await, SHOWN.with(Cell::take)) };
-    SHOWN.scope(Cell::new(None), noting).await
+) -> impl Future<Output = (T, Option<CertificateDer<'static>>)> {
+    let noting = handshake.map(|ended| (ended, SHOWN.with(Cell::take)));
+    SHOWN.scope(Cell::new(None), noting)
 }
 
 pub(super) fn note_shown(certificate: &CertificateDer<'_>) {
