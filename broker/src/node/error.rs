@@ -85,9 +85,9 @@ pub enum Error {
     },
     /// The broker runs as another process, on a copy of the data directory or on the original.
     #[error(
-        "broker {broker} is already running at {address}, so {data_dir} is a copy of its data \
-         directory. It cannot run beside that process. To try a copy, make it a cluster of its own \
-         first: see `highwater-broker fork --help`"
+        "broker {broker} is already running at {address}, so its data directory or {data_dir} is a \
+         copy, and only one of them can run. If this is the original, stop that process. To try a \
+         copy, make it a cluster of its own first: see `highwater-broker fork --help`"
     )]
     Duplicate {
         /// The broker's id.
