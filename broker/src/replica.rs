@@ -4,6 +4,7 @@
 
 mod hosted;
 mod scrub;
+mod verification;
 
 use std::sync::Arc;
 

@@ -68,7 +68,11 @@ impl RangeService for Ranges {
                 Err(_) => return Err(Status::internal("reading the log panicked")),
             }
         }
-        answer.is_damaged = status.failure.is_some() || !here.reader.damaged_ranges().is_empty();
+        // A leader asks for no entries to learn whether other replicas may leave.
+        let verifications = self.hosted.verifications();
+        let is_in_doubt = request.to_index == 0 && !verifications.is_verified(here, &self.cluster);
+        answer.is_damaged =
+            is_in_doubt || status.failure.is_some() || !here.reader.damaged_ranges().is_empty();
         Ok(Response::new(answer))
     }
 }

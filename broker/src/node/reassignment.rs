@@ -8,7 +8,8 @@
 //!
 //! Voters leave only while a replica that stays knows of no damage. That holds also if all are
 //! damaged, because those that leave may have what the others lack. A new replica is whole, so only
-//! a change that adds none waits: for a repair, an accepted loss, or its cancellation.
+//! a change that adds none waits: for a scrub of a replica that stays, and if that finds damage,
+//! for a repair, an accepted loss, or its cancellation.
 //!
 //! A change whose target is out of reach because replicas are lost is undone like a cancelled one.
 //! The controller then starts it again with new replicas.
@@ -264,10 +265,10 @@ impl Reassigner {
             let Err(led) = made else { continue };
             waiting.insert(led.group);
             if !held.contains(&led.group) {
-                warn!(
+                info!(
                     topic = %led.topic_id,
                     partition = %led.partition,
-                    "a change of replicas waits: none of those that stay is known to be whole"
+                    "a change of replicas waits until one of those that stay is known to be whole"
                 );
             }
         }
@@ -328,7 +329,7 @@ impl Reassigner {
         Ok(())
     }
 
-    /// Whether one of these brokers says that its replica knows of no damage.
+    /// Whether one of these brokers says that its replica is verified and knows of no damage.
     async fn is_any_whole(&self, led: Led, brokers: &[BrokerId]) -> bool {
         let here = self
             .hosted
@@ -350,9 +351,10 @@ impl Reassigner {
         false
     }
 
-    async fn is_whole(&self, here: &HostedPartition, broker: BrokerId) -> bool {
+    async fn is_whole(&self, here: &Arc<HostedPartition>, broker: BrokerId) -> bool {
         if broker == self.peers.me().broker {
-            return here.reader.damaged_ranges().is_empty();
+            return self.hosted.verifications().is_verified(here, &self.cluster)
+                && here.reader.damaged_ranges().is_empty();
         }
         let nothing = MissingFrames {
             from: RaftIndex(0),

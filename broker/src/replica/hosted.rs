@@ -10,6 +10,7 @@ use highwater_storage::LogReader;
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::verification::Verifications;
 use crate::coordinator::CoordinatorView;
 use crate::partition::{self, Leaderships, PartitionRole, PartitionShared};
 use crate::raft::{Acks, GroupId, Reply, Request, ShardOperation, Shards};
@@ -48,7 +49,7 @@ impl HostedPartition {
         }
     }
 
-    /// Whether no other replica has what is damaged here.
+    /// Whether no other replica can repair or serve what is damaged here.
     pub(crate) fn is_damage_final(&self) -> bool {
         self.is_sole_replica || self.reader.is_damage_lost()
     }
@@ -141,6 +142,7 @@ pub(crate) struct HostedTopic {
 pub(crate) struct Hosted {
     current: ArcSwap<HostedPartitions>,
     leaderships: Arc<Leaderships>,
+    verifications: Verifications,
 }
 
 /// A snapshot of the local partitions.
@@ -167,7 +169,13 @@ impl Hosted {
         Self {
             current: ArcSwap::default(),
             leaderships,
+            verifications: Verifications::new(),
         }
+    }
+
+    /// The scrubs that changes of replicas wait for.
+    pub(crate) fn verifications(&self) -> &Verifications {
+        &self.verifications
     }
 
     /// Counts changes to the set of local partitions and to their leaders.

@@ -234,6 +234,68 @@ fn a_partition_is_not_shrunk_to_a_replica_that_is_damaged() {
     assert_eq!(filled.holders().len(), 3);
 }
 
+/// Damages the preferred leader where nobody reads, and shrinks the partition to it.
+fn shrink_to_unnoticed_damage(does_it_lead: bool) {
+    let mut filled = Filled::new(setup(), 3);
+    let [kept, other, _] = filled.holders()[..] else {
+        panic!("three brokers hold it")
+    };
+    filled.while_stopped(kept, |filled| filled.damage(kept, EARLY));
+    filled.lead(kept);
+    if !does_it_lead {
+        filled.lead(other);
+    }
+    let (scene, admin) = (&filled.scene, &filled.admin);
+    scene.wait_for("a move to the preferred leader alone", || {
+        let moving = admin.reassign(Reassignment::replication_factor("events", 1));
+        scene.runtime.block_on(moving).ok()
+    });
+    scene.wait_for("one replica", || (filled.holders() == [kept]).then_some(()));
+    filled.assert_back();
+}
+
+#[test]
+fn a_leader_that_stays_alone_is_scrubbed_and_repaired_first() {
+    shrink_to_unnoticed_damage(true);
+}
+
+#[test]
+fn a_follower_that_stays_alone_is_scrubbed_and_repaired_first() {
+    shrink_to_unnoticed_damage(false);
+}
+
+#[test]
+fn where_each_replica_lacks_another_file_readers_get_an_error_and_health_names_the_others() {
+    let mut filled = Filled::new(setup(), 3);
+    let lacking = [(1, EARLY), (2, LATE), (3, 85)];
+    // All are stopped first, or the first would be rebuilt from the others.
+    for (broker, _) in lacking {
+        filled.scene.cluster.terminate(broker).unwrap();
+    }
+    for (broker, number) in lacking {
+        fs::remove_file(filled.find(broker, number).unwrap().0).unwrap();
+    }
+    for (broker, _) in lacking {
+        filled.scene.cluster.spawn(broker).unwrap();
+    }
+    filled.scene.cluster.wait_ready().unwrap();
+    let finding = filled.critical_finding("may still hold these records");
+    assert!(finding.message.contains("last resort"), "{finding:?}");
+    assert_eq!(filled.read(), Err(Reason::DataLoss));
+}
+
+#[test]
+fn a_sole_replica_in_which_a_reader_met_damage_gets_its_advice_without_a_write() {
+    let mut filled = Filled::new(setup(), 1);
+    let broker = filled.holders()[0];
+    filled.while_stopped(broker, |filled| filled.damage(broker, EARLY));
+    assert_eq!(filled.read(), Err(Reason::DataLoss));
+    filled.scene.wait_for("the advice to repair", || {
+        let mut found = findings(&filled.scene, "LOG_DAMAGED").into_iter();
+        found.find(|at| at.message.contains("--accept-loss"))
+    });
+}
+
 #[test]
 fn replicas_with_wrong_bytes_in_different_segments_repair_each_other() {
     let mut filled = Filled::new(setup(), 3);
