@@ -29,6 +29,9 @@ pub struct OfflinePartition {
     /// Those of them that do not answer but may come back. The partition cannot be recovered until
     /// each has been silent for long enough.
     pub silent: Vec<SilentBroker>,
+    /// Those of them that are up, and whose replica is there but has failed. What is intact in a
+    /// damaged one can be kept with `highwater-broker repair`.
+    pub failed: Vec<u32>,
     /// The replica that it can be recovered from; `None` if none is left.
     pub survivor: Option<RemainingReplica>,
     /// For an internal partition with the offsets of consumer groups: the ids of the groups in the
@@ -274,6 +277,7 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         topic: key.topic.to_string(),
         partition: key.partition,
         silent: silent(&lost, known),
+        failed: failed(&lost, known),
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
@@ -289,6 +293,15 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         replicas,
         request,
     })
+}
+
+/// The lost brokers that report a failure of their own replica.
+fn failed(lost: &[u32], known: &[Report<'_>]) -> Vec<u32> {
+    let failed = known.iter().filter(|(broker, at)| {
+        let state = at.replica.as_ref();
+        lost.contains(broker) && state.is_some_and(|state| !state.failure.is_empty())
+    });
+    failed.map(|(broker, _)| *broker).collect()
 }
 
 /// The lost brokers that another broker reports as silent. The most recent contact counts.
@@ -367,6 +380,18 @@ mod tests {
             survivor(&answers(&placed, &states)),
             Some((2, vec![1, 3, 5]))
         );
+    }
+
+    #[test]
+    fn a_failed_replica_on_a_broker_that_is_up_is_told_from_one_that_is_gone() {
+        let damaged = holds(3, 9).map(|state| v1::ReplicaState {
+            failure: "a segment is missing".to_owned(),
+            ..state
+        });
+        let planned = plan(&answers(&[1, 2], &[(1, damaged)]));
+        assert_eq!(planned[0].survivor, None);
+        assert_eq!(planned[0].lost, [1, 2]);
+        assert_eq!(planned[0].failed, [1]);
     }
 
     #[test]

@@ -117,6 +117,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if options.dry_run || lost.is_empty() {
         tell(older_offsets(&lost), context);
         tell(interrupted(&lost), context);
+        tell(lost.iter().filter_map(repair_note), context);
         return answer(&lost, context);
     }
     let (mendable, hopeless): (Vec<_>, Vec<_>) =
@@ -334,6 +335,9 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
         "cannot recover partition {} of topic \"{}\"",
         lost.partition, lost.topic
     );
+    if let Some((why, remedy)) = repair_advice(lost) {
+        return Failure::new(what, why).remedy(remedy);
+    }
     let brokers = numbers(&lost.replicas);
     let failure = Failure::new(
         what,
@@ -347,6 +351,33 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
         );
     }
     failure.remedy("start one of these brokers with its data directory; or delete the topic")
+}
+
+/// The cause and the remedy if all that is left of a partition are failed replicas.
+fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
+    let broker = lost.failed.first().filter(|_| lost.survivor.is_none())?;
+    let (first, flag) = match lost.replicas.len() {
+        1 => ("", ""),
+        _ => (
+            "first start those of its brokers that are down, if any. ",
+            " --include-replicated",
+        ),
+    };
+    let why = format!("broker {broker} is up, but its replica has failed");
+    let remedy = format!(
+        "{first}highwater cluster health says why it failed. If the log is damaged, stop broker \
+         {broker} and run highwater-broker repair --data-dir DIR --accept-loss{flag}, which keeps \
+         the intact records"
+    );
+    Some((why, remedy))
+}
+
+fn repair_note(lost: &OfflinePartition) -> Option<String> {
+    let (why, remedy) = repair_advice(lost)?;
+    Some(format!(
+        "partition {} of topic \"{}\" cannot be recovered: {why}; {remedy}",
+        lost.partition, lost.topic
+    ))
 }
 
 fn question(lost: &[OfflinePartition]) -> String {
