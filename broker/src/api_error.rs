@@ -270,7 +270,7 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
 }
 
 /// The API's form of a failed partition read. If the local replica is damaged, the client is told
-/// to retry, unless the damage is final: no other replica has the records.
+/// to retry, unless the damage is final: no other replica can repair or serve the records.
 pub(crate) fn of_read(error: &storage::Error, is_damage_final: bool) -> ApiError {
     use storage::Error;
     match error {

@@ -322,13 +322,14 @@ impl Health {
         findings.extend(lock(&self.auth_differs).clone());
         findings.extend(lock(&self.strangers).iter().cloned());
         let unknown = lock(&self.unknown_replicas);
-        findings.extend(unknown.values().map(|replica| {
+        findings.extend(unknown.iter().map(|(log, replica)| {
             finding(
                 HealthState::Warning,
                 "UNKNOWN_REPLICA",
                 format!(
                     "{replica} is here and no topic of the cluster has it. It is kept; remove \
-                    it by hand when it is not needed"
+                    {}/topics/*/*-{log} by hand when it is not needed",
+                    self.data_dir
                 ),
             )
         }));

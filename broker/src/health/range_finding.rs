@@ -35,7 +35,9 @@ pub(crate) enum Prospect {
     NeedsThirdReplica,
     /// No whole replica is in reach; these brokers may have one.
     AwaitBrokers(Vec<BrokerId>),
-    /// Every replica is damaged or behind, and none can give them.
+    /// No replica is whole, but those of these brokers are behind or damaged in other places.
+    Scattered(Vec<BrokerId>),
+    /// Every replica is damaged in the same place.
     NoSource,
     /// There is no other replica.
     Alone,
@@ -45,6 +47,7 @@ impl RangeFinding<'_> {
     fn outlook(&self) -> (HealthState, String) {
         let Self {
             topic,
+            partition,
             setback,
             repair_command,
             ..
@@ -76,12 +79,22 @@ impl RangeFinding<'_> {
                 "It is no majority that could rebuild this one: add a replica with `highwater \
                  topic alter {topic} -r 3`, or move this one away with `highwater cluster move`"
             )),
-            Prospect::AwaitBrokers(brokers) => {
-                let brokers: Vec<_> = brokers.iter().map(ToString::to_string).collect();
+            Prospect::AwaitBrokers(brokers) => critical(format!(
+                "No replica that has them is in reach, so their readers and new replicas wait. \
+                 Start brokers {}, or make them reachable",
+                numbers(brokers)
+            )),
+            Prospect::Scattered(brokers) => {
+                let from = self.range.missing.from_offset;
+                let count = self.range.missing.to_offset.0.saturating_sub(from.0);
                 critical(format!(
-                    "No replica that has them is in reach, so their readers and new replicas \
-                     wait. Start brokers {}, or make them reachable",
-                    brokers.join(", ")
+                    "No replica is whole, and this one cannot be repaired: {setback}. Brokers {} \
+                     may still hold these records. To save them, let one of those lead \
+                     (`highwater cluster transfer-leader {topic} {partition} --to BROKER`) and \
+                     read them (`highwater consume {topic} -p {partition} -o {from} -n {count}`). \
+                     The last resort, which deletes them on those brokers too: stop this broker \
+                     and run `{repair_command} --include-replicated`",
+                    numbers(brokers)
                 ))
             }
             Prospect::NoSource => critical(format!(
@@ -94,6 +107,11 @@ impl RangeFinding<'_> {
             )),
         }
     }
+}
+
+fn numbers(brokers: &[BrokerId]) -> String {
+    let brokers: Vec<_> = brokers.iter().map(ToString::to_string).collect();
+    brokers.join(", ")
 }
 
 impl From<RangeFinding<'_>> for HealthFinding {

@@ -81,6 +81,7 @@ impl ReplicaRepair {
         let mut findings = self.being_rebuilt(&image);
         findings.extend(self.lost(&image));
         let mut room = AT_ONCE.saturating_sub(findings.len());
+        findings.extend(self.damaged_alone(&image));
         for patient in self.patients(&image).await {
             let Some(repair_plan) = self.case(&patient).repair_plan() else {
                 continue;
@@ -189,6 +190,34 @@ impl ReplicaRepair {
                 }
             }
         }
+    }
+
+    /// Sole replicas in which a reader found damage. They fail only with the next write.
+    fn damaged_alone(&self, image: &ClusterImage) -> BTreeMap<LogId, HealthFinding> {
+        let mut findings = BTreeMap::new();
+        let damaged: BTreeMap<_, _> = self.health.damaged_logs().into_iter().collect();
+        if damaged.is_empty() {
+            return findings;
+        }
+        let repair_command = &self.health.repair_command();
+        for here in self.hosted.load().replicas() {
+            let log = here.reader.id();
+            let is_alone = placed(image, here.topic.id, here.index)
+                .is_some_and(|(_, partition)| partition.replicas.len() == 1);
+            if let Some(reason) = damaged
+                .get(&log)
+                .filter(|_| is_alone && here.is_sole_replica)
+            {
+                let told = LogFinding {
+                    log,
+                    partition: Some((&here.topic.name, here.index)),
+                    trouble: Trouble::Damaged(reason),
+                    help: Help::AcceptLoss { repair_command },
+                };
+                findings.insert(log, told.into());
+            }
+        }
+        findings
     }
 
     /// Local replicas that are being replaced on this broker.

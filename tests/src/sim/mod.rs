@@ -19,10 +19,10 @@
 //! [`Options::clones`] processes on copies of the disks of running brokers (`clones`).
 //!
 //! `world` is the loop; `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
-//! `replica_repair`, `range_repair` and `ending` are what it does.
-//! `ledger` (batches), `witness` (what replicas say) and `durable`
-//! (disks) are the judges. `node`, `process`, `checkpointing`, `disk` and `threads` stand in for a
-//! broker's threads, `log_copy` for what copies logs from broker to broker.
+//! `replica_repair`, `range_repair` and `ending` are what it does. `ledger` (batches), `witness`
+//! (what replicas say) and `durable` (disks) are the judges. `node`, `process`, `checkpointing`,
+//! `disk` and `threads` stand in for a broker's threads, `log_copy` for what copies logs from
+//! broker to broker.
 //!
 //! Left out: the services and the network code above the shard (but for the table that refuses
 //! clones), the controller, a clone of a broker that is down or out of reach, and damage to a

@@ -26,10 +26,12 @@ pub(super) fn prospect(case: Case, sources: &[(BrokerId, Source)]) -> Prospect {
         such.map(|(broker, _)| *broker).collect()
     };
     if brokers(Source::Whole).is_empty() {
+        let partial = brokers(Source::Partial);
         return match brokers(Source::Unreachable) {
             _ if case.replicas < 2 => Prospect::Alone,
-            away if away.is_empty() => Prospect::NoSource,
-            away => Prospect::AwaitBrokers(away),
+            away if !away.is_empty() => Prospect::AwaitBrokers(away),
+            _ if partial.is_empty() => Prospect::NoSource,
+            _ => Prospect::Scattered(partial),
         };
     }
     match case.repair_plan() {
@@ -49,13 +51,14 @@ mod tests {
     #[test]
     fn a_replica_is_given_up_only_for_a_whole_one_and_what_is_stuck_is_told_as_such() {
         let away = Prospect::AwaitBrokers(vec![BrokerId(3)]);
+        let scattered = Prospect::Scattered(vec![BrokerId(3)]);
         let rows: [(&[Source], bool, usize, Prospect); 8] = [
             (&[Whole, Partial], false, 2, Prospect::Rebuild),
             (&[Whole, Partial], true, 2, Prospect::AwaitChange),
             (&[Whole, Unreachable], false, 1, Prospect::AwaitMajority),
             (&[Whole], false, 1, Prospect::NeedsThirdReplica),
             (&[Damaged, Unreachable], false, 1, away),
-            (&[Partial, Partial], false, 2, Prospect::NoSource),
+            (&[Damaged, Partial], false, 2, scattered),
             (&[Damaged, Damaged], false, 2, Prospect::NoSource),
             (&[], false, 0, Prospect::Alone),
         ];

@@ -155,9 +155,12 @@ impl RangeRepairs {
             },
         };
         progress.prospect = prospect(self.replicas.case(&patient), &progress.sources);
-        let mut sources = progress.sources.iter();
-        here.reader
-            .set_damage_lost(sources.all(|(_, source)| *source == Source::Damaged));
+        // Only the leader serves readers. With no whole replica to take over, they would wait for
+        // ever, even for records that a follower has.
+        here.reader.set_damage_lost(matches!(
+            progress.prospect,
+            Prospect::Scattered(_) | Prospect::NoSource | Prospect::Alone
+        ));
         // A new replica is filled by the leader.
         let leader = self.replicas.peers.leaders().get(partition.group);
         let mut whole = whole(partition, &progress.sources);
