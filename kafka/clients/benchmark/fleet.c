@@ -90,7 +90,8 @@ int main(int argc, char **argv) {
     char *value = malloc(bytes);
     for (int i = 0; i < bytes; i++) value[i] = rand();
     long start = now_us();
-    end_us = start + (warmup + seconds) * 1000000L, begin_us = start + warmup * 1000000L;
+    begin_us = start + warmup * 1000000L;
+    end_us = begin_us + seconds * 1000000L;
     int begun = 0;
     for (long n = 0;; n++) {
         long now = now_us(), due = rate ? start + n * 1000000 / rate : now;
