@@ -219,7 +219,7 @@ fn every_key_says_what_it_is_for_and_what_it_allows() {
 
 #[test]
 fn the_sample_for_a_server_is_valid() {
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/systemd/broker.toml");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/systemd/broker.toml");
     Layers::new().file(sample).load().unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Logs of a shape that only version 0.1.1 wrote. `kafka/clients/harness/odd_logs.py` describes
+//! Logs of a shape that only version 0.1.1 wrote. `tests/kafka-clients/harness/odd_logs.py` describes
 //! them, and made the archive with that version.
 
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Logins on the wire. kafka/clients runs each mechanism with real clients.
+//! Logins on the wire. tests/kafka-clients runs each mechanism with real clients.
 
 use highwater_auth::jwt::testing::{AUDIENCE, ISSUER, Issuer};
 use highwater_auth::sasl::encode_bearer;

@@ -39,9 +39,9 @@ scrape_configs:
     static_configs: [{ targets: [\"127.0.0.1:7412\"] }]
 ```
 
-A dashboard for Grafana is in [ops/grafana/highwater.json](../ops/grafana/highwater.json), alert \
+A dashboard for Grafana is in [deploy/grafana/highwater.json](../deploy/grafana/highwater.json), alert \
         rules for Prometheus are in
-[ops/prometheus/alerts.yml](../ops/prometheus/alerts.yml).
+[deploy/prometheus/alerts.yml](../deploy/prometheus/alerts.yml).
 
 **No metric has a label for the partition**, but for those of the lag. A broker may hold 10,000 of \
         them, which would make as many series for each metric;
@@ -161,7 +161,10 @@ fn dashboard_and_alerts_name_metrics_that_exist() {
         .iter()
         .map(|entry| entry.name.to_owned())
         .collect();
-    for file in ["ops/grafana/highwater.json", "ops/prometheus/alerts.yml"] {
+    for file in [
+        "deploy/grafana/highwater.json",
+        "deploy/prometheus/alerts.yml",
+    ] {
         let text = std::fs::read_to_string(path(file)).unwrap();
         let named = named(&text);
         assert!(named.len() >= 10, "{file} names {named:?}");

@@ -1,0 +1,42 @@
+"""Measures this build and another one in turn, each with its own client: see docs/benchmarks.md."""
+
+import os
+import sys
+from functools import partial
+from pathlib import Path
+
+from benchmarks.compare import in_turn, report
+from benchmarks.dev import RECYCLING, Dev, dev
+from harness.brokers import binary
+
+WORKLOADS = {
+    "durable": f"produce {RECYCLING}",
+    "cached": f"produce --write-caching {RECYCLING}",
+    "partitions": "produce -p 500 --retention-bytes 2097152 --segment-bytes 1048576",
+    "small": f"produce --write-caching --record-size 100 {RECYCLING}",
+    "consume": "consume --fill-size 256MiB",
+    "alone": "latency",
+}
+WARM_UP_PAIRS = 2
+
+
+def compare(other: Path, pairs: int, name: str) -> None:
+    arguments = f"{WORKLOADS[name]} --topic t --keep-topic --duration 1500ms --warmup 200ms"
+
+    def measure(build: Dev) -> str:
+        output = build.bench(arguments)
+        os.sync()
+        return output
+
+    with dev(binary("highwater")) as this_build, dev(other) as other_build:
+        sides = partial(measure, this_build), partial(measure, other_build)
+        runs = in_turn(pairs, *sides, warm_up=WARM_UP_PAIRS)
+    for figure in ("megabytes_per_second", "broker_cpu_seconds_per_gb"):
+        report(f"{name}, {figure}", *([one[figure] for one in side] for side in runs))
+    if name != "consume":
+        report(f"{name}, p99 us", *([one["latency_us"]["p99"] for one in side] for side in runs))
+
+
+if __name__ == "__main__":
+    for workload in sys.argv[3:] or WORKLOADS:
+        compare(Path(sys.argv[1]), int(sys.argv[2]), workload)

@@ -1,0 +1,96 @@
+"""Measures highwater-streams in turn with Kafka Streams or Flink: see docs/benchmarks.md."""
+
+import resource
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from benchmarks.compare import report
+from harness.brokers import Highwater, binary
+from harness.processes import INSTALLED, Process, run
+
+SETTINGS = {"storage.journal_file_bytes": 32 << 20}
+TIMEOUT_S = 600
+
+
+def example(broker: Highwater, folder: Path, argument: str, **settings: object) -> str:
+    """Runs streams/examples/nexmark with its state in `folder`, and returns its output."""
+    variables = [f"NEXMARK_{name.upper()}={value}" for name, value in settings.items()]
+    variables += [
+        f"HIGHWATER_BROKERS={broker.grpc}",
+        f"XDG_CACHE_HOME={folder}",
+        f"TMPDIR={folder}",
+    ]
+    return run("env", *variables, binary("examples/nexmark"), argument, timeout_s=TIMEOUT_S)
+
+
+def java(engine: str) -> list[str]:
+    classes = f"{INSTALLED}/{engine}/classes:{INSTALLED}/{engine}/jars/*"
+    return ["java", "-Xmx2g", "-cp", classes]
+
+
+def cpu_seconds_of_children() -> float:
+    return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
+
+def highwater_streams(broker: Highwater, query: str, app: str, folder: Path) -> float:
+    """Runs a query to the end of its input, and returns its CPU seconds."""
+    earlier = cpu_seconds_of_children()
+    example(broker, folder, "--to-end", query=query, app=app)
+    return cpu_seconds_of_children() - earlier
+
+
+def flink(broker: Highwater, query: str, app: str, folder: Path) -> float:
+    """Runs a query to the end of its input, and returns its CPU seconds."""
+    earlier = cpu_seconds_of_children()
+    command = [*java("flink"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "Nexmark"]
+    run(*command, broker.bootstrap, query, app, folder, timeout_s=TIMEOUT_S)
+    return cpu_seconds_of_children() - earlier
+
+
+def results(broker: Highwater, app: str) -> int:
+    return broker.cli(f"consume {app}-results --exit --template %p,").count(",")
+
+
+def has_caught_up(broker: Highwater, group: str) -> bool:
+    if all(listed["group"] != group for listed in broker.cli_json("group list")):
+        return False
+    [described] = broker.cli_json(f"group describe {group}")
+    lags = [partition["lag"] for partition in described["partitions"]]
+    return set(lags) == {0}
+
+
+def kafka_streams(broker: Highwater, query: str, app: str, folder: Path) -> float:
+    """Runs a query until it has committed all its input, and returns its CPU seconds."""
+    arguments = [broker.bootstrap, query, app, folder]
+    with Process(folder / f"{app}.log", *java("streams"), "Nexmark", *arguments) as program:
+        while not has_caught_up(broker, app):
+            program.assert_running()
+            assert "to ERROR" not in program.output()
+            time.sleep(0.5)
+        return program.cpu_seconds()
+
+
+def compare(folder: Path, engine: str, pairs: int, events: int, queries: list[str]) -> None:
+    other = {"streams": kafka_streams, "flink": flink}[engine]
+    with Highwater(folder, settings=SETTINGS) as broker:
+        example(broker, folder, "--feed", events=events)
+        for query in queries:
+            ours, theirs = [], []
+            for pair in range(pairs):
+                app = f"{query}-{pair}"
+                broker.cli(f"topic create java-{app}-results")
+                ours.append(events / 1000 / highwater_streams(broker, query, app, folder))
+                theirs.append(events / 1000 / other(broker, query, f"java-{app}", folder))
+                # Kafka Streams writes updates too, and leaves the last windows open.
+                if other is flink:
+                    counts = results(broker, app), results(broker, f"java-{app}")
+                    assert counts[0] == counts[1] > 0, f"{query} has {counts} results"
+                broker.cli(f"topic delete {app}-results java-{app}-results")
+            report(f"{query}, thousand events per CPU second", ours, theirs)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(dir=INSTALLED) as scratch:
+        compare(Path(scratch), sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
