@@ -1,4 +1,4 @@
-//! Exit statuses for scripts; docs/cli.md lists the numbers.
+//! Exit statuses for scripts; docs/reference/cli.md lists the numbers.
 
 use std::process::ExitCode;
 

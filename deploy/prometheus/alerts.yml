@@ -1,4 +1,4 @@
-# Alert rules for Highwater brokers. The metrics are described in docs/metrics.md.
+# Alert rules for Highwater brokers. The metrics are described in docs/reference/metrics.md.
 groups:
   - name: highwater
     rules:

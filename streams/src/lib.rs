@@ -56,5 +56,5 @@ pub use time::Time;
 pub use topic::{Codec, Key, Start, Topic, Value};
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/streams.md")]
+#[doc = include_str!("../../docs/build/streams.md")]
 mod guide {}

@@ -1,4 +1,7 @@
-"""Measures this build and another one in turn, each with its own client: see docs/benchmarks.md."""
+"""Measures this build and another one in turn, each with its own client.
+
+See docs/reference/benchmarks.md.
+"""
 
 import os
 import sys

@@ -1,4 +1,7 @@
-"""Measures Highwater and Apache Kafka in turn with the same clients: see docs/benchmarks.md."""
+"""Measures Highwater and Apache Kafka in turn with the same clients.
+
+See docs/reference/benchmarks.md.
+"""
 
 import json
 import os

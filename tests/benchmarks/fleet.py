@@ -1,4 +1,7 @@
-"""What a record costs Highwater and Apache Kafka under everyday loads: see docs/benchmarks.md."""
+"""What a record costs Highwater and Apache Kafka under everyday loads.
+
+See docs/reference/benchmarks.md.
+"""
 
 import json
 import os

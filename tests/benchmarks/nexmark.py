@@ -1,4 +1,7 @@
-"""Measures highwater-streams in turn with Kafka Streams or Flink: see docs/benchmarks.md."""
+"""Measures highwater-streams in turn with Kafka Streams or Flink.
+
+See docs/reference/benchmarks.md.
+"""
 
 import resource
 import sys

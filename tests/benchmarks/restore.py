@@ -1,4 +1,7 @@
-"""Reads a compacted topic from Highwater and Apache Kafka in turn: see docs/benchmarks.md."""
+"""Reads a compacted topic from Highwater and Apache Kafka in turn.
+
+See docs/reference/benchmarks.md.
+"""
 
 import random
 import sys

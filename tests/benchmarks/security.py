@@ -1,4 +1,4 @@
-"""Measures what TLS, logins and rules cost: see docs/benchmarks.md."""
+"""Measures what TLS, logins and rules cost: see docs/reference/benchmarks.md."""
 
 import json
 import ssl

@@ -1,4 +1,7 @@
-"""Measures the delay, a restore or a takeover of highwater-streams: see docs/benchmarks.md."""
+"""Measures the delay, a restore or a takeover of highwater-streams.
+
+See docs/reference/benchmarks.md.
+"""
 
 import sys
 import tempfile

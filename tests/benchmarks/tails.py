@@ -1,4 +1,7 @@
-"""Measures the tails of latency, each run beside the disk's own: see docs/benchmarks.md."""
+"""Measures the tails of latency, each run beside the disk's own.
+
+See docs/reference/benchmarks.md.
+"""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Measures transactions in Highwater and Apache Kafka in turn: see docs/benchmarks.md."""
+"""Measures transactions in Highwater and Apache Kafka in turn: see docs/reference/benchmarks.md."""
 
 import json
 import sys

@@ -37,5 +37,5 @@ pub mod workload;
 pub use skip::skip;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/transactions.md")]
+#[doc = include_str!("../../docs/build/transactions.md")]
 struct TransactionsPage;

@@ -973,7 +973,12 @@ fn pages() -> Vec<(PathBuf, String)> {
     let folders = [
         "",
         "docs",
+        "docs/build",
         "docs/decisions",
+        "docs/internals",
+        "docs/reference",
+        "docs/run",
+        "docs/start",
         "examples",
         "examples/go",
         "examples/python",

@@ -6,7 +6,7 @@
 //! where it was set, and what is allowed. An unknown key is refused, so that a misspelt limit is
 //! never silently ignored. The error suggests the nearest known key.
 //!
-//! `docs/configuration.md` is generated from the declarations in here.
+//! `docs/reference/configuration.md` is generated from the declarations in here.
 
 mod advertised;
 mod auth;

@@ -40,7 +40,8 @@ the key names is counted. `HIGHWATER_LOG` is short for `HIGHWATER_LOG_LEVEL`. Va
 are not taken for keys. A broker reads its configuration once, at its start.
 ";
 
-/// The text of `docs/configuration.md`: every key with its default, unit, range and reason.
+/// The text of `docs/reference/configuration.md`: every key with its default, unit, range and
+/// reason.
 #[must_use]
 pub fn reference() -> String {
     let defaults = keys::table_of(&Config::default());

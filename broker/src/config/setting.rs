@@ -1,8 +1,8 @@
 //! How settings are declared: [`settings!`] makes a section of the configuration from one list that
 //! gives each key its type, its default and what it is for.
 //!
-//! The same list is what `docs/configuration.md` is generated from, so that a key cannot come
-//! without its reason.
+//! The same list is what `docs/reference/configuration.md` is generated from, so that a key cannot
+//! come without its reason.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use toml::Value;
 
 /// Declares a section of the configuration. The documentation of a field goes to
-/// `docs/configuration.md`, and so do the bounds of a number, which are checked.
+/// `docs/reference/configuration.md`, and so do the bounds of a number, which are checked.
 macro_rules! settings {
     (
         $(#[doc = $about:literal])+

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::error::Error;
 
-/// The figures of a benchmark, for people and, serialised, for programs. docs/benchmarks.md
-/// explains each field.
+/// The figures of a benchmark, for people and, serialised, for programs.
+/// docs/reference/benchmarks.md explains each field.
 #[derive(Debug)]
 pub struct Answer {
     text: String,

@@ -12,8 +12,8 @@ use crate::tally::Tally;
 use crate::topic::Topic;
 use crate::window::Window;
 
-/// The answer of `bench produce`, `consume` and `latency`, as JSON: docs/benchmarks.md explains
-/// each field.
+/// The answer of `bench produce`, `consume` and `latency`, as JSON: docs/reference/benchmarks.md
+/// explains each field.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report<P> {
     pub(crate) records_per_second: f64,

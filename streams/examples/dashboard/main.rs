@@ -1,4 +1,4 @@
-//! Runs the app in app.rs and serves its results. docs/streams-examples.md walks through it.
+//! Runs the app in app.rs and serves its results. docs/build/streams-examples.md walks through it.
 
 mod app;
 mod server;

@@ -1,4 +1,4 @@
-//! Runs the app in app.rs. docs/streams-examples.md walks through it.
+//! Runs the app in app.rs. docs/build/streams-examples.md walks through it.
 
 mod app;
 #[path = "../support/mod.rs"]

@@ -1,4 +1,4 @@
-//! Queries of the Nexmark benchmark. docs/benchmarks.md has the method and the figures.
+//! Queries of the Nexmark benchmark. docs/reference/benchmarks.md has the method and the figures.
 //!
 //! `NEXMARK_EVENTS` sets the size of the input, `NEXMARK_QUERY` the query, and `NEXMARK_APP` the
 //! app's name. With `--delay`, `--restore` or `--takeover` it measures that instead of a query.

@@ -8,7 +8,7 @@ use highwater_streams::{Time, Windowed};
 use crate::fixture::show;
 
 /// The guide must contain each picture. If one changes, the test prints what to put there.
-const GUIDE: &str = include_str!("../../../docs/streams.md");
+const GUIDE: &str = include_str!("../../../docs/build/streams.md");
 const COLUMNS_PER_UNIT: i64 = 5;
 /// Columns for the names of the rows.
 const MARGIN: usize = 9;
@@ -65,5 +65,8 @@ fn put(row: &mut String, column: usize, text: &str) {
 }
 
 pub(crate) fn assert_in_guide(picture: &str) {
-    assert!(GUIDE.contains(picture), "docs/streams.md lacks\n{picture}");
+    assert!(
+        GUIDE.contains(picture),
+        "docs/build/streams.md lacks\n{picture}"
+    );
 }

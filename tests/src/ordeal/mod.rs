@@ -1,4 +1,4 @@
-//! Three brokers, operated by the manual (docs/operations.md) while everything happens to them that
+//! Three brokers, operated by the manual (docs/run) while everything happens to them that
 //! can: a fault after the other in an order that a seed decides, under two producers and a consumer
 //! group.
 //!

@@ -22,12 +22,12 @@ fn every_released_reason_means_the_same() {
 
 #[test]
 fn every_released_metric_is_still_there() {
-    assert_kept("metrics.txt", &rows_of("docs/metrics.md"));
+    assert_kept("metrics.txt", &rows_of("docs/reference/metrics.md"));
 }
 
 #[test]
 fn every_released_setting_keeps_its_default_unless_a_limit_rises() {
-    let today = rows_of("docs/configuration.md");
+    let today = rows_of("docs/reference/configuration.md");
     let has_risen = |released: &str| {
         let mut limits = today.iter().filter_map(|line| limit(line));
         limit(released).is_some_and(|(key, was)| limits.any(|now| now.0 == key && now.1 > was))
@@ -48,7 +48,7 @@ async fn every_released_http_path_still_answers() {
     let broker = builder.start().await.unwrap();
     let address = broker.addresses().http.unwrap();
     let mut lines = BTreeSet::new();
-    for (path, _) in table_rows("docs/metrics.md") {
+    for (path, _) in table_rows("docs/reference/metrics.md") {
         if path.starts_with('/') {
             let request = format!("GET {path} HTTP/1.0\r\n\r\n");
             let mut answer = String::new();

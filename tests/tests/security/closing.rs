@@ -1,4 +1,4 @@
-//! The steps of docs/security.md that close an open cluster while it serves.
+//! The steps of docs/run/security.md that close an open cluster while it serves.
 
 use std::net::SocketAddr;
 use std::time::Duration;

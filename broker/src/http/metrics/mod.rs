@@ -4,7 +4,7 @@
 //! page ([`MainPage`]) shows totals, the second ([`topics::render`]) per-topic metrics, and the
 //! third ([`groups::render`]) the lag of consumer groups. Scrape those two less often, or never.
 //!
-//! [docs/metrics.md](../../../../docs/metrics.md) is made from here.
+//! [docs/reference/metrics.md](../../../../docs/reference/metrics.md) is made from here.
 
 pub(super) mod groups;
 mod levels;

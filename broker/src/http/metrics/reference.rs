@@ -39,9 +39,10 @@ scrape_configs:
     static_configs: [{ targets: [\"127.0.0.1:7412\"] }]
 ```
 
-A dashboard for Grafana is in [deploy/grafana/highwater.json](../deploy/grafana/highwater.json), alert \
+A dashboard for Grafana is in \
+        [deploy/grafana/highwater.json](../../deploy/grafana/highwater.json), alert \
         rules for Prometheus are in
-[deploy/prometheus/alerts.yml](../deploy/prometheus/alerts.yml).
+[deploy/prometheus/alerts.yml](../../deploy/prometheus/alerts.yml).
 
 **No metric has a label for the partition**, but for those of the lag. A broker may hold 10,000 of \
         them, which would make as many series for each metric;
@@ -143,7 +144,7 @@ fn named(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_documentation_lists_every_metric() {
-    let path = path("docs/metrics.md");
+    let path = path("docs/reference/metrics.md");
     let expected = markdown();
     if std::env::var_os("HIGHWATER_UPDATE_DOCS").is_some() {
         std::fs::write(&path, &expected).unwrap();
@@ -151,7 +152,7 @@ fn the_documentation_lists_every_metric() {
     let written = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         written == expected,
-        "docs/metrics.md is stale: run this test with HIGHWATER_UPDATE_DOCS=1"
+        "docs/reference/metrics.md is stale: run this test with HIGHWATER_UPDATE_DOCS=1"
     );
 }
 

@@ -72,7 +72,7 @@ async fn every_topic_config_of_kafka_is_described_as_there_and_can_be_set() {
 
 #[test]
 fn the_manual_lists_every_topic_config_as_honoured_or_stored_only() {
-    let page = include_str!("../../../../docs/kafka-administration.md");
+    let page = include_str!("../../../../docs/reference/kafka-administration.md");
     for key in highwater_broker::topic::config_keys::all() {
         let heading = if key.is_honoured() {
             "Honoured"

@@ -1,4 +1,4 @@
-//! The examples give the results in docs/streams-examples.md, in the driver and on a broker.
+//! The examples give the results in docs/build/streams-examples.md, in the driver and on a broker.
 
 mod browser;
 #[path = "../../../examples/checkout.rs"]
@@ -27,7 +27,7 @@ use serde_json::json;
 
 use crate::support::{Event, feed};
 
-const PAGE: &str = include_str!("../../../../docs/streams-examples.md");
+const PAGE: &str = include_str!("../../../../docs/build/streams-examples.md");
 
 type Rows = Vec<(String, String)>;
 

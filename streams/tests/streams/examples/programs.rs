@@ -1,4 +1,4 @@
-//! The examples as programs, run as docs/streams-examples.md says.
+//! The examples as programs, run as docs/build/streams-examples.md says.
 //!
 //! `cargo test` builds them unless it is told which tests to build. Where they are missing these
 //! tests are skipped, and say so.
