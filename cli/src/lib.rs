@@ -3,7 +3,7 @@
 //! `command` has one file for each command, all of one shape: `Options` that clap fills, `run` that
 //! talks to the broker, and how its answer looks as text and as JSON. What they share is in modules
 //! that do no input or output of their own, and in `context`, which knows whom to ask and where to
-//! answer. The shapes of the JSON outputs are a promise to programs: docs/reference/cli.md lists
+//! answer. The shapes of the JSON outputs are a promise to programs: docs/reference/json.md lists
 //! them.
 
 mod arguments;

@@ -82,7 +82,7 @@ fn fields() -> BTreeSet<String> {
 /// `COMMAND.FIELD documented` for each shape in the manual. A shape belongs to the last command
 /// before it, which has a colon behind it.
 fn documented_fields() -> BTreeSet<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/cli.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/json.md");
     let page = std::fs::read_to_string(page).unwrap();
     let (_, section) = page.split_once("\nEvery other command prints").unwrap();
     let pieces: Vec<_> = section.split('`').skip(1).collect();

@@ -237,7 +237,7 @@ fn wildcards_match_any_part_of_a_line() {
 fn every_json_field_is_documented() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
-    let page = read("../docs/reference/cli.md");
+    let page = read("../docs/reference/json.md");
     let documented: HashSet<&str> = page
         .split(|character: char| !character.is_ascii_alphanumeric() && character != '_')
         .collect();
@@ -254,7 +254,7 @@ fn every_json_field_is_documented() {
             };
             assert!(
                 documented.contains(field),
-                "{field} is not in docs/reference/cli.md"
+                "{field} is not in docs/reference/json.md"
             );
             fields += 1;
         }

@@ -552,14 +552,14 @@ fn an_empty_group_is_told_of_lost_records_and_of_commits_from_outside() {
 #[test]
 fn every_cause_has_a_name_of_its_own_that_is_documented() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let page = std::fs::read_to_string(root.join("docs/run/operations.md")).unwrap();
+    let page = std::fs::read_to_string(root.join("docs/reference/diagnostics.md")).unwrap();
     let names: BTreeSet<_> = Cause::ALL.iter().map(|cause| cause.name()).collect();
     assert_eq!(names.len(), Cause::ALL.len());
     for cause in Cause::ALL {
         let row = format!("| `{}` | {} |", cause.name(), cause.progress().name());
         assert!(
             page.contains(&row),
-            "{row} is not in docs/run/operations.md"
+            "{row} is not in docs/reference/diagnostics.md"
         );
     }
 }

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 pub enum Format {
     /// For people.
     Text,
-    /// For programs; docs/reference/cli.md gives the shapes.
+    /// For programs; docs/reference/json.md gives the shapes.
     Json,
     /// Records as comma-separated rows.
     Csv,

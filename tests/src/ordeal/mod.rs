@@ -1,6 +1,5 @@
-//! Three brokers, operated by the manual (docs/run) while everything happens to them that
-//! can: a fault after the other in an order that a seed decides, under two producers and a consumer
-//! group.
+//! Three brokers, operated by the manual (docs/run) while everything happens to them that can: a
+//! fault after the other in an order that a seed decides, under two producers and a consumer group.
 //!
 //! Brokers are processes with disks of their own and a network between them that can fail. What the
 //! manual says to type is typed: the program `highwater` is run as an operator runs it, and what it
