@@ -8,7 +8,7 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Self, TypeVar
 
@@ -25,6 +25,7 @@ ENVIRONMENT = {
     **{name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")},
     "XDG_CONFIG_HOME": str(INSTALLED / "no-profiles"),
 }
+PORTS = range(10_000, 32_000)
 # The state of a listening socket in /proc/net/tcp.
 TCP_LISTEN = "0A"
 
@@ -38,21 +39,34 @@ def require(*programs: str) -> None:
             pytest.skip(f"{program} is not installed")
 
 
+def _reserve(port: int) -> bool:
+    # Holding the UDP port of the same number keeps parallel tests from choosing it too.
+    reservation = socket.socket(type=socket.SOCK_DGRAM)
+    try:
+        reservation.bind(("127.0.0.1", port))
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", port))
+    except OSError:
+        reservation.close()
+        return False
+    _reservations.append(reservation)
+    return True
+
+
 def free_address() -> str:
     """A port below those of outgoing connections, so that a restarted broker gets it again."""
     while True:
-        port = random.randrange(10_000, 32_000)
-        # Holding the UDP port of the same number keeps parallel tests from choosing it too.
-        reservation = socket.socket(type=socket.SOCK_DGRAM)
-        try:
-            reservation.bind(("127.0.0.1", port))
-            with socket.socket() as probe:
-                probe.bind(("127.0.0.1", port))
-        except OSError:
-            reservation.close()
-        else:
-            _reservations.append(reservation)
+        port = random.choice(PORTS)
+        if _reserve(port):
             return f"127.0.0.1:{port}"
+
+
+def free_port_prefix(endings: Collection[int]) -> int:
+    """Three digits that give a free port with each of these endings of two digits."""
+    while True:
+        prefix = random.choice(PORTS) // 100
+        if all(_reserve(prefix * 100 + ending) for ending in endings):
+            return prefix
 
 
 def connect(address: str) -> socket.socket:
