@@ -477,6 +477,12 @@ const MAX_LINES_OF_TEST_CODE: usize = 700;
 /// Columns of a line at most. It holds for comments, strings and macros too, which rustfmt skips.
 const MAX_COLUMNS: usize = 100;
 
+/// The folders of the manual whose pages are read from top to bottom.
+const GUIDES: &[&str] = &["docs/start", "docs/build", "docs/run"];
+
+/// Words that no guide exceeds, with its examples and tables.
+const MAX_WORDS_OF_A_GUIDE: usize = 2000;
+
 /// Where `Principal::` may stand: a caller is who the gate says, and nobody else.
 const SAYS_WHO_CALLS: &[&str] = &[
     "broker/src/login/sessions.rs",
@@ -968,33 +974,61 @@ fn the_policy_file_lists_the_same_licences() {
     assert!(missing.is_empty(), "not in deny.toml: {missing:?}");
 }
 
-/// The pages of the documentation with their paths from the root.
+/// The pages of the documentation with their texts.
 fn pages() -> Vec<(PathBuf, String)> {
-    let folders = [
-        "",
-        "docs",
-        "docs/build",
-        "docs/decisions",
-        "docs/internals",
-        "docs/reference",
-        "docs/run",
-        "docs/start",
-        "examples",
-        "examples/go",
-        "examples/python",
-    ];
+    let folders = ["", "docs", "examples", "examples/go", "examples/python"];
+    let mut folders = folders.map(|folder| root().join(folder)).to_vec();
     let mut found = Vec::new();
-    for folder in folders {
-        for entry in std::fs::read_dir(root().join(folder)).expect("folder") {
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(&folder).expect("folder") {
             let path = entry.expect("entry").path();
-            if path.extension().is_some_and(|extension| extension == "md") {
+            if path.is_dir() && folder.starts_with(root().join("docs")) {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
                 let text = std::fs::read_to_string(&path).expect("UTF-8");
                 found.push((path, text));
             }
         }
     }
-    assert!(found.len() > 15, "the search for pages is broken");
+    assert!(found.len() > 60, "the search for pages is broken");
     found
+}
+
+/// The pages in these folders, with their paths from the root.
+fn pages_in(folders: &[&str]) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for (path, text) in pages() {
+        let path = path.strip_prefix(root()).expect("in the workspace");
+        if folders.iter().any(|folder| path.starts_with(folder)) {
+            found.push((path.display().to_string(), text));
+        }
+    }
+    assert!(!found.is_empty(), "no pages in {folders:?}");
+    found
+}
+
+#[test]
+fn guides_stay_short() {
+    let wrong: Vec<_> = pages_in(GUIDES)
+        .into_iter()
+        .map(|(name, text)| (text.split_whitespace().count(), name))
+        .filter(|(words, _)| *words > MAX_WORDS_OF_A_GUIDE)
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "split by task, or move tables to docs/reference: {wrong:?}"
+    );
+}
+
+#[test]
+fn the_readme_links_every_page_of_the_manual() {
+    let readme = std::fs::read_to_string(root().join("README.md")).expect("README.md");
+    let wrong: Vec<_> = pages_in(&[GUIDES, &["docs/reference", "docs/internals"]].concat())
+        .into_iter()
+        .map(|(name, _)| name)
+        .filter(|name| !readme.contains(&format!("]({name})")))
+        .collect();
+    assert!(wrong.is_empty(), "not in the README's table: {wrong:?}");
 }
 
 /// The name that a heading is linked by.
