@@ -1,5 +1,5 @@
-//! Logs of a shape that only version 0.1.1 wrote. `tests/kafka-clients/harness/odd_logs.py` describes
-//! them, and made the archive with that version.
+//! Logs of a shape that only version 0.1.1 wrote. `tests/kafka-clients/harness/odd_logs.py`
+//! describes them, and made the archive with that version.
 
 use std::process::Command;
 
