@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use highwater_client::{
-    Compression, Consumer, Error, Header, NewTopic, Offset, Record, StartOffset,
+    Compression, Consumer, Error, Header, NamedProducer, NewTopic, Offset, Reason, Record,
+    StartOffset,
 };
 
 use crate::stage::{Stage, TOPIC, in_time, places, receive, until};
@@ -241,4 +242,33 @@ async fn a_named_producer_continues_where_its_predecessor_committed() {
         assert_eq!(consumer.recv().await.unwrap().value.unwrap(), text);
     }
     assert!(rest(&mut consumer).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_failed_send_aborts_the_commit_of_a_named_producer_unless_it_is_skipped() {
+    let stage = Stage::new(1).await;
+    let mut producer = stage.client.producer().named("tailer").await.unwrap();
+    let large = vec![0; 20 << 20];
+    let send_around_a_failure = async |producer: &mut NamedProducer| {
+        let line = |text| Record::to(TOPIC).value::<str>(text);
+        producer.send(line("first")).await.unwrap();
+        let refused = producer.send(Record::to(TOPIC).value(&large)).await;
+        assert_eq!(refused.unwrap_err().reason(), Reason::MessageTooLarge);
+        producer.send(line("third")).await.unwrap();
+    };
+
+    // Skipping covers no failure that comes later.
+    producer.skip_failed_sends();
+    send_around_a_failure(&mut producer).await;
+    let error = producer.commit("3").await.unwrap_err();
+    assert!(matches!(error, Error::Aborted(_)), "{error}");
+    assert_eq!(error.reason(), Reason::MessageTooLarge);
+    assert_eq!(producer.last_stored().await.unwrap(), None);
+    assert_eq!(stage.settled(TOPIC).await, "");
+
+    send_around_a_failure(&mut producer).await;
+    producer.skip_failed_sends();
+    producer.commit("3").await.unwrap();
+    assert_eq!(producer.last_stored().await.unwrap().unwrap(), "3");
+    assert_eq!(stage.settled(TOPIC).await, "first third");
 }
