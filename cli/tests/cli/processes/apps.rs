@@ -6,6 +6,8 @@ use std::time::Duration;
 use highwater_client::{Client, Record, StartOffset};
 use highwater_streams::aggregate::sum;
 use highwater_streams::{App, Backend, Topic, Tumbling, at};
+use highwater_streams_plan::headers;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::{client, run};
@@ -252,6 +254,59 @@ async fn an_event_that_fails_after_a_key_by_is_shown_and_replayed() {
     assert_eq!(replay(address, "total"), [1, 0, 0]);
     settle(&cluster).await;
     assert_eq!(total("0x").await, "all=7");
+}
+
+/// A value whose JSON shows only its beginning.
+#[derive(Clone, Serialize, Deserialize)]
+struct Scan(#[serde(serialize_with = "abridged")] String);
+
+fn abridged<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    let shown = match serializer.is_human_readable() {
+        true => &text[..text.len().min(32 << 10)],
+        false => text,
+    };
+    serializer.serialize_str(shown)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_record_that_is_too_large_with_its_json_is_kept_without_it_and_replayed() {
+    // The dead topic takes 8 MiB, so there is room for half of the JSON.
+    const LARGE: usize = (8 << 20) - (16 << 10);
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    run(address, &["topic", "create", "sizes", "-p", "1"]);
+    send(&cluster, "sizes", &["a=1", &format!("b={LARGE}"), "c=2"]).await;
+    let total = async |has_bug: bool| {
+        let app = App::new("scans").workers(1).state(Backend::Memory);
+        let size = move |scan: &Scan| {
+            assert!(!has_bug || scan.0.len() == 1, "a bug");
+            scan.0.len() as u64
+        };
+        app.stream(&Topic::<String, _>::text("sizes"))
+            .map(|size| Scan("x".repeat(size.parse().unwrap())))
+            .key_by(|_| "all".to_owned())
+            .aggregate(sum(size))
+            .to(&Topic::json("sum"));
+        app.run_to_end_on(&cluster).await.unwrap();
+        rows(&cluster, "sum").await
+    };
+    assert_eq!(total(true).await, "all=1");
+
+    let dead = cluster
+        .consumer()
+        .topic("scans-dead", StartOffset::Earliest);
+    let (mut dead, mut found) = (dead.build().await.unwrap(), Vec::new());
+    while let Some(record) = dead.next_until_end().await.unwrap() {
+        let json = record.headers.iter().find(|one| one.key == headers::JSON);
+        let is_large = record.value.unwrap().len() > LARGE;
+        found.push((is_large, json.and_then(|header| header.value)));
+    }
+    assert_eq!(found, [(true, None), (false, Some("\"xx\"".into()))]);
+
+    assert_eq!(replay(address, "scans"), [2, 0, 0]);
+    settle(&cluster).await;
+    assert_eq!(total(false).await, format!("all={}", LARGE + 3));
 }
 
 #[tokio::test(flavor = "multi_thread")]

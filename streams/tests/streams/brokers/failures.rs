@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use highwater_broker::Broker;
-use highwater_client::NewTopic;
+use highwater_client::{NewTopic, Record};
 use highwater_streams::aggregate::max;
 use highwater_streams::{Client, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
@@ -29,6 +29,77 @@ async fn poison_records_and_results_that_are_too_large_are_dead() {
         .iter()
         .find(|header| header.key == headers::OFFSET);
     assert_eq!(offset.unwrap().value.unwrap(), "1");
+}
+
+#[tokio::test]
+async fn a_late_record_that_is_too_large_to_copy_leaves_a_note_with_its_offset() {
+    let cluster = Cluster::new(1).await;
+    let roomy = NewTopic::new("large").partitions(1);
+    let roomy = roomy.config("max.message.bytes", 10 << 20);
+    cluster.client.admin().create_topic(roomy).await.unwrap();
+    let producer = cluster.client.producer().max_batch_bytes(10 << 20);
+    let producer = producer.build().unwrap();
+    for (bytes, time) in [(1, "10:05"), (9 << 20, "10:00"), (1, "10:05")] {
+        let value = "x".repeat(bytes);
+        let record = Record::to("large").key("k").value(&value);
+        let sent = producer.send(record.timestamp_ms(at(time).as_millis()));
+        sent.await.unwrap().await.unwrap();
+    }
+    let program = || {
+        let app = app();
+        let windows = app.stream(&text("large")).window(Tumbling::of(minutes(1)));
+        let counts = windows.count().map(|window| window.value);
+        counts.to(&Topic::json("out"));
+        app
+    };
+    let summary = cluster.run(program()).await;
+    assert_eq!((summary.records, summary.late), (3, 1));
+    assert_eq!(cluster.shown("out").await, "k=2");
+    assert_eq!(cluster.run(program()).await.records, 0);
+
+    let [note] = cluster.records("app-late").await.try_into().unwrap();
+    let expected = "\"too large to copy: offset 1 of large/0\"";
+    assert_eq!((note.key, note.value), (None, Some(expected.into())));
+    let header = |name| note.headers.iter().find(|header| header.key == name);
+    assert_eq!(
+        header(headers::REASON).unwrap().value.unwrap(),
+        "window_closed"
+    );
+    // That header would say that the note is the record.
+    assert_eq!(header(headers::OFFSET), None);
+}
+
+#[tokio::test]
+async fn a_computed_late_event_that_is_too_large_ends_the_app_until_the_program_takes_it() {
+    let cluster = Cluster::new(1).await;
+    let program = |takes_late_events: bool| {
+        let app = app();
+        // JSON doubles quotes, so the event fits into the moved topic and not into the late one.
+        let quotes = app
+            .stream(&text("in"))
+            .map(|count| "\"".repeat(count.parse().unwrap()));
+        let windows = quotes
+            .key_by(|_| "all".to_owned())
+            .window(Tumbling::of(minutes(1)));
+        if takes_late_events {
+            let sizes = windows.late().map(|late| late.value.len());
+            sizes.to(&Topic::json("sizes"));
+        }
+        let counts = windows.count().map(|window| window.value);
+        counts.to(&Topic::json("out"));
+        app
+    };
+    cluster.send_to("in", "k", "1", at("10:05")).await;
+    cluster.run(program(false)).await;
+    cluster.send_to("in", "k", "5000000", at("10:00")).await;
+    for _ in 0..2 {
+        let expected = "an event cannot be kept in app-late (window_closed)";
+        cluster.assert_refused(program(false), expected).await;
+    }
+    assert_eq!(cluster.run(program(true)).await.late, 1);
+    assert_eq!(cluster.shown("sizes").await, "all=5000000");
+    assert_eq!(cluster.records("sizes").await.len(), 1);
+    assert_eq!(cluster.shown("out").await, "all=1");
 }
 
 #[tokio::test]
