@@ -558,6 +558,46 @@ async fn a_cached_partition_that_waits_for_a_lost_broker_is_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_names_its_user_and_its_partition_in_the_audit_log() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut cluster = Cluster::start_with(|broker, config| {
+        if broker == 2 {
+            config.audit.file = file.path().to_owned();
+        }
+    })
+    .await;
+    let all = cluster.addresses();
+    run(&all, &["topic", "create", "t", "-p", "2", "-r", "2"]).await;
+    for (partition, to) in [("0", "1,2"), ("1", "2,3")] {
+        let place = ["cluster", "move", "t", partition, "--to", to, "--wait"];
+        insist(&all, &place).await;
+    }
+    cluster.stop(3).await;
+    let left = cluster.addresses();
+    insist(&left, &["cluster", "replace", "3"]).await;
+    for how in ["--dry-run", "--yes"] {
+        seek(async || {
+            let output = attempt(&left, &["cluster", "recover", "t", how]).await;
+            (printed(&output)[0]["survivor"] == 2).then_some(())
+        })
+        .await;
+    }
+    cluster.stop(2).await;
+
+    let text = std::fs::read_to_string(&file).unwrap();
+    let lines = text.lines().map(|line| line.parse::<Value>().unwrap());
+    let recoveries =
+        lines.filter(|line| line["event"] == "partition_recovered" && line["error"].is_null());
+    let [line] = &Vec::from_iter(recoveries)[..] else {
+        panic!("not one recovery: {text}");
+    };
+    assert_eq!(
+        ["principal", "from", "topic", "partition", "lost"].map(|field| &line[field]),
+        ["User:ANONYMOUS", "127.0.0.1", "t", "1", "3"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_names_the_transactions_that_it_cuts_and_commits_the_committed() {
     let (mut cluster, _passages) = Cluster::of(5).await;
     create_on(&cluster, "t", "1,2,3").await;
