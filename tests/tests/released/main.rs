@@ -11,6 +11,7 @@ mod data;
 mod feature_level_2;
 mod format_2;
 mod lists;
+mod passing_states;
 mod protos;
 mod releases;
 mod tasks;
