@@ -83,7 +83,8 @@ pub struct InterruptedTransaction {
     pub owner: Option<TransactionOwner>,
     /// Its producer id.
     pub producer_id: i64,
-    /// The offset of its first record; `None` if the partition is its coordinator.
+    /// The offset of its first record; `None` if the partition is its coordinator, or that of a
+    /// group in which it has staged offsets.
     pub first_offset: Option<u64>,
     /// How it ends after the recovery.
     pub fate: TransactionFate,

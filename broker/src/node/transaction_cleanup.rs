@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::transaction::{Marker, Outcome};
 use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -136,11 +136,7 @@ impl TransactionUpkeep {
     }
 
     async fn end_staged_at(&self, coordinator: &HostedCoordinator, suspects: Vec<Staged>) {
-        let remnant = |(_, id, number): &Staged| Remnant {
-            producer: Producer::new(id.0, 0),
-            partition: None,
-            number: *number,
-        };
+        let remnant = |(_, id, number): &Staged| Remnant::staged(*id, *number);
         let remnants: Vec<_> = suspects.iter().map(remnant).collect();
         let traces = self.steps.trace(&remnants).await;
         if !traces.failures.is_empty() {

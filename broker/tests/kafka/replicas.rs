@@ -12,13 +12,18 @@ use highwater_proto::v1;
 use crate::connection::Connection;
 use crate::records::*;
 
-/// Three brokers, each in the rack of its number.
-pub(crate) async fn three_brokers(adapt: impl Fn(BrokerBuilder) -> BrokerBuilder) -> Vec<Broker> {
-    let peers = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
+/// So many brokers, each in the rack of its number.
+pub(crate) async fn start_brokers(
+    count: u32,
+    adapt: impl Fn(BrokerBuilder) -> BrokerBuilder,
+) -> Vec<Broker> {
+    let listen = |id| (id, TcpListener::bind("127.0.0.1:0").unwrap());
+    let peers = Vec::from_iter((1..=count).map(listen));
     let seeds = peers
-        .each_ref()
+        .iter()
         .map(|(id, peer)| format!("{id}@{}", peer.local_addr().unwrap()));
-    let starting = peers.map(|(id, peer)| {
+    let seeds = Vec::from_iter(seeds);
+    let starting = peers.into_iter().map(|(id, peer)| {
         let broker = adapt(builder())
             .broker_id(id)
             .peer_listener(peer)
@@ -30,9 +35,9 @@ pub(crate) async fn three_brokers(adapt: impl Fn(BrokerBuilder) -> BrokerBuilder
     try_join_all(starting).await.unwrap()
 }
 
-/// The same once they know each other, with the topic.
+/// Three brokers that know each other, with the topic.
 pub(crate) async fn cluster() -> Vec<Broker> {
-    let brokers = three_brokers(|builder| builder).await;
+    let brokers = start_brokers(3, |builder| builder).await;
     for broker in &brokers {
         let mut client = Connection::to(broker).await;
         until_up(&mut client, 3).await;
@@ -166,7 +171,7 @@ async fn a_broker_that_is_down_stays_listed_for_a_while() {
     stopping.await.unwrap();
 }
 
-async fn until_up(client: &mut Connection, count: usize) {
+pub(crate) async fn until_up(client: &mut Connection, count: usize) {
     eventually(async || {
         let cluster = client.ask(0, DescribeClusterRequest::default()).await;
         (cluster.brokers.len() == count).then_some(())

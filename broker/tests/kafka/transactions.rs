@@ -2,6 +2,8 @@
 //!
 //! The coordinator's golden scripts pin the rules. These tests cover the translation.
 
+mod recovery;
+
 use highwater_broker::Broker;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;

@@ -1,5 +1,6 @@
 //! The transactions that a recovery interrupts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::{LeaderlessPartition, Recovery};
 use crate::access::{Caller, Permission, Resource};
 use crate::cluster::{Traces, remnants_in};
 use crate::controller::{Feature, RecoverPartition};
-use crate::coordinator::transaction::{Owner, Phase, Traced};
+use crate::coordinator::transaction::{Owner, Phase, Remnant, Traced};
 use crate::replica::{HostedCoordinator, HostedPartition};
 
 /// How long a recovery waits for the partition's leader, to commit orphans. After that they are
@@ -25,8 +26,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub(crate) struct InterruptedTransaction {
     /// `None` if it is not known, or the caller may not describe it.
     pub(crate) owner: Option<Owner>,
+    /// With epoch 0 if the replica holds only its staged offsets.
     pub(crate) producer: Producer,
-    /// `None` if the replica is its coordinator.
+    /// `None` if the replica is a coordinator: its own, or that of a group with its offsets.
     pub(crate) first_offset: Option<Offset>,
     /// `None` if a coordinator does not answer.
     pub(crate) fate: Option<Fate>,
@@ -56,23 +58,27 @@ impl Recovery {
             let (topic, index) = (partition.topic_id, partition.index);
             if let Some(here) = self.transactional(topic, index) {
                 for (open, remnant) in remnants_in(&here, true).await.unwrap_or_default() {
-                    places.push((at, open));
+                    places.push((at, Some(open.first_offset)));
                     remnants.push(remnant);
                 }
             } else if let Some(coordinator) = hosted.coordinator(index)
                 && coordinator.partition.topic.id == topic
             {
                 partition.transactions = unfinished(caller, coordinator);
+                for remnant in staged_by_others(coordinator, &partition.transactions) {
+                    places.push((at, None));
+                    remnants.push(remnant);
+                }
             }
         }
         let Traces { found, failures } = self.steps.trace(&remnants).await;
-        for ((at, open), traced) in places.into_iter().zip(found) {
+        for (((at, first_offset), remnant), traced) in places.into_iter().zip(remnants).zip(found) {
             let unowned = failures.is_empty().then_some(Fate::Forgotten);
             partitions[at].transactions.push(InterruptedTransaction {
                 fate: traced.as_ref().map(fate).or(unowned),
                 owner: traced.and_then(|traced| shown(caller, traced.owner)),
-                producer: open.producer,
-                first_offset: Some(open.first_offset),
+                producer: remnant.producer,
+                first_offset,
             });
         }
     }
@@ -140,6 +146,21 @@ fn unfinished(caller: &Caller, coordinator: &HostedCoordinator) -> Vec<Interrupt
         }),
     });
     interrupted.collect()
+}
+
+/// The offsets that transactions other than `own` have staged in the groups of a coordinator.
+fn staged_by_others(
+    coordinator: &HostedCoordinator,
+    own: &[InterruptedTransaction],
+) -> Vec<Remnant> {
+    let own = BTreeSet::from_iter(own.iter().map(|one| one.producer.id));
+    let stagers = coordinator.view.transactions.stagers().into_iter();
+    // A transaction may have staged offsets in several groups.
+    let stagers = BTreeSet::from_iter(stagers.map(|(_, id, number)| (id, number)));
+    let others = stagers.into_iter().filter(|(id, _)| !own.contains(id));
+    others
+        .map(|(id, number)| Remnant::staged(id, number))
+        .collect()
 }
 
 fn shown(caller: &Caller, owner: Owner) -> Option<Owner> {

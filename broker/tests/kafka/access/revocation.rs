@@ -5,7 +5,7 @@ use std::cell::Cell;
 use futures::future::join_all;
 
 use super::*;
-use crate::replicas::three_brokers;
+use crate::replicas::start_brokers;
 
 /// Clients of each kind on each broker; `HIGHWATER_REVOCATION_CLIENTS` sets another number.
 const CLIENTS: usize = 2;
@@ -116,7 +116,7 @@ async fn append_as_root(brokers: &[Broker], value: &[u8]) {
 }
 
 async fn cluster(max_rule_age_ms: u32) -> Vec<Broker> {
-    let brokers = three_brokers(|builder| {
+    let brokers = start_brokers(3, |builder| {
         closed(builder).configure(|config| config.auth.max_rule_age_ms = max_rule_age_ms)
     })
     .await;

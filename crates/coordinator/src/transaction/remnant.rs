@@ -3,8 +3,8 @@
 //! A recovery can lose the marker at a participant, or the transaction at its coordinator. The
 //! coordinator keeps the outcome of an owner's last transaction until the next one begins.
 
-use highwater_proto::TopicIdPartition;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::{ProducerId, TopicIdPartition};
 
 use super::{Owner, Phase, Transaction};
 
@@ -17,6 +17,17 @@ pub struct Remnant {
     pub partition: Option<TopicIdPartition>,
     /// The number of the transaction; for records, the lowest that it can be.
     pub number: u64,
+}
+
+impl Remnant {
+    /// The offsets that a producer's transaction of this number has staged.
+    pub fn staged(producer_id: ProducerId, number: u64) -> Self {
+        Self {
+            producer: Producer::new(producer_id.0, 0),
+            partition: None,
+            number,
+        }
+    }
 }
 
 /// What a coordinator knows of a remnant whose producer id belongs to one of its owners.

@@ -10,7 +10,7 @@ pub(super) struct TransactionRow {
     /// Its transactional id or lane; null if that is not known.
     owner: Option<String>,
     producer_id: i64,
-    /// Null if the partition is its coordinator.
+    /// Null if the partition is its coordinator, or that of a group in which it has staged offsets.
     first_offset: Option<u64>,
     fate: &'static str,
 }
