@@ -13,6 +13,7 @@ mod install;
 mod log;
 mod lost_tail;
 mod next_file;
+mod output;
 mod range_repair;
 mod reader;
 mod repair;

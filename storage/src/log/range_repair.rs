@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::output::of_copy;
 use super::reader::LogReader;
-use super::rewrite::of_copy;
 use super::shared::LogShared;
 use super::{DamageKind, DamagedRange, MissingFrames, take_frame};
 use crate::cursor::Cursor;

@@ -10,22 +10,17 @@
 //! start removes the others.
 
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Cleaned;
 use super::log::Log;
-use super::shared::LogShared;
+use super::output::{Output, SYNC_BYTES};
 use crate::config::BLOCK_BYTES;
-use crate::directory::Directory;
 use crate::error::{Error, Result};
-use crate::frame::{self, EncodedFrame};
-use crate::segment::{
-    self, ActiveSegment, Generation, SealedSegment, Segment, SegmentEnd, SegmentSpec,
-    next_file_bytes,
-};
+use crate::frame;
+use crate::segment::Segment;
 use crate::{Format, Frame, FrameKind, NewFrame, Offset, RaftIndex};
 
 /// Files of one rewrite at most. Their sizes double, so four hold as much as the originals.
@@ -33,8 +28,6 @@ const MAX_FILES: u32 = 16;
 /// The first file has this fraction of the originals' size, since it is unknown how much will
 /// remain.
 const FIRST_FILE_PART: u64 = 8;
-/// Bytes between two syncs. Larger bursts would delay the journal's syncs on the same disk.
-const SYNC_BYTES: u64 = 4 << 20;
 
 /// A copy of some sealed segments that is being written. Dropping it removes its files.
 #[derive(Debug)]
@@ -53,24 +46,6 @@ pub struct Rewrite {
 pub struct Rewritten {
     rewrite: Rewrite,
     cleaned: Cleaned,
-}
-
-/// The new files.
-#[derive(Debug)]
-struct Output {
-    directory: Arc<Directory>,
-    shared: Arc<LogShared>,
-    path: PathBuf,
-    generations: Range<u32>,
-    first_file_bytes: u64,
-    max_file_bytes: u64,
-    sealed: Vec<SealedSegment>,
-    active: Option<ActiveSegment>,
-    /// Frames for the active file that wait for one common write.
-    buffered: Vec<EncodedFrame>,
-    /// Where the frames end, the buffered ones included.
-    end: SegmentEnd,
-    unsynced_bytes: u64,
 }
 
 impl Log {
@@ -95,19 +70,8 @@ impl Log {
             .map(|one| one.end().position - BLOCK_BYTES)
             .sum();
         let first_file_bytes = (bytes / FIRST_FILE_PART).next_power_of_two();
-        let output = Output {
-            directory: Arc::clone(&self.directory),
-            shared: Arc::clone(&self.shared),
-            path: self.directory_path(),
-            generations: self.reserve_generations(MAX_FILES)?,
-            first_file_bytes: first_file_bytes.max(self.directory.config.first_segment_bytes),
-            max_file_bytes: self.spec.max_segment_bytes.max(bytes + BLOCK_BYTES),
-            sealed: vec![],
-            active: None,
-            buffered: vec![],
-            end: originals[0].spec().start(),
-            unsynced_bytes: 0,
-        };
+        let file_bytes = first_file_bytes..=self.spec.max_segment_bytes.max(bytes + BLOCK_BYTES);
+        let output = self.output(originals[0].spec().start(), MAX_FILES, file_bytes)?;
         Ok(Rewrite {
             next_index: indexes.start,
             indexes,
@@ -133,12 +97,7 @@ impl Log {
             return Err(Error::invalid("the log was replaced during the rewrite"));
         }
         let places = self.rewritable(&rewrite.indexes)?;
-        let copies = rewrite.output.sealed.drain(..);
-        let copies: Vec<_> = copies.map(|segment| self.durable(segment)).collect();
-        self.retired.extend(self.sealed.splice(places, copies));
-        self.cleaned = cleaned;
-        self.shared.note_change();
-        self.directory.note_leaving();
+        self.swap_in(places, &mut rewrite.output, cleaned);
         self.show();
         Ok(())
     }
@@ -221,20 +180,14 @@ impl Rewrite {
         first_tombstone: Option<Offset>,
     ) -> Result<Rewritten> {
         self.end_filler()?;
-        self.output.seal()?;
-        let Output {
-            directory,
-            path,
-            end,
-            ..
-        } = &self.output;
+        self.output.finish()?;
+        let Output { directory, end, .. } = &self.output;
         let original_end = self.originals.last().map(|last| last.end().next_offset);
         if (end.next_index, Some(end.next_offset)) != (self.indexes.end, original_end) {
             return Err(Error::invalid(
                 "the copy does not end where its originals do",
             ));
         }
-        directory.files.sync_directory(path)?;
         directory.require_format(Format::V2)?;
         let cleaned = Cleaned {
             version: directory.random(),
@@ -297,97 +250,5 @@ impl Rewritten {
     /// The index after its last entry.
     pub fn end(&self) -> RaftIndex {
         self.rewrite.indexes.end
-    }
-}
-
-impl Output {
-    fn push(&mut self, frame: &NewFrame) -> Result<()> {
-        let invalid = |why: &dyn std::fmt::Display| {
-            Error::invalid(format!("rewritten frame {}: {why}", frame.index))
-        };
-        if frame.payload.len() as u64 > self.directory.config.max_payload_bytes {
-            return Err(invalid(&"its payload is too long"));
-        }
-        let spec = self.active.as_ref().map(ActiveSegment::spec);
-        let (salt, file_bytes) = spec.map_or((0, 0), |spec| (spec.salt, spec.file_bytes));
-        let mut encoded =
-            frame::encode(frame, self.end.next_offset, salt).map_err(|error| invalid(&error))?;
-        let bytes = encoded.header().frame_bytes();
-        if self.end.position + bytes > file_bytes {
-            encoded = encoded.with_salt(self.open(bytes)?.salt);
-        }
-        self.end = self.end.after(encoded.header());
-        self.unsynced_bytes += bytes;
-        self.buffered.push(encoded);
-        Ok(())
-    }
-
-    /// Opens the next file. It may go below the disk's floor, because compaction makes room, but
-    /// it leaves the journal's reserve alone.
-    fn open(&mut self, frame_bytes: u64) -> Result<SegmentSpec> {
-        self.seal()?;
-        let generation = self.generations.next();
-        let generation = generation
-            .ok_or_else(|| Error::invalid("the copy is many times larger than its originals"))?;
-        let last = self.sealed.last().map(|last| last.spec().file_bytes);
-        let spec = SegmentSpec {
-            generation: Generation(generation),
-            salt: self.directory.random(),
-            first_index: self.end.next_index,
-            base_offset: self.end.next_offset,
-            file_bytes: next_file_bytes(
-                last,
-                self.first_file_bytes,
-                self.max_file_bytes,
-                frame_bytes,
-            ),
-        };
-        self.active = Some(
-            self.directory
-                .create_file(self.shared.id(), &self.path, spec)?,
-        );
-        self.end = spec.start();
-        Ok(spec)
-    }
-
-    /// Writes the buffered frames, and syncs if at least `sync_bytes` are unsynced.
-    fn flush(&mut self, sync_bytes: u64) -> Result<()> {
-        let Some(active) = &mut self.active else {
-            return Ok(());
-        };
-        if !self.buffered.is_empty() {
-            active.append(&self.buffered).map_err(of_copy)?;
-            self.buffered.clear();
-        }
-        if self.unsynced_bytes >= sync_bytes {
-            active.segment().sync().map_err(of_copy)?;
-            self.unsynced_bytes = 0;
-        }
-        Ok(())
-    }
-
-    fn seal(&mut self) -> Result<()> {
-        self.flush(0)?;
-        if let Some(active) = &self.active {
-            active.segment().release_tail().map_err(of_copy)?;
-        }
-        self.sealed
-            .extend(self.active.take().map(ActiveSegment::seal));
-        Ok(())
-    }
-}
-
-impl Drop for Output {
-    fn drop(&mut self) {
-        let active = self.active.take().map(ActiveSegment::seal);
-        self.directory.discard(self.sealed.drain(..).chain(active));
-    }
-}
-
-/// A failure of a copy is no damage of the log.
-pub(super) fn of_copy(error: segment::Error) -> Error {
-    match error {
-        segment::Error::Io(error) => error.into(),
-        segment::Error::Damaged { reason, .. } => Error::invalid(reason),
     }
 }
