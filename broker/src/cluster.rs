@@ -20,7 +20,7 @@ pub(crate) use leaders::Leaders;
 pub(crate) use member_owners::MemberOwners;
 pub(crate) use partitions::{Partitions, UnderReplicated};
 pub(crate) use producer_ids::ProducerIds;
-pub(crate) use ranges::{Ranges, fetch_range};
+pub(crate) use ranges::{Ranges, exported, fetch_range, is_verified_whole};
 pub(crate) use transaction_commands::{
     COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction,
 };

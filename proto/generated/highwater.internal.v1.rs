@@ -4068,9 +4068,12 @@ pub struct FetchRangeRequest {
     /// The first index.
     #[prost(uint64, tag = "6")]
     pub from_index: u64,
-    /// The index after the last. If it is not above the first, only `is_damaged` is answered.
+    /// The index after the last. If it is not above the first, no frames are sent.
     #[prost(uint64, tag = "7")]
     pub to_index: u64,
+    /// Asks for `is_verified`. The first such request during a change of replicas begins the scrub.
+    #[prost(bool, tag = "8")]
+    pub verify: bool,
 }
 /// The first of those entries.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4087,6 +4090,18 @@ pub struct FetchRangeResponse {
     /// Whether the first entry is damaged here too.
     #[prost(bool, tag = "4")]
     pub is_range_damaged: bool,
+    /// Whether the replica was scrubbed as far as the current change of its partition's replicas needs.
+    #[prost(bool, tag = "5")]
+    pub is_verified: bool,
+    /// The index at which the frames begin, if the entries before it have left the log.
+    #[prost(uint64, optional, tag = "6")]
+    pub trimmed_below: ::core::option::Option<u64>,
+    /// Compaction has removed records from the frames by the state of this index at most.
+    #[prost(uint64, tag = "7")]
+    pub as_of: u64,
+    /// The log that they come from was clean below this offset.
+    #[prost(uint64, tag = "8")]
+    pub clean_offset: u64,
 }
 /// Generated client implementations.
 pub mod range_service_client {

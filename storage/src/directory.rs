@@ -43,6 +43,8 @@ pub(crate) struct Directory {
     pub(crate) registry: Mutex<Registry>,
     /// Whether a log has released data that no checkpoint has retired yet.
     pub(crate) has_leaving: AtomicBool,
+    /// Whether a repair waits for a checkpoint that has not begun.
+    pub(crate) wants_checkpoint: AtomicBool,
 }
 
 /// The logs, and what the last checkpoint says of them.
@@ -319,5 +321,10 @@ impl Directory {
     /// Records that the next checkpoints may be able to delete log data.
     pub(crate) fn note_leaving(&self) {
         self.has_leaving.store(true, Ordering::Release);
+    }
+
+    /// Makes a checkpoint due, however little was written.
+    pub(crate) fn want_checkpoint(&self) {
+        self.wants_checkpoint.store(true, Ordering::Release);
     }
 }

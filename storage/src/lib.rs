@@ -42,9 +42,10 @@ pub use ids::{LogId, Offset, RaftIndex, Term};
 pub use inspect::{Detail, inspect};
 pub use journal::{Ticket, Turn};
 pub use log::{
-    AppliedState, Batches, Cleaned, Damage, DamageKind, DamagedRange, ExportedFrames, FileOrder,
-    HardState, Log, LogReader, LogSpec, LostTail, MissingFrames, Preparation, RangeRepair, Rewrite,
-    Rewritten, Scrub, SegmentInfo, Staged, StagedFrom, Staging, Unsynced,
+    AppliedState, Batches, Cleaned, Compaction, Damage, DamageKind, DamagedRange, ExportedFrames,
+    FileOrder, HardState, Log, LogReader, LogSpec, LostTail, MissingFrames, Preparation,
+    RangeRepair, Refill, Refilled, Rewrite, Rewritten, Scrub, SegmentInfo, Staged, StagedFrom,
+    Staging, Unsynced,
 };
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;

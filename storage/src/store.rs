@@ -310,6 +310,7 @@ impl Store {
         } else if written >= interval
             || self.directory.retired_bytes() >= interval
             || self.is_room_awaited(written)
+            || self.directory.wants_checkpoint.load(Ordering::Acquire)
         {
             Pressure::Due
         } else {

@@ -127,6 +127,15 @@ fn a_segment_is_repaired_while_another_replica_is_filled() {
 }
 
 #[test]
+fn a_segment_is_fetched_whole_where_logs_are_compacted() {
+    let is_refilled = (0..400).any(|seed| {
+        let summary = sim::run(seed, Options::default()).unwrap_or_else(|red| panic!("{red}"));
+        summary.refilled_segments > 0 && summary.compacted_records > 0
+    });
+    assert!(is_refilled, "no seed refills a segment and compacts");
+}
+
+#[test]
 fn the_same_seed_does_the_same_again() {
     for seed in [1, 16, 27] {
         let [first, second] = [(); 2].map(|()| sim::run(seed, Options::default()).unwrap());

@@ -33,11 +33,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
-use highwater_storage::{MissingFrames, Offset, RaftIndex, Term};
+use highwater_storage::{RaftIndex, Term};
 use tonic::Code;
 use tracing::{debug, info, warn};
 
-use crate::cluster::{ControllerClient, fetch_range};
+use crate::cluster::{ControllerClient, is_verified_whole};
 use crate::controller::{ClusterView, Command, MembersReport, Partition};
 use crate::partition;
 use crate::peer::Peers;
@@ -356,17 +356,9 @@ impl Reassigner {
             return self.hosted.verifications().is_verified(here, &self.cluster)
                 && here.reader.damaged_ranges().is_empty();
         }
-        let nothing = MissingFrames {
-            from: RaftIndex(0),
-            to: RaftIndex(0),
-            from_offset: Offset(0),
-            to_offset: Offset(0),
-        };
-        match fetch_range(&self.peers, broker, here, nothing).await {
-            Ok(answer) => !answer.is_damaged,
-            // Such a version leaves its group when it knows of damage.
-            Err(status) => status.code() == Code::Unimplemented,
-        }
+        let is_whole = is_verified_whole(&self.peers, broker, here).await;
+        // Such a version leaves its group when it knows of damage.
+        is_whole.unwrap_or_else(|status| status.code() == Code::Unimplemented)
     }
 
     async fn make(self, led: Led, epoch: u64, step: Step) {

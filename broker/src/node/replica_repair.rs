@@ -11,6 +11,7 @@ mod lost_cache;
 mod prospect;
 mod range_repair;
 mod repair_plan;
+mod segment_repair;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -13,7 +13,9 @@ use tracing::debug;
 use super::verification::Verifications;
 use crate::coordinator::CoordinatorView;
 use crate::partition::{self, Leaderships, PartitionRole, PartitionShared};
-use crate::raft::{Acks, GroupId, Reply, Request, ShardOperation, Shards};
+use crate::raft::{
+    Acks, Answer, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
+};
 use crate::replica::{self, Command, CommandOf, GroupMachine};
 
 /// One partition on this broker.
@@ -52,6 +54,25 @@ impl HostedPartition {
     /// Whether no other replica can repair or serve what is damaged here.
     pub(crate) fn is_damage_final(&self) -> bool {
         self.is_sole_replica || self.reader.is_damage_lost()
+    }
+
+    /// Has the shard take a step of a repair.
+    ///
+    /// # Errors
+    /// Why it was not taken.
+    pub(crate) async fn repair<T>(
+        &self,
+        step: impl FnOnce(Answer<highwater_storage::Result<T>>) -> RepairStep,
+    ) -> Result<T, String> {
+        let operation = |answer| ShardOperation::Repair {
+            replica: ReplicaId(self.reader.id().0),
+            step: step(answer),
+        };
+        match self.shards.ask(self.group, operation).await {
+            Ok(Err(highwater_storage::Error::Invalid { reason })) => Err(reason),
+            Ok(done) => done.map_err(|error| error.to_string()),
+            Err(_) => Err("the replica does not answer".to_owned()),
+        }
     }
 
     /// Sends a command of `bytes` bytes to the shard, which answers `reply` according to `acks`.

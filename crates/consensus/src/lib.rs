@@ -72,7 +72,7 @@ pub use instruments::Instruments;
 pub use mailbox::{Inbox, MailboxLevel};
 pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
-pub use replica::{NewFile, Rewritable, RewriteStep};
+pub use replica::{NewFile, RepairStep, Rewritable, RewriteStep};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
     Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, ReplicaStatus,

@@ -17,7 +17,7 @@ use super::log_copy::{LogCopyProgress, Pulled, Source, SourceRefusal};
 use super::machine::{Machine, Role};
 use super::membership::{MemberChange, Members};
 use super::reply::Reply;
-use super::{Error, GroupId, ReplicaId, RewriteStep, SenderId};
+use super::{Error, GroupId, RepairStep, ReplicaId, RewriteStep, SenderId};
 
 /// When a write is acknowledged. This affects neither the log contents nor replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -314,6 +314,13 @@ pub enum ShardOperation<M: Machine> {
         /// What to do.
         step: RewriteStep,
     },
+    /// A step of a repair. It is dropped unanswered if the replica is not running here.
+    Repair {
+        /// The replica.
+        replica: ReplicaId,
+        /// What to do.
+        step: RepairStep,
+    },
     /// All frames of a pull have arrived.
     LogCopied(Pulled),
     /// Asks a replica to be the source of a log copy.
@@ -463,6 +470,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::Fetched(read) => return write!(f, "Fetched({})", read.group.0),
             Self::Rewrite { replica, .. } => return write!(f, "Rewrite({})", replica.0),
             Self::Fail { replica, .. } => return write!(f, "Fail({})", replica.0),
+            Self::Repair { replica, .. } => return write!(f, "Repair({})", replica.0),
         };
         write!(f, "{name}({})", group.0)
     }

@@ -252,8 +252,8 @@ impl raft::Storage for LogStorage {
         if low < self.first() || is_for_follower && self.is_for_snapshot(low) {
             return Err(StorageError::Compacted.into());
         }
-        // The term of the entry before goes with them, and that of one in a gap may be unknown.
-        if is_for_follower && self.log.is_in_gap(RaftIndex(low).previous()) {
+        // The term of the entry before goes with them.
+        if is_for_follower && self.log.is_term_in_doubt(RaftIndex(low).previous()) {
             return Err(StorageError::LogTemporarilyUnavailable.into());
         }
         let mut budget = Budget::new(max_size.into());

@@ -95,6 +95,7 @@ impl Checkpoint {
         let begun = Begun::new(&directory, &progress)?;
         // Segments released from now on are retired by this checkpoint or the next.
         directory.has_leaving.store(false, Ordering::Release);
+        directory.wants_checkpoint.store(false, Ordering::Release);
         let synced_group = directory.journal.synced_group();
         let registry = directory.registry();
         let changes: BTreeMap<_, _> = registry
@@ -199,7 +200,8 @@ impl Checkpoint {
         write_with_reserve(directory, || file::write(&*directory.fs, &contents))?;
         self.begun = None;
         for log in directory.registry().logs.values() {
-            log.shared.note_checkpointed(log.clean_offset);
+            log.shared
+                .note_checkpointed(log.clean_offset, log.checkpointed_changes);
         }
         if let Some(waited) = self.progress.full_for() {
             let detail = || format!("until checkpoint {number}");

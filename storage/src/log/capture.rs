@@ -54,7 +54,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
 fn marked_damage(log: &Log) -> Option<Damage> {
     let mut marked = log.damage.clone();
     let ranges = log.shared.damage().all().into_iter();
-    for range in ranges.filter(|range| range.kind != DamageKind::Scrubbed) {
+    for range in ranges.filter(|range| range.kind > DamageKind::Scrubbed) {
         let damage = marked.get_or_insert_with(|| Damage {
             missing: vec![],
             unknown_tail: false,
@@ -131,7 +131,7 @@ fn file_entry(spec: &SegmentSpec, frontier: &Frontier) -> SegmentEntry {
     }
 }
 
-/// Removes the oldest segments that hold nothing that is wanted: below the log start or the
+/// Removes the oldest segments and gaps that hold nothing that is wanted: below the log start or the
 /// compaction bound, and applied.
 fn drop_front(log: &mut Log, applied: RaftIndex) {
     let (log_start, below) = (log.log_start, log.compact_below);
@@ -157,6 +157,15 @@ fn drop_front(log: &mut Log, applied: RaftIndex) {
         move_start(log, end.next_index, end.next_offset);
         let leaving: Vec<Sealed> = log.sealed.drain(..count).collect();
         log.retired.extend(leaving);
+        log.show();
+    }
+    let first_gap = |log: &Log| log.gaps().find(|gap| gap.from <= log.start.index);
+    while let Some(gap) = first_gap(log) {
+        // Its entries are applied. One without records need not wait for a trim.
+        if gap.to_offset > log_start && gap.to > below {
+            return;
+        }
+        move_start(log, gap.to, gap.to_offset);
         log.show();
     }
     while let Some(head) = log.heads.first().filter(|_| log.sealed.is_empty()) {

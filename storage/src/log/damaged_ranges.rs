@@ -21,14 +21,27 @@ pub struct DamagedRange {
     pub kind: DamageKind,
 }
 
+impl DamagedRange {
+    pub(super) fn new(missing: MissingFrames, kind: DamageKind, cause: &str) -> Self {
+        let (from, to) = (missing.from_offset, missing.to_offset);
+        Self {
+            missing,
+            reason: format!("offsets {from} to {to}: {cause}").into(),
+            kind,
+        }
+    }
+}
+
 /// How a damaged range showed, from the least to the most consequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DamageKind {
+    /// It can be read again, but a crash before the next checkpoint would bring the damage back.
+    Refilled,
     /// Only a scrub has read it. That stops no appends, and a restart forgets it.
     Scrubbed,
     /// A reader needed it.
     Met,
-    /// A start found no file for it, so there is no segment to repair.
+    /// A start found no file for it.
     Gap,
 }
 
@@ -56,7 +69,8 @@ impl DamagedRanges {
         if ranges.len() >= MAX_RANGES && new.kind != DamageKind::Gap {
             // The range that ends last decides about appends, so it always gets a place.
             let weight = |range: &DamagedRange| (range.kind, range.missing.to);
-            let least = (0..ranges.len()).min_by_key(|at| weight(&ranges[*at]));
+            let unrepaired = (0..ranges.len()).filter(|at| ranges[*at].kind > DamageKind::Refilled);
+            let least = unrepaired.min_by_key(|at| weight(&ranges[*at]));
             let is_less =
                 |at: &usize| new.kind == DamageKind::Met && weight(&ranges[*at]) < weight(&new);
             let Some(least) = least.filter(is_less) else {
@@ -82,6 +96,16 @@ impl DamagedRanges {
         ranges.len() < before
     }
 
+    /// Puts `parts` in place of the ranges that begin in `whole`, in one step.
+    pub(super) fn replace(&self, whole: MissingFrames, parts: Vec<DamagedRange>) {
+        let mut ranges = lock(&self.ranges);
+        let before = |index| ranges.partition_point(|one| one.missing.from < index);
+        let places = before(whole.from)..before(whole.to);
+        ranges.splice(places, parts);
+        self.has_any.store(!ranges.is_empty(), Ordering::Release);
+        self.set_lost(false);
+    }
+
     /// All of them, in the order of the log.
     pub(super) fn all(&self) -> Vec<DamagedRange> {
         if self.has_any.load(Ordering::Acquire) {
@@ -95,7 +119,7 @@ impl DamagedRanges {
     pub(crate) fn blocking(&self) -> Option<DamagedRange> {
         let below = RaftIndex(self.tolerated_below.load(Ordering::Relaxed));
         let blocks =
-            |range: &DamagedRange| range.kind != DamageKind::Scrubbed && range.missing.to > below;
+            |range: &DamagedRange| range.kind > DamageKind::Scrubbed && range.missing.to > below;
         self.all().into_iter().find(blocks)
     }
 

@@ -49,6 +49,8 @@ pub struct Log {
     /// Segments removed since the last capture.
     pub(super) retired: Vec<Sealed>,
     pub(super) damage: Option<Damage>,
+    /// The term of the applied state with which it resumed in spite of damage.
+    pub(super) resumed_in: Term,
     pub(super) lost_tail: Option<LostTail>,
     /// Whether this turn wrote something that cached frames need, too.
     pub(super) wrote_journal: bool,
@@ -109,6 +111,7 @@ impl Log {
             next_file: None,
             retired: vec![],
             damage: parts.damage,
+            resumed_in: Term(0),
             lost_tail: parts.lost_tail,
             wrote_journal: false,
             cached_after: Ticket::default(),

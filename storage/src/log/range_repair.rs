@@ -8,37 +8,21 @@
 //! An entry is known to be the same if both replicas have committed its index and neither has
 //! compacted it. Otherwise only the intact header of the damaged frame can tell, by its checksum.
 //!
-//! Left out: [`DamageKind::Gap`], and a compacted entry that no other replica has in the same form.
+//! A [`DamageKind::Gap`], and a compacted entry that no other replica has in the same form, need a
+//! [`Refill`](super::Refill).
 
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
+use super::export::encode;
 use super::output::of_copy;
 use super::reader::LogReader;
 use super::shared::LogShared;
-use super::{DamageKind, DamagedRange, MissingFrames, take_frame};
-use crate::cursor::Cursor;
+use super::{DamageKind, DamagedRange, ExportedFrames, MissingFrames};
 use crate::error::{Error, Result};
-use crate::frame::{self, EncodedFrame};
+use crate::frame::EncodedFrame;
 use crate::segment::{Lost, Replacement, Segment};
-use crate::{Frame, FrameKind, RaftIndex};
-
-/// The salt of frames on their way between replicas.
-const EXPORT_SALT: u64 = 0;
-/// Frames of one export at most: those without a payload count against no limit of bytes.
-const MAX_EXPORTED_FRAMES: u64 = 16 << 10;
-
-/// Frames of one replica for another.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExportedFrames {
-    /// The frames, with their checksums.
-    pub frames: Bytes,
-    /// Those below this index may have been changed by compaction.
-    pub rewritten_below: RaftIndex,
-}
+use crate::{FrameKind, RaftIndex};
 
 /// The repair of one segment. Dropping it removes its file.
 #[derive(Debug)]
@@ -68,38 +52,19 @@ impl LogReader {
         self.shared.damage().is_lost()
     }
 
-    /// The first frames of `indexes`, which must be committed, for [`RangeRepair::take`] on another
-    /// replica. Blocks.
-    ///
-    /// # Errors
-    /// As [`LogReader::entries`].
-    pub fn export(&self, indexes: Range<RaftIndex>, max_bytes: u64) -> Result<ExportedFrames> {
-        let before = self.cleaned().rewritten_below;
-        let most = RaftIndex(indexes.start.0.saturating_add(MAX_EXPORTED_FRAMES));
-        let mut frames = Vec::new();
-        for frame in self.entries(indexes.start, indexes.end.min(most), max_bytes)? {
-            frames.extend(encode(frame, EXPORT_SALT)?.to_vec());
-        }
-        Ok(ExportedFrames {
-            frames: frames.into(),
-            rewritten_below: before.max(self.cleaned().rewritten_below),
-        })
-    }
-
     /// Reads the segment of a damaged range, to repair all that is damaged in it. `None` if that
     /// is nothing, or the segment has left the log: the range is forgotten then. Blocks.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a gap and for a segment that is not sealed; those of the disk.
+    /// [`Error::Invalid`] for a range that has no damaged file, and for a segment
+    /// that is not sealed; those of the disk.
     pub fn begin_repair(&self, range: &DamagedRange) -> Result<Option<RangeRepair>> {
-        if range.kind == DamageKind::Gap {
-            return Err(Error::invalid(
-                "the file of the segment is gone or cut short",
-            ));
+        if matches!(range.kind, DamageKind::Gap | DamageKind::Refilled) {
+            return Err(Error::invalid("they are in no damaged file"));
         }
         let view = self.shared.view();
         let mut segments = view.segments.iter();
-        if let Some(segment) = segments.find(|one| holds(one, range.missing.from)) {
+        if let Some(segment) = segments.find(|one| one.holds(range.missing.from)) {
             if !segment.is_sealed() {
                 return Err(Error::invalid("the segment still takes records"));
             }
@@ -128,7 +93,7 @@ impl RangeRepair {
 
     /// Whether `range` is in its segment.
     pub fn covers(&self, range: &DamagedRange) -> bool {
-        holds(&self.segment, range.missing.from)
+        self.segment.holds(range.missing.from)
     }
 
     /// Whether its segment is still in the log.
@@ -143,23 +108,17 @@ impl RangeRepair {
     /// # Errors
     /// [`Error::Invalid`] if they are not known to be those that were damaged; those of the disk.
     /// The same frames are still wanted then.
-    pub fn take(&mut self, exported: ExportedFrames) -> Result<()> {
+    pub fn take(&mut self, exported: &ExportedFrames) -> Result<()> {
         let Some(wanted) = self.lost.front_mut() else {
             return Err(Error::invalid("no more frames are wanted"));
         };
         let own = self.shared.view().cleaned.rewritten_below;
-        let original_from = own.max(exported.rewritten_below);
+        let original_from = own.max(exported.compaction.rewritten_below);
         let (mut rest, mut bytes) = (wanted.clone(), Vec::new());
-        let mut cursor = Cursor::new(exported.frames);
-        loop {
-            let frame = take_frame(&mut cursor, EXPORT_SALT);
-            let frame = frame.ok_or_else(|| Error::invalid("no intact frame arrived"))?;
+        for frame in exported.decode()? {
             let encoded = encode(frame, self.segment.spec().salt)?;
             fill(&mut rest, &encoded, original_from)?;
             bytes.extend(encoded.to_vec());
-            if cursor.remaining() == 0 {
-                break;
-            }
         }
         let replacement = match &mut self.replacement {
             Some(replacement) => replacement,
@@ -181,8 +140,9 @@ impl RangeRepair {
         let replacement = self.replacement.filter(|_| self.lost.is_empty());
         let replacement = replacement.ok_or_else(|| Error::invalid("frames are still wanted"))?;
         self.segment.replace_file(replacement).map_err(of_copy)?;
-        self.shared
-            .forget_damage(|known| holds(&self.segment, known.missing.from));
+        self.shared.forget_damage(|known| {
+            known.kind != DamageKind::Refilled && self.segment.holds(known.missing.from)
+        });
         Ok(())
     }
 }
@@ -212,13 +172,4 @@ fn fill(lost: &mut Lost, frame: &EncodedFrame, original_from: RaftIndex) -> Resu
     } else {
         Err(Error::invalid("the frames are not those that were here"))
     }
-}
-
-fn encode(frame: Frame, salt: u64) -> Result<EncodedFrame> {
-    let base_offset = frame.base_offset;
-    frame::encode(&frame.into(), base_offset, salt).map_err(|bad| Error::invalid(bad.to_string()))
-}
-
-fn holds(segment: &Segment, index: RaftIndex) -> bool {
-    (segment.spec().first_index..segment.end().next_index).contains(&index)
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::log::Log;
-use super::{DamageKind, DamagedRange, MissingFrames};
+use super::{AppliedState, DamageKind, DamagedRange, MissingFrames};
 use crate::RaftIndex;
 
 impl Log {
@@ -21,9 +21,10 @@ impl Log {
         self.shared.damage().blocking().map(|range| range.reason)
     }
 
-    /// Takes appends again in spite of the damage that recovery found, if all of it is below
-    /// `index`, and the end of the log, the term and the vote are certain. Says whether it does.
-    pub fn resume_with_damage(&mut self, index: RaftIndex, tolerates_gaps: bool) -> bool {
+    /// Takes appends again in spite of the damage that recovery found, if all of it is in the
+    /// entries of `applied`, and the end of the log, the term and the vote are certain. Says
+    /// whether it does.
+    pub fn resume_with_damage(&mut self, applied: &AppliedState) -> bool {
         let Some(damage) = &self.damage else {
             return false;
         };
@@ -31,27 +32,24 @@ impl Log {
         let after_offsets = damage.reason.strip_prefix("offsets ");
         let after_offsets = after_offsets.and_then(|rest| rest.split_once(": "));
         let cause = after_offsets.map_or(damage.reason.as_str(), |(_, cause)| cause);
-        let range = |missing: &MissingFrames| DamagedRange {
-            missing: *missing,
-            reason: format!(
-                "offsets {} to {}: {cause}",
-                missing.from_offset, missing.to_offset
-            )
-            .into(),
-            kind: if self.has_place_for(missing.from.max(self.start.index)) {
+        let range = |missing: &MissingFrames| {
+            let kind = if self.has_place_for(missing.from.max(self.start.index)) {
                 DamageKind::Met
             } else {
                 DamageKind::Gap
-            },
+            };
+            DamagedRange::new(*missing, kind, cause)
         };
         let ranges: Vec<_> = damage.missing.iter().map(range).collect();
-        let is_tolerated = |range: &DamagedRange| {
-            range.missing.to <= index && (tolerates_gaps || range.kind != DamageKind::Gap)
-        };
-        if damage.unknown_tail || damage.hard_state_in_doubt || !ranges.iter().all(is_tolerated) {
+        let index = applied.index.next();
+        let is_certain = !damage.unknown_tail
+            && !damage.hard_state_in_doubt
+            && self.term_of(applied.index) == applied.term;
+        if !is_certain || ranges.iter().any(|range| range.missing.to > index) {
             return false;
         }
         self.damage = None;
+        self.resumed_in = applied.term;
         self.tolerate_damage_below(index);
         for range in ranges {
             self.shared.damage().add(range);
@@ -60,9 +58,11 @@ impl Log {
         true
     }
 
-    /// Whether the entry at `index` is in a gap that the log was resumed with.
-    pub fn is_in_gap(&self, index: RaftIndex) -> bool {
+    /// Whether [`Log::term_at`] may be too low: a checkpoint of version 0.1.1 does not have the
+    /// terms of a gap. No entry in a gap has a later term than the state that the log resumed with.
+    pub fn is_term_in_doubt(&self, index: RaftIndex) -> bool {
         self.gaps().any(|gap| gap.from <= index && index < gap.to)
+            && self.term_of(index) < self.resumed_in
     }
 
     pub(super) fn gaps(&self) -> impl Iterator<Item = MissingFrames> + use<> {

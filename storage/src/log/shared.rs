@@ -23,6 +23,8 @@ pub(crate) struct LogShared {
     damage: DamagedRanges,
     /// Counts what the log wrote, so that a checkpoint knows which logs it can leave as they were.
     changes: AtomicU64,
+    /// The count of changes with the last refill.
+    refilled_at: AtomicU64,
     /// The clean offset in each of the two checkpoints that are kept.
     checkpointed_clean: Mutex<[Offset; 2]>,
 }
@@ -49,6 +51,7 @@ impl LogShared {
             poison: Poison::default(),
             damage: DamagedRanges::default(),
             changes: AtomicU64::new(1),
+            refilled_at: AtomicU64::new(0),
             checkpointed_clean: Mutex::default(),
         }
     }
@@ -65,10 +68,22 @@ impl LogShared {
         self.view.store(Arc::new(view));
     }
 
-    /// A checkpoint was written in which the log has this clean offset.
-    pub(crate) fn note_checkpointed(&self, clean_offset: Offset) {
+    /// A checkpoint was written in which the log has this clean offset, and these changes.
+    pub(crate) fn note_checkpointed(&self, clean_offset: Offset, changes: u64) {
         let mut kept = self.checkpointed_clean();
         *kept = [kept[1], clean_offset];
+        drop(kept);
+        // The checkpoint does not mark them, so forgetting them is no change.
+        self.damage.remove(|range| {
+            range.kind == DamageKind::Refilled
+                && changes >= self.refilled_at.load(Ordering::Acquire)
+        });
+    }
+
+    /// A refill has left `parts` of the damage in `whole`.
+    pub(super) fn note_refilled(&self, whole: MissingFrames, parts: Vec<DamagedRange>) {
+        self.refilled_at.store(self.changes(), Ordering::Release);
+        self.damage.replace(whole, parts);
     }
 
     /// The frames were replaced by others, of which no checkpoint knows.
@@ -144,15 +159,8 @@ impl LogShared {
     }
 
     pub(super) fn note_damage(&self, hole: &segment::Hole, reason: &str, kind: DamageKind) {
-        let reason = format!(
-            "offsets {} to {}: {reason}",
-            hole.from_offset, hole.to_offset
-        );
-        let range = DamagedRange {
-            missing: MissingFrames::from(*hole),
-            reason: reason.as_str().into(),
-            kind,
-        };
+        let range = DamagedRange::new(MissingFrames::from(*hole), kind, reason);
+        let reason = range.reason.to_string();
         if self.damage.add(range) {
             tracing::error!(log = %self.id, reason, "stored data is damaged");
             self.note_change();

@@ -74,6 +74,7 @@ impl Restored {
             run_mark: RunMark::default(),
             identity: Mutex::new(identity),
             has_leaving: AtomicBool::new(false),
+            wants_checkpoint: AtomicBool::new(false),
             registry: Mutex::new(Registry {
                 deleted: tombstones(&deleted),
                 ..Registry::default()

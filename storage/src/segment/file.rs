@@ -9,9 +9,9 @@ use super::files::SegmentFiles;
 use super::index::SparseIndex;
 use super::verified::Verified;
 use super::{SegmentEnd, SegmentSpec, header};
-use crate::LogId;
 use crate::fs::{self, File, FsOperation, Map};
 use crate::mutex::{lock, try_lock};
+use crate::{LogId, RaftIndex};
 
 /// Bytes after the end of a closed segment that are worth giving back to the disk.
 const UNUSED_TAIL_BYTES: u64 = 64 * 1024;
@@ -119,6 +119,11 @@ impl Segment {
     /// Whether it takes no more frames.
     pub(crate) fn is_sealed(&self) -> bool {
         self.is_sealed.load(Ordering::Acquire)
+    }
+
+    /// Whether the entry at `index` is among its frames.
+    pub(crate) fn holds(&self, index: RaftIndex) -> bool {
+        (self.spec().first_index..self.end().next_index).contains(&index)
     }
 
     pub(super) fn set_sealed(&self) {

@@ -31,7 +31,7 @@ fn main() -> ExitCode {
                 summary.acked_batches,
                 summary.aged_batches,
                 summary.compacted_records,
-                summary.repaired_segments,
+                summary.repaired_segments + summary.refilled_segments,
                 summary.repaired_while_filling,
                 summary.clones,
                 summary.refused_clones,

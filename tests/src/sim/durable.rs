@@ -70,7 +70,7 @@ pub(super) fn applied_damage(
     let mut logs = opened.logs.iter_mut();
     let found = logs.find(|found| found.log.id() == LogId(replica.0))?;
     let below = found.applied.index.next();
-    if found.damage.is_some() && !found.log.resume_with_damage(below, true) {
+    if found.damage.is_some() && !found.log.resume_with_damage(&found.applied) {
         return None;
     }
     let reader = found.log.reader();

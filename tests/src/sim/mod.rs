@@ -53,6 +53,7 @@ mod plan;
 mod process;
 mod producer;
 mod range_repair;
+mod refill;
 mod replica_repair;
 mod schedule;
 mod threads;
@@ -92,6 +93,8 @@ pub struct Summary {
     pub repaired_segments: u64,
     /// Those of them that were repaired while another replica was being filled.
     pub repaired_while_filling: u64,
+    /// Missing or damaged segments that were fetched whole.
+    pub refilled_segments: u64,
     /// Processes that started on a copy of a running broker's disk.
     pub clones: u64,
     /// Those of them that a broker refused as duplicates.
@@ -137,6 +140,7 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             lost_cached_batches: world.caching.lost,
             repaired_segments: world.range_repairs.segments,
             repaired_while_filling: world.range_repairs.while_filling,
+            refilled_segments: world.range_repairs.refilled,
             clones: world.clones.started,
             refused_clones: world.clones.refused,
             leaders: world.witness.leaders() as u64,

@@ -1,14 +1,15 @@
 //! Replicas that run with damage in applied entries: they fetch those from the others, or else let
 //! a whole replica lead and are rebuilt.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_broker::partition::PartitionRole;
 use highwater_broker::raft::{ReplicaId, ReplicaStatus, ShardOperation};
-use highwater_storage::{DamagedRange, ExportedFrames, LogReader, MissingFrames};
+use highwater_storage::{DamageKind, DamagedRange, ExportedFrames, LogReader, MissingFrames};
 
 use super::node::Placed;
 use super::plan::NodeId;
+use super::refill::Begun;
 use super::world::World;
 
 /// Payload bytes of one fetch: few, so that a range takes several.
@@ -22,6 +23,10 @@ pub(super) struct RangeRepairs {
     pub(super) segments: u64,
     /// Those of them that were repaired while another replica was being filled.
     pub(super) while_filling: u64,
+    /// Gaps and segments that were fetched whole.
+    pub(super) refilled: u64,
+    /// The refills that were asked for, each with the life of its broker.
+    pub(super) refills: BTreeMap<ReplicaId, (u64, Begun)>,
     /// Damaged replicas that are to lead, and then to fill another.
     pub(super) to_fill_from: Vec<Placed>,
 }
@@ -43,8 +48,13 @@ impl World {
                     self.note(format_args!("replica {} is repaired", placed.replica.0));
                 }
             }
-            if !reader.damaged_ranges().is_empty() {
-                self.give_way(&placed, &status);
+            let left = reader.damaged_ranges();
+            if let Some(range) = left.iter().find(|one| one.kind != DamageKind::Refilled) {
+                if !self.refill(&placed, range) {
+                    self.give_way(&placed, &status);
+                }
+            } else if !left.is_empty() {
+                self.plan_checkpoint(placed.node);
             } else if self.range_repairs.replicas.contains(&placed.replica)
                 && self.damaged.contains(&placed.replica)
                 && self.survey(placed.node).whole.contains(&placed.replica)
@@ -68,7 +78,8 @@ impl World {
         while let Some(wanted) = repair.wanted() {
             let sources = self.others(placed);
             let mut pieces = sources.filter_map(|source| self.export(source, wanted));
-            if wanted.to > status.commit.next() || !pieces.any(|piece| repair.take(piece).is_ok()) {
+            if wanted.to > status.commit.next() || !pieces.any(|piece| repair.take(&piece).is_ok())
+            {
                 return None;
             }
         }
@@ -76,7 +87,7 @@ impl World {
     }
 
     /// The other replicas of its group that its broker can reach.
-    fn others<'a>(&'a self, placed: &'a Placed) -> impl Iterator<Item = &'a Placed> {
+    pub(super) fn others<'a>(&'a self, placed: &'a Placed) -> impl Iterator<Item = &'a Placed> {
         self.placed.iter().filter(|other| {
             other.group == placed.group
                 && other.replica != placed.replica
@@ -85,7 +96,7 @@ impl World {
         })
     }
 
-    fn export(&self, source: &Placed, wanted: MissingFrames) -> Option<ExportedFrames> {
+    pub(super) fn export(&self, source: &Placed, wanted: MissingFrames) -> Option<ExportedFrames> {
         let (reader, status) = self.hosted_with_status(source)?;
         let indexes = wanted.from..wanted.to.min(status.commit.next());
         if indexes.is_empty() {

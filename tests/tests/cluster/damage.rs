@@ -9,7 +9,7 @@ use highwater_client::{Admin, Moves};
 use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
 use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
-use highwater_tests::process::Broker;
+use highwater_tests::process::{Broker, Setup};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::{Api, Failure, named};
 use highwater_tests::workload::{Load, places};
@@ -40,6 +40,19 @@ pub(crate) fn replicas(scene: &Scene, broker: u32, place: Place) -> BTreeSet<Pat
         name.starts_with(&prefix) && path.is_dir()
     };
     paths.filter(is_replica).collect()
+}
+
+/// Brokers that write no checkpoint while they run.
+pub(crate) fn without_checkpoints(setup: Setup) -> Setup {
+    setup.set("storage.checkpoint_interval_bytes", 1 << 30)
+}
+
+/// Stops a broker that runs [`without_checkpoints`] so that its records are in its segments only,
+/// and still to be applied: a replica with damage in those leaves its group.
+pub(crate) fn stop_with_unapplied_segments(scene: &mut Scene, broker: u32) {
+    scene.cluster.kill(broker).unwrap();
+    scene.cluster.start(broker).unwrap();
+    scene.cluster.kill(broker).unwrap();
 }
 
 /// Everything that a broker serves of a partition up to an offset, as it is on its disk. `None`
@@ -177,6 +190,14 @@ impl Hurt {
         self.wait_until_well();
     }
 
+    /// Waits until the replicas that were here serve their records again.
+    fn wait_until_repaired(&self, before: &BTreeSet<PathBuf>) {
+        let (scene, victim, place) = (&self.scene, self.victim, self.places[0]);
+        scene.wait_for("the records", || held(scene, victim, place, Offset(200)));
+        self.wait_until_well();
+        assert_eq!(replicas(scene, victim, place), *before);
+    }
+
     /// Waits until nothing is to be rebuilt any more.
     fn wait_until_well(&self) {
         let address = self.scene.cluster.broker(self.victim).address();
@@ -210,25 +231,25 @@ impl Hurt {
 }
 
 #[test]
-fn a_replica_with_a_truncated_segment_is_rebuilt() {
+fn a_replica_with_a_truncated_segment_fetches_it() {
     let mut hurt = Hurt::new();
     let before = hurt.damage(|data_dir, place| {
         let segments = files(data_dir, FileKind::Segment(place)).unwrap();
         let file = OpenOptions::new().write(true).open(&segments[0]).unwrap();
         file.set_len(4096).unwrap();
     });
-    hurt.wait_until_rebuilt(&before);
+    hurt.wait_until_repaired(&before);
     hurt.judge();
 }
 
 #[test]
-fn a_replica_with_a_missing_segment_is_rebuilt() {
+fn a_replica_with_a_missing_segment_fetches_it() {
     let mut hurt = Hurt::new();
     let before = hurt.damage(|data_dir, place| {
         let segments = files(data_dir, FileKind::Segment(place)).unwrap();
         fs::remove_file(&segments[0]).unwrap();
     });
-    hurt.wait_until_rebuilt(&before);
+    hurt.wait_until_repaired(&before);
     hurt.judge();
 }
 
@@ -246,18 +267,14 @@ fn a_replica_with_flipped_bits_is_repaired_once_they_are_read() {
         assert!(!refusal.is(Reason::DataLoss), "{}", refusal.message);
         refusal.is(Reason::NotLeaderOrFollower).then_some(())
     });
-    hurt.scene.wait_for("the records", || {
-        held(&hurt.scene, victim, place, Offset(200))
-    });
-    hurt.wait_until_well();
-    assert_eq!(replicas(&hurt.scene, victim, place), before);
+    hurt.wait_until_repaired(&before);
     hurt.judge();
 }
 
 #[test]
 fn what_a_damaged_journal_held_is_rebuilt() {
     // Nothing is in a checkpoint: everything of the last run is in the journal only.
-    let setup = setup().set("storage.checkpoint_interval_bytes", 1 << 30);
+    let setup = without_checkpoints(setup());
     let mut hurt = Hurt::on(Scene::around(Cluster::started(&setup, BROKERS).unwrap()));
     // Enough for several files, so that the one in the middle is not the last.
     wait_for_acks_in(&hurt.load, &hurt.places, 200);
@@ -275,7 +292,7 @@ fn what_a_damaged_journal_held_is_rebuilt() {
 }
 
 #[test]
-fn damaged_coordinators_of_groups_are_rebuilt_and_the_groups_go_on() {
+fn damaged_coordinators_of_groups_become_whole_and_the_groups_go_on() {
     let mut scene = Scene::new();
     let partitions = 10;
     scene.topic("orders", partitions);
@@ -296,28 +313,21 @@ fn damaged_coordinators_of_groups_are_rebuilt_and_the_groups_go_on() {
     let places = places(topic, count);
     let victim = 3;
     scene.cluster.change(victim, Broker::terminate).unwrap();
-    let mut before = Vec::new();
     for place in &places {
-        before.push(replicas(&scene, victim, *place));
         let data_dir = scene.cluster.broker(victim).data_dir();
         let segments = files(data_dir, FileKind::Segment(*place)).unwrap();
         let file = OpenOptions::new().write(true).open(&segments[0]).unwrap();
         file.set_len(4096).unwrap();
     }
     scene.cluster.start(victim).unwrap();
-    for (place, before) in places.iter().zip(&before) {
-        scene.wait_for("another replica of each", || {
-            for finding in findings(&scene, "LOG_DAMAGED") {
-                assert!(!finding.message.contains("repair"), "{finding:?}");
-            }
-            // The files of the old one go with a later checkpoint.
-            let now = replicas(&scene, victim, *place);
-            (!now.is_subset(before)).then_some(())
-        });
-    }
     scene.wait_for("a cluster that is well", || {
+        // Unlike the findings, a scrub tells of the damage from the start on.
+        let scrubbed = scene
+            .runtime
+            .block_on(admin.scrub(victim, None, None))
+            .ok()?;
         let is_well = ILL.iter().all(|reason| findings(&scene, reason).is_empty());
-        is_well.then_some(())
+        (scrubbed.damaged.is_empty() && is_well).then_some(())
     });
     // They count: with another broker gone, nothing is answered or committed without them.
     scene.cluster.kill(1).unwrap();
@@ -346,7 +356,7 @@ fn wait_for_moves(scene: &Scene, admin: &Admin, what: &str, wanted: impl Fn(&[v1
 fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_same_run() {
     const SPARE: u32 = 4;
     // The first broker decides, so that two others can be away.
-    let setup = setup()
+    let setup = without_checkpoints(setup())
         .set("cluster.moves_at_once", 1)
         // It must also keep leading both partitions on a busy machine.
         .set("cluster.missed_heartbeats", 30)
@@ -372,7 +382,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 200);
     let victim = 3;
-    scene.cluster.change(victim, Broker::terminate).unwrap();
+    stop_with_unapplied_segments(&mut scene, victim);
     let segments = files(
         scene.cluster.broker(victim).data_dir(),
         FileKind::Segment(places[0]),

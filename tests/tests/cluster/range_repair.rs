@@ -195,13 +195,14 @@ fn a_leader_without_an_old_segment_keeps_its_vote_until_a_new_replica_is_filled(
 }
 
 #[test]
-fn a_partition_is_not_shrunk_to_a_replica_that_is_damaged() {
+fn a_partition_is_shrunk_to_a_damaged_replica_only_once_that_is_repaired() {
     let mut filled = Filled::new(setup(), 3);
-    let [kept, whole, down] = filled.holders()[..] else {
+    let [kept, other, down] = filled.holders()[..] else {
         panic!("three brokers hold it")
     };
-    // A missing file is not fetched, and without the third broker the replica is not rebuilt.
+    // Only the broker that is down could repair it.
     filled.scene.cluster.kill(down).unwrap();
+    filled.while_stopped(other, |filled| filled.damage(other, EARLY));
     filled.while_stopped(kept, |filled| {
         fs::remove_file(filled.find(kept, EARLY).unwrap().0).unwrap();
     });
@@ -219,19 +220,32 @@ fn a_partition_is_not_shrunk_to_a_replica_that_is_damaged() {
                 .log()
                 .contains("known to be whole")
         };
-        let mut found = findings(scene, "SEGMENT_DAMAGED").into_iter();
-        let is_told = found.any(|at| at.message.contains("`highwater cluster cancel`"));
-        (is_told && (waits(kept) || waits(whole))).then_some(())
+        (waits(kept) || waits(other)).then_some(())
     });
-    filled.read().unwrap();
+    filled.critical_finding(&format!("Start brokers {down}"));
     assert_eq!(filled.holders().len(), 3);
-    scene.wait_for("the move to be cancelled", || {
-        let cancelling = admin.cancel_reassignments(Some("events"), Some(0));
-        scene.runtime.block_on(cancelling).ok()
-    });
     filled.scene.cluster.start(down).unwrap();
+    let is_alone = || (filled.holders() == [kept]).then_some(());
+    filled.scene.wait_for("one replica", is_alone);
+    // What it fetched was durable before the others were deleted.
+    filled.scene.cluster.kill(kept).unwrap();
+    filled.scene.cluster.start(kept).unwrap();
     filled.assert_back();
-    assert_eq!(filled.holders().len(), 3);
+}
+
+#[test]
+fn one_of_two_replicas_fetches_the_files_that_it_lacks() {
+    let mut filled = Filled::new(setup(), 2);
+    for broker in filled.holders() {
+        let before = replicas(&filled.scene, broker, filled.place);
+        filled.while_stopped(broker, |filled| {
+            for number in [EARLY, filled.sent - 1] {
+                fs::remove_file(filled.find(broker, number).unwrap().0).unwrap();
+            }
+        });
+        filled.assert_back();
+        assert_eq!(replicas(&filled.scene, broker, filled.place), before);
+    }
 }
 
 /// Damages the preferred leader where nobody reads, and shrinks the partition to it.
@@ -265,10 +279,10 @@ fn a_follower_that_stays_alone_is_scrubbed_and_repaired_first() {
 }
 
 #[test]
-fn where_each_replica_lacks_another_file_readers_get_an_error_and_health_names_the_others() {
+fn replicas_that_each_lack_another_file_repair_each_other() {
     let mut filled = Filled::new(setup(), 3);
     let lacking = [(1, EARLY), (2, LATE), (3, 85)];
-    // All are stopped first, or the first would be rebuilt from the others.
+    // All are stopped first, so that none is whole.
     for (broker, _) in lacking {
         filled.scene.cluster.terminate(broker).unwrap();
     }
@@ -279,9 +293,7 @@ fn where_each_replica_lacks_another_file_readers_get_an_error_and_health_names_t
         filled.scene.cluster.spawn(broker).unwrap();
     }
     filled.scene.cluster.wait_ready().unwrap();
-    let finding = filled.critical_finding("may still hold these records");
-    assert!(finding.message.contains("last resort"), "{finding:?}");
-    assert_eq!(filled.read(), Err(Reason::DataLoss));
+    filled.assert_back();
 }
 
 #[test]

@@ -14,7 +14,7 @@ use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::Api;
 
-use crate::damage::held;
+use crate::damage::{held, stop_with_unapplied_segments, without_checkpoints};
 use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// Replicas of each partition: one is not a majority, while two of three brokers are a majority of
@@ -216,13 +216,13 @@ fn a_partition_that_begins_again_survives_a_crash_at_any_moment() {
 }
 
 #[test]
-fn one_of_two_replicas_that_is_damaged_is_given_up_by_the_command_that_health_names() {
-    let mut scene = Scene::steady(BROKERS);
+fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_that_health_names() {
+    let mut scene = Scene::steady_with(without_checkpoints(setup()), BROKERS);
     let places = topic(&scene);
     let admin = scene.admin();
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 100);
-    scene.cluster.terminate(3).unwrap();
+    stop_with_unapplied_segments(&mut scene, 3);
     let mut damaged = 0;
     for place in &places {
         let data_dir = scene.cluster.broker(3).data_dir();

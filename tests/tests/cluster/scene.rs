@@ -50,7 +50,12 @@ impl Scene {
     /// A cluster whose brokers see each other as up and are slow to suspect each other. For tests
     /// that count on an even placement: new replicas avoid brokers that seem to be down.
     pub(crate) fn steady(brokers: u32) -> Self {
-        let setup = setup().set("cluster.missed_heartbeats", 15);
+        Self::steady_with(setup(), brokers)
+    }
+
+    /// The same with other settings.
+    pub(crate) fn steady_with(setup: Setup, brokers: u32) -> Self {
+        let setup = setup.set("cluster.missed_heartbeats", 15);
         let scene = Self::around(Cluster::started(&setup, brokers).unwrap());
         for address in scene.cluster.addresses() {
             let api = scene.runtime.block_on(async { Api::new(address) });

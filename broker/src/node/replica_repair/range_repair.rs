@@ -1,8 +1,8 @@
 //! Repairs the damaged ranges of replicas that go on running.
 //!
-//! Each range is fetched from whichever other replica has it. Where that fails (a missing file,
-//! compacted replicas that differ, brokers of a version that serves no ranges), the replica hands
-//! its leadership to a whole one, and is rebuilt as soon as the others can do without its vote.
+//! Each range is fetched from whichever other replica has it. Where that fails (brokers of a
+//! version that serves no ranges, a disk without room for the copy), the replica hands its
+//! leadership to a whole one, and is rebuilt as soon as the others can do without its vote.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use highwater_proto::BrokerId;
 use highwater_storage::{
-    DamageKind, DamagedRange, ExportedFrames, LogId, MissingFrames, RaftIndex, RangeRepair,
+    DamageKind, DamagedRange, ExportedFrames, LogId, MissingFrames, RaftIndex,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -18,14 +18,15 @@ use tonic::Code;
 use tracing::{debug, info, warn};
 
 use super::prospect::{Source, prospect};
+use super::segment_repair::SegmentRepair;
 use super::{AT_ONCE, INTERVAL, Patient, ReplicaRepair, placed};
-use crate::cluster::fetch_range;
+use crate::cluster::{exported, fetch_range};
 use crate::controller::{Partition, ReplicaAssignment};
 use crate::health::{Prospect, RangeFinding};
 use crate::metrics;
 use crate::node::tasks::every;
 use crate::partition::PartitionRole;
-use crate::raft::{Failure, FailureKind, ReplicaId, ShardOperation};
+use crate::raft::{Failure, FailureKind, RepairStep, ReplicaId, ShardOperation};
 use crate::replica::HostedPartition;
 
 /// Attempts that may fail for a passing cause, before a rebuild or a critical finding.
@@ -44,7 +45,7 @@ pub(in crate::node) struct RangeRepairs {
 #[derive(Default)]
 struct Progress {
     /// One for each segment that was read, and still lacks frames.
-    repairs: Vec<RangeRepair>,
+    repairs: Vec<SegmentRepair>,
     /// Until when the disk is left alone.
     paused_until: Option<Instant>,
     /// Attempts in a row that left damage.
@@ -60,6 +61,8 @@ struct Progress {
 enum Setback {
     /// The other replicas did not give it.
     Sources(Vec<(BrokerId, Source)>, String),
+    /// They gave frames that do not fit.
+    Misfit(Vec<(BrokerId, Source)>, String),
     /// It cannot be put in place here.
     Here(String),
 }
@@ -132,7 +135,7 @@ impl RangeRepairs {
             return;
         };
         (progress.sources, progress.setback) = match setback {
-            Setback::Sources(sources, why) => (sources, why),
+            Setback::Sources(sources, why) | Setback::Misfit(sources, why) => (sources, why),
             Setback::Here(why) => (self.survey(here, partition, range.missing).await, why),
         };
         progress.failures = progress.failures.saturating_add(1);
@@ -180,9 +183,15 @@ impl RangeRepairs {
         partition: &Partition,
         progress: &mut Progress,
     ) -> Option<(DamagedRange, Setback)> {
-        progress.repairs.retain(RangeRepair::is_needed);
+        let mut ranges = here.reader.damaged_ranges();
+        ranges.retain(|range| range.kind != DamageKind::Refilled);
+        let is_needed = |one: &SegmentRepair| match one {
+            SegmentRepair::Patch(patch) => patch.is_needed(),
+            SegmentRepair::Refill(refill) => ranges.iter().any(|range| refill.covers(range)),
+        };
+        progress.repairs.retain(is_needed);
         let mut left = None;
-        for range in here.reader.damaged_ranges() {
+        for range in ranges {
             // An earlier one may have been in the same segment.
             if self.stop.is_cancelled() || !here.reader.damaged_ranges().contains(&range) {
                 continue;
@@ -201,24 +210,53 @@ impl RangeRepairs {
         range: &DamagedRange,
         progress: &mut Progress,
     ) -> Result<(), Setback> {
-        if range.kind == DamageKind::Gap {
-            return Err(Setback::Here("their file is gone or cut short".to_owned()));
-        }
         if progress.paused_until.is_some_and(|at| Instant::now() < at) {
             return Err(Setback::Here(progress.setback.clone()));
         }
         let commit = seal(here, range).await?;
         let begun = progress.repairs.iter().position(|one| one.covers(range));
-        let mut repair = match begun {
+        let repair = match begun {
             Some(at) => progress.repairs.swap_remove(at),
+            None if range.kind == DamageKind::Gap => begin_refill(here, range).await?,
             None => {
                 let (reader, range) = (here.reader.clone(), range.clone());
                 match on_disk(progress, move || reader.begin_repair(&range)).await? {
-                    Some(repair) => repair,
+                    Some(patch) => SegmentRepair::Patch(patch),
                     None => return Ok(()),
                 }
             }
         };
+        let is_patch = matches!(repair, SegmentRepair::Patch(_));
+        let mut done = self
+            .complete(here, partition, repair, commit, progress)
+            .await;
+        if is_patch && matches!(done, Err(Setback::Misfit(..))) {
+            let refill = begin_refill(here, range).await?;
+            // The patch was put aside last.
+            progress.repairs.pop();
+            done = self
+                .complete(here, partition, refill, commit, progress)
+                .await;
+        }
+        done?;
+        self.metrics.repaired_segments.inc();
+        info!(
+            partition = ?here,
+            damage = &*range.reason,
+            "a damaged segment was repaired from another replica"
+        );
+        Ok(())
+    }
+
+    /// Fetches what `repair` lacks and puts it in place, or puts it aside for the next attempt.
+    async fn complete(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        mut repair: SegmentRepair,
+        commit: RaftIndex,
+        progress: &mut Progress,
+    ) -> Result<(), Setback> {
         while let Some(wanted) = repair.wanted() {
             let taken;
             (repair, taken) = if wanted.to <= commit.next() {
@@ -233,14 +271,14 @@ impl RangeRepairs {
                 return taken;
             }
         }
-        on_disk(progress, move || repair.finish()).await?;
-        self.metrics.repaired_segments.inc();
-        info!(
-            partition = ?here,
-            damage = &*range.reason,
-            "a damaged segment was repaired from another replica"
-        );
-        Ok(())
+        match repair {
+            SegmentRepair::Patch(patch) => on_disk(progress, move || patch.finish()).await,
+            SegmentRepair::Refill(refill) => {
+                let refilled = Box::new(on_disk(progress, move || refill.finish()).await?);
+                let install = here.repair(|answer| RepairStep::InstallRefilled(refilled, answer));
+                install.await.map_err(Setback::Here)
+            }
+        }
     }
 
     /// Asks one replica after the other for the next piece. The repair is lost with the outer
@@ -249,12 +287,12 @@ impl RangeRepairs {
         &self,
         here: &HostedPartition,
         partition: &Partition,
-        mut repair: RangeRepair,
+        mut repair: SegmentRepair,
         wanted: MissingFrames,
         progress: &mut Progress,
-    ) -> Result<(RangeRepair, Result<(), Setback>), Setback> {
+    ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
         let mut sources = Vec::new();
-        let mut why = "no other replica sent them".to_owned();
+        let (mut why, mut misfit) = ("no other replica sent them".to_owned(), None);
         for other in self.others(partition) {
             let (source, frames) = self.ask(here, partition, other, wanted).await;
             sources.push((other.broker, source));
@@ -266,19 +304,21 @@ impl RangeRepairs {
                     continue;
                 }
             };
-            let taking = move || match repair.take(frames) {
+            let taking = move || match repair.take(&frames) {
                 Ok(()) => Ok((repair, None)),
                 Err(highwater_storage::Error::Invalid { reason }) => Ok((repair, Some(reason))),
                 Err(error) => Err(error),
             };
-            let refusal;
-            (repair, refusal) = on_disk(progress, taking).await?;
-            match refusal {
-                Some(refusal) => why = refusal,
-                None => return Ok((repair, Ok(()))),
+            (repair, misfit) = on_disk(progress, taking).await?;
+            if misfit.is_none() {
+                return Ok((repair, Ok(())));
             }
         }
-        Ok((repair, Err(Setback::Sources(sources, why))))
+        let setback = match misfit {
+            Some(why) => Setback::Misfit(sources, why),
+            None => Setback::Sources(sources, why),
+        };
+        Ok((repair, Err(setback)))
     }
 
     /// Finds out how the other replicas stand, without taking their frames.
@@ -331,11 +371,9 @@ impl RangeRepairs {
         match answer {
             Some(Ok(answer)) if answer.is_range_damaged => (Source::Damaged, Ok(None)),
             Some(Ok(answer)) => {
-                let frames = (!answer.frames.is_empty()).then_some(ExportedFrames {
-                    frames: answer.frames,
-                    rewritten_below: RaftIndex(answer.rewritten_below),
-                });
-                let is_whole = !answer.is_damaged && (keeps_up || frames.is_some());
+                let is_damaged = answer.is_damaged;
+                let frames = exported(answer);
+                let is_whole = !is_damaged && (keeps_up || frames.is_some());
                 (whole_if(is_whole), Ok(frames))
             }
             // Such a version leaves its group when it knows of damage.
@@ -381,6 +419,15 @@ fn whole<'a>(
 ) -> impl Iterator<Item = &'a ReplicaAssignment> {
     let whole = sources.iter().filter(|(_, at)| *at == Source::Whole);
     whole.filter_map(|(broker, _)| partition.replica_on(*broker))
+}
+
+async fn begin_refill(
+    here: &HostedPartition,
+    range: &DamagedRange,
+) -> Result<SegmentRepair, Setback> {
+    let begun = here.repair(|answer| RepairStep::BeginRefill(range.clone(), answer));
+    let refill = begun.await.map_err(Setback::Here)?;
+    Ok(SegmentRepair::Refill(Box::new(refill)))
 }
 
 /// Closes the active segment if `range` is in it, and returns the replica's commit index.

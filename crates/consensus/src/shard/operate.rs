@@ -164,6 +164,11 @@ impl<M: Machine> Shard<M> {
                     self.with(slot, |replica| replica.rewrite(step, &mut context.turn));
                 }
             }
+            ShardOperation::Repair { replica, step } => {
+                if let Some(slot) = self.replicas.slot_of_replica(replica) {
+                    self.with(slot, |replica| replica.repair(step, &mut context.turn));
+                }
+            }
             ShardOperation::LogCopied(pulled) => {
                 self.with_group(pulled.pull.group, |replica| replica.pulled(pulled));
             }

@@ -9,6 +9,7 @@ mod next_file;
 mod pressure;
 mod range_repair;
 mod recovery;
+mod refill;
 mod repair;
 mod rewrite;
 mod shortage;

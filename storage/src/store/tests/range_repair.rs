@@ -3,10 +3,10 @@
 use super::*;
 use crate::{DamageKind, LogReader, Repair};
 
-const LAST: u64 = 30;
+pub(super) const LAST: u64 = 30;
 
 /// A stopped directory with `LAST` applied batches of three terms in several segments.
-fn stopped() -> SimFs {
+pub(super) fn stopped() -> SimFs {
     let fs = SimFs::new(1);
     let store = open(&fs).store;
     let mut log = create(&store, 7);
@@ -18,13 +18,23 @@ fn stopped() -> SimFs {
     crash(&fs, CrashMode::PowerDropped)
 }
 
-fn started(fs: &SimFs) -> (Arc<Store>, Log) {
+pub(super) fn started(fs: &SimFs) -> (Arc<Store>, Log) {
     let mut opened = open(fs);
     (opened.store, opened.logs.remove(0).log)
 }
 
+/// The state of such a directory at `index`.
+pub(super) fn applied(index: u64) -> AppliedState {
+    AppliedState {
+        index: RaftIndex(index),
+        term: Term(1 + index / 12),
+        conf_state: Bytes::from_static(b"c"),
+        snapshot: Bytes::new(),
+    }
+}
+
 /// The segment with a batch, and where the checksummed part of the batch begins.
-fn place_of(fs: &SimFs, index: u64) -> (String, usize) {
+pub(super) fn place_of(fs: &SimFs, index: u64) -> (String, usize) {
     super::damage::segment_with(fs, &batch(index, 1, 3000).payload[21..])
 }
 
@@ -33,13 +43,13 @@ fn flip_payload(fs: &SimFs, index: u64) {
     fs.corrupt(path, |bytes| bytes[at + 100] ^= 1);
 }
 
-fn flip_header(fs: &SimFs, index: u64) {
+pub(super) fn flip_header(fs: &SimFs, index: u64) {
     let (path, at) = place_of(fs, index);
     fs.corrupt(path, |bytes| bytes[at - 21 - 30] ^= 1);
 }
 
 /// Scrubs in small steps, and returns the indexes of the damaged ranges.
-fn scrub(reader: &LogReader) -> Vec<(u64, u64)> {
+pub(super) fn scrub(reader: &LogReader) -> Vec<(u64, u64)> {
     let mut scrub = reader.scrub(RaftIndex(0));
     while scrub.position().is_some() {
         scrub.step(5000).unwrap();
@@ -56,19 +66,19 @@ fn repair(reader: &LogReader, source: &LogReader) -> Result<()> {
             continue;
         };
         while let Some(wanted) = repair.wanted() {
-            repair.take(source.export(wanted.from..wanted.to, 1)?)?;
+            repair.take(&source.export(wanted.from..wanted.to, 1)?)?;
         }
         repair.finish()?;
     }
     Ok(())
 }
 
-fn frames(log: &Log) -> Vec<crate::Frame> {
+pub(super) fn frames(log: &Log) -> Vec<crate::Frame> {
     log.read(RaftIndex(1), RaftIndex(LAST + 1), u64::MAX)
         .unwrap()
 }
 
-fn compact(log: &mut Log, keeps: impl Fn(u64) -> bool) {
+pub(super) fn compact(log: &mut Log, keeps: impl Fn(u64) -> bool) {
     let mut rewrite = log
         .begin_rewrite(RaftIndex(1)..RaftIndex(LAST + 1))
         .unwrap();
@@ -173,9 +183,9 @@ fn a_log_resumes_with_a_gap_and_keeps_its_terms_and_its_end_through_restarts() {
         fs.remove_file(Path::new(&path)).unwrap();
         for _ in 0..3 {
             let (store, mut log) = started(&fs);
-            assert!(!log.resume_with_damage(RaftIndex(gone), true));
-            assert!(!log.resume_with_damage(RaftIndex(LAST + 1), false));
-            assert!(log.resume_with_damage(RaftIndex(LAST + 1), true));
+            assert!(!log.resume_with_damage(&applied(gone - 1)));
+            assert!(log.resume_with_damage(&applied(LAST)));
+            assert!(!log.is_term_in_doubt(RaftIndex(LAST)));
             assert_eq!(log.reader().damaged_ranges()[0].kind, DamageKind::Gap);
             assert_eq!(log.last_index(), RaftIndex(LAST));
             for index in 1..=LAST {
