@@ -394,7 +394,7 @@ mod tests {
     fn the_documentation_lists_every_reason() {
         const BEGIN: &str = "<!-- reasons -->\n";
         const END: &str = "<!-- end -->\n";
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol.md");
         let written = std::fs::read_to_string(path).unwrap();
         let (before, rest) = written.split_once(BEGIN).unwrap();
         let (_, after) = rest.split_once(END).unwrap();
@@ -404,7 +404,7 @@ mod tests {
         } else {
             assert!(
                 written == expected,
-                "docs/protocol.md is stale: run this test with HIGHWATER_UPDATE_DOCS=1"
+                "docs/reference/protocol.md is stale: run with HIGHWATER_UPDATE_DOCS=1"
             );
         }
     }
