@@ -2122,7 +2122,7 @@ pub struct Records {
 /// carries the same facts as google.rpc.ErrorInfo and RetryInfo.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Error {
-    /// Stable name, for programs: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE and so on. docs/protocol.md lists all.
+    /// Stable name, for programs: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE and so on. docs/reference/protocol.md lists all.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
     /// What failed, why, and what to do, for people.
@@ -8578,10 +8578,10 @@ pub struct InterruptedTransaction {
     /// Whose it is; absent if no coordinator says so, or the caller may not describe the owner.
     #[prost(message, optional, tag = "1")]
     pub owner: ::core::option::Option<TransactionOwner>,
-    /// The producer id and epoch of its batches.
+    /// The producer id and epoch of its batches. The epoch is 0 if the replica only holds offsets that it staged.
     #[prost(message, optional, tag = "2")]
     pub producer: ::core::option::Option<ProducerIdentity>,
-    /// The offset of its first record; absent if the replica is its coordinator.
+    /// The offset of its first record; absent if the replica is its coordinator, or only holds offsets that it staged.
     #[prost(uint64, optional, tag = "3")]
     pub first_offset: ::core::option::Option<u64>,
     /// How it ends after a recovery from this replica.
