@@ -54,42 +54,24 @@
 //! With the `highwater-client` crate the connection is `Client::connect(broker.address())`, or
 //! without a port `Client::builder().connector(broker.connector()).connect(broker.address())`.
 
-mod access;
-mod api_error;
-mod audit;
-mod budget;
-mod clients;
-mod cluster;
-pub mod config;
-mod grpc;
-mod health;
-mod http;
-mod kafka;
-mod login;
-mod metrics;
-mod mutex;
-mod net;
-mod node;
-mod open_files;
-mod ops;
-mod peer;
-pub mod replica;
 mod server;
-pub mod tls;
-pub mod trusted_clock;
 
-pub use config::Config;
+#[doc(hidden)] // For our own simulator.
+pub use highwater_cluster::peer::duplicates;
+pub use highwater_cluster::trusted_clock;
+pub use highwater_config as config;
+pub use highwater_config::Config;
 /// The consensus under every partition and the controller.
 pub use highwater_consensus as raft;
 pub use highwater_consensus::{Clock, Reading};
 pub use highwater_controller as controller;
 pub use highwater_coordinator as coordinator;
+pub use highwater_machines as replica;
+pub use highwater_net::open_files::raise_open_file_limit;
+pub use highwater_net::tls;
+pub use highwater_node::Error;
 pub use highwater_partition as partition;
 /// What [`BrokerBuilder::file_system`] takes.
 pub use highwater_storage::fs;
 pub use highwater_topic as topic;
-pub use node::Error;
-pub use open_files::raise_open_file_limit;
-#[doc(hidden)] // For our own simulator.
-pub use peer::duplicates;
 pub use server::{Addresses, Broker, BrokerBuilder, Connector, command_line, keep_freed_buffers};

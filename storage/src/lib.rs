@@ -17,7 +17,7 @@ mod inspect;
 mod journal;
 mod last_time;
 mod log;
-mod mutex;
+pub mod mutex;
 mod new_cluster_id;
 mod numbered;
 mod parallel;

@@ -134,151 +134,14 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The modules of the broker, from the lowest to the highest, and which others each may use beside
-/// [`EVERYBODYS`]. With `HIGHWATER_UPDATE_DOCS=1` the table in ARCHITECTURE.md is written from
-/// here.
-const MODULES: &[(&str, &[&str])] = &[
-    ("mutex", &[]),
-    ("audit", &[]),
-    ("clients", &[]),
-    ("budget", &[]),
-    ("open_files", &[]),
-    ("config", &[]),
-    ("tls", &["config"]),
-    ("health", &["tls"]),
-    ("trusted_clock", &["health"]),
-    ("metrics", &[]),
-    ("access", &["config", "controller", "metrics"]),
-    (
-        "login",
-        &["config", "controller", "health", "metrics", "tls"],
-    ),
-    ("net", &["config", "login", "metrics", "tls"]),
-    ("replica", &["controller", "coordinator", "partition"]),
-    (
-        "api_error",
-        &["controller", "coordinator", "partition", "replica"],
-    ),
-    (
-        "peer",
-        &[
-            "config",
-            "controller",
-            "metrics",
-            "net",
-            "partition",
-            "replica",
-            "tls",
-            "trusted_clock",
-        ],
-    ),
-    (
-        "cluster",
-        &[
-            "api_error",
-            "controller",
-            "coordinator",
-            "net",
-            "partition",
-            "peer",
-            "replica",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "api_error",
-            "cluster",
-            "config",
-            "controller",
-            "coordinator",
-            "health",
-            "metrics",
-            "net",
-            "partition",
-            "peer",
-            "replica",
-            "tls",
-            "trusted_clock",
-        ],
-    ),
-    (
-        "ops",
-        &[
-            "api_error",
-            "cluster",
-            "config",
-            "controller",
-            "coordinator",
-            "health",
-            "metrics",
-            "partition",
-            "peer",
-            "replica",
-        ],
-    ),
-    (
-        "grpc",
-        &[
-            "api_error",
-            "config",
-            "health",
-            "login",
-            "metrics",
-            "net",
-            "ops",
-        ],
-    ),
-    (
-        "kafka",
-        &["api_error", "config", "login", "metrics", "net", "ops"],
-    ),
-    (
-        "http",
-        &[
-            "cluster",
-            "health",
-            "metrics",
-            "net",
-            "ops",
-            "partition",
-            "replica",
-            "tls",
-        ],
-    ),
-    (
-        "server",
-        &[
-            "cluster",
-            "config",
-            "controller",
-            "grpc",
-            "health",
-            "http",
-            "kafka",
-            "login",
-            "metrics",
-            "net",
-            "node",
-            "ops",
-            "peer",
-            "replica",
-            "tls",
-        ],
-    ),
-];
-
-/// Crates that the broker exports under these names. A module may use one if its row names it.
-const MACHINES: &[&str] = &["controller", "coordinator", "partition"];
-
-/// Small modules that all may use.
-const EVERYBODYS: &[&str] = &[
-    "access",
-    "audit",
-    "budget",
-    "clients",
-    "mutex",
-    "open_files",
+/// The crates that the broker is made of, from the lowest layer to the highest. Each may use those
+/// of lower layers, and what the broker may.
+const BROKER_LAYERS: &[&[&str]] = &[
+    &["config", "machines"],
+    &["net"],
+    &["cluster"],
+    &["node", "operations"],
+    &["grpc", "http", "kafka-server"],
 ];
 
 /// The folders at the top that hold Rust.
@@ -353,14 +216,14 @@ const PURE: &[&str] = &[
     "crates/controller/src/reconcile.rs",
     "crates/controller/src/registrations.rs",
     "crates/controller/src/snapshot.rs",
-    "broker/src/health/first_found.rs",
-    "broker/src/health/log_finding.rs",
-    "broker/src/node/copies/verdict.rs",
-    "broker/src/node/founding/decision.rs",
-    "broker/src/node/replica_repair/prospect.rs",
-    "broker/src/node/replica_repair/repair_plan.rs",
-    "broker/src/peer/liveness.rs",
-    "broker/src/peer/wire.rs",
+    "crates/net/src/health/first_found.rs",
+    "crates/net/src/health/log_finding.rs",
+    "crates/node/src/copies/verdict.rs",
+    "crates/node/src/founding/decision.rs",
+    "crates/node/src/replica_repair/prospect.rs",
+    "crates/node/src/replica_repair/repair_plan.rs",
+    "crates/cluster/src/peer/liveness.rs",
+    "crates/cluster/src/peer/wire.rs",
     "crates/topic/src/",
     "crates/access/src/",
     "streams/src/state/",
@@ -370,7 +233,7 @@ const PURE: &[&str] = &[
     "streams/src/time/",
     "streams/src/topic/",
     "streams/src/topology/",
-    "broker/src/trusted_clock/",
+    "crates/cluster/src/trusted_clock/",
     "client/src/producer/partitioner.rs",
     "client/src/producer/accumulator.rs",
     "client/src/producer/core.rs",
@@ -485,8 +348,8 @@ const MAX_WORDS_OF_A_GUIDE: usize = 2000;
 
 /// Where `Principal::` may stand: a caller is who the gate says, and nobody else.
 const SAYS_WHO_CALLS: &[&str] = &[
-    "broker/src/login/sessions.rs",
-    "broker/src/login/tokens.rs",
+    "crates/net/src/login/sessions.rs",
+    "crates/net/src/login/tokens.rs",
     "broker/src/server/administrators.rs",
     "broker/src/server/rights.rs",
 ];
@@ -578,7 +441,20 @@ fn is_comment(line: &str) -> bool {
 #[test]
 fn crates_depend_only_downward() {
     let metadata = metadata();
-    let allowed: BTreeMap<_, _> = CRATE_EDGES.iter().copied().collect();
+    let names = |edges: &[&str]| -> Vec<_> { edges.iter().map(ToString::to_string).collect() };
+    let edges = CRATE_EDGES.iter();
+    let edges = edges.map(|(name, edges)| (name.to_string(), names(edges)));
+    let mut allowed: BTreeMap<_, _> = edges.collect();
+    let mut below = allowed["highwater-broker"].clone();
+    for layer in BROKER_LAYERS {
+        let layer: Vec<_> = layer
+            .iter()
+            .map(|name| format!("highwater-{name}"))
+            .collect();
+        allowed.extend(layer.iter().map(|name| (name.clone(), below.clone())));
+        below.extend(layer);
+    }
+    allowed.insert("highwater-broker".to_owned(), below);
     let mut wrong = Vec::new();
     let mut seen = 0;
     for package in metadata["packages"].as_array().expect("packages") {
@@ -589,208 +465,13 @@ fn crates_depend_only_downward() {
         seen += 1;
         for dependency in package["dependencies"].as_array().expect("dependencies") {
             let target = dependency["name"].as_str().expect("name");
-            if target.starts_with("highwater") && !edges.contains(&target) {
+            if target.starts_with("highwater") && !edges.iter().any(|edge| edge == target) {
                 wrong.push(format!("{name} -> {target}"));
             }
         }
     }
     assert_eq!(seen, allowed.len(), "a crate of CRATE_EDGES is gone");
     assert!(wrong.is_empty(), "edges that the design forbids: {wrong:?}");
-}
-
-/// A file of the broker that belongs to a module and is built into the product.
-struct ModuleFile {
-    /// Path below `broker/src`.
-    path: String,
-    module: String,
-    /// How many modules it is in, itself among them.
-    depth: usize,
-    text: String,
-}
-
-fn module_files() -> Vec<ModuleFile> {
-    let of_module = |(path, text): (String, String)| {
-        let path = path.strip_prefix("broker/src/")?.to_owned();
-        let file = path.strip_suffix(".rs")?;
-        let parts: Vec<_> = file.split('/').filter(|part| *part != "mod").collect();
-        let is_of_tests = parts.iter().any(|part| ["tests", "testing"].contains(part));
-        let is_root = parts[0] == "lib" || parts[0] == "bin";
-        (!is_of_tests && !is_root).then(|| ModuleFile {
-            module: parts[0].to_owned(),
-            depth: parts.len(),
-            text,
-            path: path.clone(),
-        })
-    };
-    sources().into_iter().filter_map(of_module).collect()
-}
-
-/// Names that the broker exports at its root, and the modules that they are from.
-fn exports() -> BTreeMap<String, String> {
-    let text = std::fs::read_to_string(root().join("broker/src/lib.rs")).expect("UTF-8");
-    let code: Vec<_> = text.lines().filter(|line| !is_comment(line)).collect();
-    let mut exports = BTreeMap::new();
-    for statement in code.join(" ").split(';') {
-        let Some((_, path)) = statement.split_once("pub use ") else {
-            continue;
-        };
-        let mut words = path
-            .split(|c| !is_of_name(c))
-            .filter(|word| !word.is_empty());
-        let module = words.next().expect("a path begins with a name");
-        exports.extend(words.map(|word| (word.to_owned(), module.to_owned())));
-    }
-    exports.retain(|name, _| !MACHINES.contains(&name.as_str()));
-    exports
-}
-
-fn is_of_name(c: char) -> bool {
-    c.is_alphanumeric() || c == '_'
-}
-
-/// The names that stand directly behind `crate::` in `code`.
-fn names_of_the_root<'a>(code: &'a str) -> Vec<&'a str> {
-    let mut names = Vec::new();
-    for path in code.split("crate::").skip(1) {
-        let Some(group) = path.strip_prefix('{') else {
-            names.push(path);
-            continue;
-        };
-        let mut depth = 0;
-        names.push(group);
-        for (at, c) in group.char_indices() {
-            match c {
-                '{' => depth += 1,
-                '}' if depth == 0 => break,
-                '}' => depth -= 1,
-                ',' if depth == 0 => names.push(&group[at + 1..]),
-                _ => {}
-            }
-        }
-    }
-    let first_word = |text: &'a str| text.trim_start().split(|c| !is_of_name(c)).next();
-    names
-        .into_iter()
-        .filter_map(first_word)
-        .filter(|name| !name.is_empty())
-        .collect()
-}
-
-#[test]
-fn names_of_the_root_are_found_in_groups_too() {
-    let code = "use crate::{Config, config::{self, Layers}, raft};\ncrate::topic::of(crate::tls)";
-    let found = names_of_the_root(code);
-    assert_eq!(found, ["Config", "config", "raft", "topic", "tls"]);
-}
-
-#[test]
-fn the_modules_of_the_broker_have_no_cycle() {
-    let mut wrong = Vec::new();
-    for (place, (module, allowed)) in MODULES.iter().enumerate() {
-        let below: Vec<_> = MODULES[..place].iter().map(|(below, _)| *below).collect();
-        let above = allowed
-            .iter()
-            .filter(|other| !below.contains(other) && !MACHINES.contains(other));
-        wrong.extend(above.map(|other| format!("{module} may use {other}")));
-    }
-    assert!(
-        wrong.is_empty(),
-        "a module may use what stands above it in MODULES: {wrong:?}"
-    );
-}
-
-#[test]
-fn modules_of_the_broker_use_only_those_that_they_may() {
-    let exports = exports();
-    let mut wrong = Vec::new();
-    for file in module_files() {
-        let path = &file.path;
-        let Some((_, allowed)) = MODULES.iter().find(|(module, _)| *module == file.module) else {
-            wrong.push(format!("{path} is in no module of MODULES"));
-            continue;
-        };
-        let code = before_tests(&file.text).map(|(_, line)| line);
-        let code: Vec<_> = code.filter(|line| !is_comment(line)).collect();
-        let code = MACHINES.iter().fold(code.join("\n"), |code, machine| {
-            code.replace(
-                &format!("highwater_{machine}::"),
-                &format!("crate::{machine}::"),
-            )
-        });
-        for name in names_of_the_root(&code) {
-            let module = exports.get(name).map_or(name, String::as_str);
-            let may = module == file.module
-                || module.starts_with("highwater_")
-                || EVERYBODYS.contains(&module)
-                || allowed.contains(&module);
-            if !may {
-                wrong.push(format!("{path} may not use {module}"));
-            }
-        }
-    }
-    assert!(
-        wrong.is_empty(),
-        "modules of the broker:\n{}",
-        wrong.join("\n")
-    );
-}
-
-#[test]
-fn no_file_of_the_broker_leaves_its_module_by_super() {
-    let mut wrong = Vec::new();
-    for file in module_files() {
-        let climb = "super::".repeat(file.depth);
-        for (line, content) in before_tests(&file.text) {
-            if !is_comment(content) && content.contains(&climb) {
-                wrong.push(format!("{}:{line}: {}", file.path, content.trim()));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "say `crate::`:\n{}", wrong.join("\n"));
-}
-
-/// What a module is, by the first sentence of its documentation.
-fn purpose(module: &str) -> String {
-    let source = root().join("broker/src");
-    let file = [format!("{module}.rs"), format!("{module}/mod.rs")]
-        .map(|name| source.join(name))
-        .into_iter()
-        .find(|path| path.exists())
-        .unwrap_or_else(|| panic!("{module} of MODULES is gone"));
-    let text = std::fs::read_to_string(file).expect("UTF-8");
-    let lines = text.lines().map_while(|line| line.strip_prefix("//!"));
-    let lines: Vec<_> = lines
-        .map(str::trim)
-        .take_while(|line| !line.is_empty())
-        .collect();
-    let text = lines.join(" ");
-    let sentence = text.split(". ").next().unwrap_or_default();
-    sentence.trim_end_matches('.').to_owned()
-}
-
-#[test]
-fn the_architecture_page_shows_the_modules() {
-    const BEGIN: &str = "| module of the broker | what it is | may use |\n|---|---|---|\n";
-    let mut table = String::new();
-    for (module, allowed) in MODULES.iter().rev() {
-        let allowed = if EVERYBODYS.contains(module) {
-            "(usable by all modules)".to_owned()
-        } else {
-            let allowed: Vec<_> = allowed.iter().map(|other| format!("`{other}`")).collect();
-            allowed.join(", ")
-        };
-        table += &format!("| `{module}` | {} | {allowed} |\n", purpose(module));
-    }
-    let path = root().join("ARCHITECTURE.md");
-    let page = std::fs::read_to_string(&path).expect("UTF-8");
-    let (before, rest) = page.split_once(BEGIN).expect("the table of modules");
-    let end = rest.find("\n\n").map_or(rest.len(), |at| at + 1);
-    if std::env::var_os("HIGHWATER_UPDATE_DOCS").is_some() {
-        let page = format!("{before}{BEGIN}{table}{}", &rest[end..]);
-        std::fs::write(path, page).expect("ARCHITECTURE.md can be written");
-        return;
-    }
-    assert_eq!(rest[..end], table, "run this with HIGHWATER_UPDATE_DOCS=1");
 }
 
 #[test]
@@ -910,6 +591,12 @@ fn no_test_skips_in_silence() {
     assert!(wrong.is_empty(), "call `skip`: {wrong:?}");
 }
 
+fn is_of_the_broker(path: &str) -> bool {
+    let mut inner = BROKER_LAYERS.iter().copied().flatten();
+    path.starts_with("broker/src/")
+        || inner.any(|name| path.starts_with(&format!("crates/{name}/src/")))
+}
+
 #[test]
 fn only_the_gate_says_who_calls() {
     let says = |text: &str| {
@@ -920,7 +607,7 @@ fn only_the_gate_says_who_calls() {
     let saying = sources().into_iter().filter(|(_, text)| says(text));
     let wrong: Vec<_> = saying
         .map(|(name, _)| name)
-        .filter(|name| name.starts_with("broker/src") && !SAYS_WHO_CALLS.contains(&&**name))
+        .filter(|name| is_of_the_broker(name) && !SAYS_WHO_CALLS.contains(&&**name))
         .collect();
     assert!(
         wrong.is_empty(),

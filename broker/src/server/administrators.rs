@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use highwater_access::{Principal, Verifier};
 use highwater_auth::{LOCAL_SOCKET, Secret};
+use highwater_config::Config;
+use highwater_controller::ClusterImage;
+use highwater_net::audit::Audit;
+use highwater_net::clients::{Clients, Protocol};
+use highwater_net::{HalfOpenLimits, Listener, Owners};
+use highwater_node::Error;
+use highwater_operations::AccessControl;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
-
-use crate::audit::Audit;
-use crate::clients::{Clients, Protocol};
-use crate::config::Config;
-use crate::controller::ClusterImage;
-use crate::net::{HalfOpenLimits, Listener, Owners};
-use crate::node::Error;
-use crate::ops::AccessControl;
 
 /// No name that an operator chooses has a slash.
 const LOCAL_LISTENER: &str = "local/socket";

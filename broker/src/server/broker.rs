@@ -7,8 +7,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use grpc_server::serve_clients;
 use highwater_auth::Secret;
+use highwater_cluster::Partitions;
+use highwater_config::Config;
 use highwater_consensus::Clock;
+use highwater_controller as controller;
+use highwater_http::{Pages, Sources};
+use highwater_kafka_server as kafka;
+use highwater_net::audit::Audit;
+use highwater_net::budget::Budget;
+use highwater_net::health::Readiness;
+use highwater_net::metrics::{Catalog, Metrics};
+use highwater_net::schema::Schema;
+use highwater_net::tls::Tls;
+use highwater_net::{Connections, GateLayer, Listener, ListenerName, Stalls};
+use highwater_node::{Error, Node};
+use highwater_operations::GroupLags;
 use highwater_proto::BrokerId;
 use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
@@ -26,22 +41,6 @@ use super::connector::Connector;
 use super::listeners::{self, ClientListeners, Listeners};
 use super::secrets;
 use super::services::Services;
-use crate::audit::Audit;
-use crate::budget::Budget;
-use crate::cluster::Partitions;
-use crate::config::Config;
-use crate::controller;
-use crate::health::Readiness;
-use crate::http::{Pages, Sources};
-use crate::kafka;
-use crate::metrics::{Catalog, Metrics};
-use crate::net::schema::Schema;
-use crate::net::{Connections, GateLayer, Listener, ListenerName, Stalls};
-use crate::node::{Error, Node};
-use crate::ops::GroupLags;
-use crate::tls::Tls;
-
-use grpc_server::serve_clients;
 
 /// Where a broker listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,7 +186,7 @@ impl Broker {
 
     /// The partitions that are here.
     #[cfg(test)]
-    pub(crate) fn hosted(&self) -> &crate::replica::Hosted {
+    pub(crate) fn hosted(&self) -> &highwater_machines::Hosted {
         &self.node.hosted
     }
 
@@ -198,7 +197,7 @@ impl Broker {
     }
 
     #[cfg(test)]
-    pub(crate) fn transaction_steps(&self) -> crate::cluster::TransactionSteps {
+    pub(crate) fn transaction_steps(&self) -> highwater_cluster::TransactionSteps {
         self.node.transaction_steps.clone()
     }
 
@@ -332,7 +331,7 @@ fn begin_serving(
     abort: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
     let probes = http.map(|http| {
-        let probes = crate::http::serve(http, Arc::clone(pages), stop.clone());
+        let probes = highwater_http::serve(http, Arc::clone(pages), stop.clone());
         tokio::spawn(unless_aborted(abort.clone(), probes))
     });
     let watching = tls.map(|tls| tokio::spawn(tls.watch(stop.clone())));
@@ -453,7 +452,7 @@ impl Opening<'_> {
     /// Spawns the background tasks, which run until the last request has ended.
     fn watch(
         &self,
-        operations: &kafka::Operations,
+        operations: &highwater_operations::Operations,
         stalls: &Stalls,
         tls: Option<Tls>,
         has_directory: bool,
@@ -493,9 +492,10 @@ async fn unless_aborted(abort: CancellationToken, work: impl Future<Output = ()>
 
 #[cfg(test)]
 mod tests {
+    use highwater_consensus::ShardOperation;
+    use highwater_controller::{CONTROLLER_GROUP, FOUNDING_REPLICA};
+
     use super::*;
-    use crate::controller::{CONTROLLER_GROUP, FOUNDING_REPLICA};
-    use crate::raft::ShardOperation;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_controller_that_fails_while_it_runs_is_told_of_with_what_to_do() {

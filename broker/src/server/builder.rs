@@ -4,12 +4,12 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use highwater_config::Config;
 use highwater_consensus::Clock;
+use highwater_node::Error;
 use highwater_storage::fs::{Fs, MemoryFs, RealFs};
 
 use super::Broker;
-use crate::config::Config;
-use crate::node::Error;
 
 /// The default data capacity of an in-memory broker.
 const DEFAULT_MEMORY_BYTES: u64 = 256 << 20;
@@ -243,7 +243,7 @@ impl BrokerBuilder {
             Disk::Directory => {
                 let directory = &self.config.data_dir;
                 if self.config.auth.is_on() {
-                    crate::health::close_if_empty(directory);
+                    highwater_net::health::close_if_empty(directory);
                 }
                 let fs = RealFs::new(directory).map_err(|error| Error::Open {
                     data_dir: directory.display().to_string(),

@@ -10,6 +10,9 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use highwater_config::Config;
+use highwater_config::{self as config, Effective, Layers, LogConfig, LogFormat};
+use highwater_net::tls;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::Subscriber;
 use tracing_subscriber::Layer;
@@ -18,8 +21,9 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::offline;
-use crate::config::{self, Effective, Layers, LogConfig, LogFormat};
-use crate::{Broker, Clock, Config, Error, tls};
+use crate::Broker;
+use crate::Clock;
+use crate::Error;
 
 /// Threads that serve requests when the machine has fewer cores.
 const LEAST_WORKER_THREADS: usize = 2;
@@ -300,7 +304,7 @@ fn check_token_keys(config: &Config) -> anyhow::Result<()> {
     if !config.auth.has(config::AuthMethod::Token) {
         return Ok(());
     }
-    match crate::login::check_key_files(&config.auth.token) {
+    match highwater_net::login::check_key_files(&config.auth.token) {
         Err(error) if error.downcast_ref().is_some_and(is_absent) => {
             eprintln!("warning: a broker that cannot read this refuses all tokens: {error:#}");
             Ok(())

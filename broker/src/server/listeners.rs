@@ -3,6 +3,15 @@
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
+use highwater_cluster::peer::PEER_LISTENER;
+use highwater_config::{CLIENT_LISTENER, Config, NamedListener};
+use highwater_controller as controller;
+use highwater_net::audit::Audit;
+use highwater_net::clients::{Clients, Protocol};
+use highwater_net::metrics::Metrics;
+use highwater_net::tls::{Side, Tls};
+use highwater_net::{Connections, HalfOpenLimits, Listener, ListenerName, Owners};
+use highwater_node::Error;
 use rustls::pki_types::UnixTime;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
@@ -12,15 +21,6 @@ use tracing::warn;
 use super::administrators::local_listener;
 use super::broker::Addresses;
 use super::builder::Ports;
-use crate::audit::Audit;
-use crate::clients::{Clients, Protocol};
-use crate::config::{CLIENT_LISTENER, Config, NamedListener};
-use crate::controller;
-use crate::metrics::Metrics;
-use crate::net::{Connections, HalfOpenLimits, Listener, ListenerName, Owners};
-use crate::node::Error;
-use crate::peer::PEER_LISTENER;
-use crate::tls::{Side, Tls};
 
 /// Name of the listener for probes.
 const HTTP_LISTENER: &str = "http";

@@ -11,9 +11,15 @@ mod offline;
 #[cfg(feature = "otlp")]
 mod otlp;
 #[cfg(test)]
+mod peer_authorization;
+#[cfg(test)]
 mod rights;
+#[cfg(test)]
+mod screening;
 mod secrets;
 mod services;
+#[cfg(test)]
+mod transaction_cleanup;
 
 pub use allocator::keep_freed_buffers;
 pub use broker::{Addresses, Broker};

@@ -8,16 +8,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+pub(crate) use fork::{Fork, fork};
+use highwater_config::Config;
+use highwater_config::{self as config, Layers};
+use highwater_consensus::Members;
 use highwater_storage::fs::RealFs;
 use highwater_storage::{Detail, Repair};
-
-pub(crate) use fork::{Fork, fork};
 pub(crate) use recover::{Recover, recover};
 
 use super::command_line::config_variable;
-use crate::Config;
-use crate::config::{self, Layers};
-use crate::raft::Members;
 
 /// Which data directory, and how its broker is configured.
 #[derive(Debug, Args)]

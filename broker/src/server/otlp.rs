@@ -5,6 +5,8 @@
 //! stream; what those take is in the metrics.
 
 use anyhow::Context as _;
+use highwater_config::Config;
+use highwater_net::CALL_TARGET;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::WithExportConfig as _;
@@ -14,9 +16,6 @@ use tracing::{Subscriber, warn};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::registry::LookupSpan;
-
-use crate::config::Config;
-use crate::net::CALL_TARGET;
 
 /// Exports in the background until stopped. What the collector does not take is lost after a few
 /// tries.

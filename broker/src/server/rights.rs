@@ -11,6 +11,11 @@ use highwater_access::wire::Wire as _;
 use highwater_access::{
     Effect, Login, Principal, ResourceType, Rule, RuleFilter, RulesChange, UserAction,
 };
+use highwater_config::Config;
+use highwater_net::access::{Access, Authorizer, Caller, METHODS, Permission, Resource};
+use highwater_net::audit::Audit;
+use highwater_net::metrics::{Catalog, Metrics};
+use highwater_net::raw_codec::Raw;
 use highwater_proto::v1;
 use http::uri::PathAndQuery;
 use prost::Message;
@@ -18,11 +23,8 @@ use tokio_stream::StreamExt as _;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
-use crate::access::{Access, Authorizer, Caller, METHODS, Permission, Resource};
-use crate::audit::Audit;
-use crate::metrics::{Catalog, Metrics};
-use crate::net::raw_codec::Raw;
-use crate::{Broker, Clock, Config};
+use crate::Broker;
+use crate::Clock;
 
 const TOPIC: &str = "salaries";
 const GROUP: &str = "payroll";

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_config::{AuthMethod, Config};
+use highwater_net::health::{Health, SecretFiles};
+use highwater_net::tls;
 use tokio_util::sync::CancellationToken;
-
-use crate::config::{AuthMethod, Config};
-use crate::health::{Health, SecretFiles};
-use crate::tls;
 
 /// With logins the data directory is one of them, if the broker has one: it holds the users, and
 /// the records that the rules protect.

@@ -2,24 +2,23 @@
 
 use std::sync::Arc;
 
+use highwater_cluster::{Partitions, ProducerIds};
+use highwater_config::Config;
 use highwater_consensus::Clock;
+use highwater_grpc as grpc;
+use highwater_net::access::Authorizer;
+use highwater_net::audit::Audit;
+use highwater_net::budget::Budget;
+use highwater_net::clients::Clients;
+use highwater_net::login::{self, Authenticator};
+use highwater_net::metrics::Metrics;
+use highwater_node::Node;
+use highwater_operations::Operations;
+use highwater_operations::{self as ops, Appender, Coordinators, Reader};
 use highwater_proto::{BrokerId, v1};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-
-use crate::access::Authorizer;
-use crate::audit::Audit;
-use crate::budget::Budget;
-use crate::clients::Clients;
-use crate::cluster::{Partitions, ProducerIds};
-use crate::config::Config;
-use crate::grpc;
-use crate::kafka::Operations;
-use crate::login::{self, Authenticator};
-use crate::metrics::Metrics;
-use crate::node::Node;
-use crate::ops::{self, Appender, Coordinators, Reader};
 
 /// What services are made from.
 pub(super) struct Services<'a> {

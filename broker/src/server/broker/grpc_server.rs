@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_config::Config;
+use highwater_net::login::Authenticator;
+use highwater_net::schema::client_files;
+use highwater_net::{Authentication, GateLayer, Listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -11,10 +15,6 @@ use tonic_health::server::HealthReporter;
 use tracing::warn;
 
 use super::unless_aborted;
-use crate::config::Config;
-use crate::login::Authenticator;
-use crate::net::schema::client_files;
-use crate::net::{Authentication, GateLayer, Listener};
 
 /// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
 /// wake-up for each.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use clap::Args;
+use highwater_consensus::Members;
+use highwater_controller::{ControllerLogs, is_controller_log};
 use highwater_storage::{NewClusterId, Opened, Part, Store};
 use uuid::Uuid;
 
 use super::{Stopped, is_confirmed, open_directory};
-use crate::controller::{ControllerLogs, is_controller_log};
-use crate::raft::Members;
 
 /// Options of `recover`.
 #[derive(Debug, Args)]
@@ -116,7 +116,7 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
     let brokers = logs.registrations.brokers();
     let (voters, others): (Vec<_>, Vec<_>) =
         brokers.partition(|broker| members.voters.contains(&broker.controller_replica));
-    let numbers = |brokers: Vec<&crate::controller::Broker>| {
+    let numbers = |brokers: Vec<&highwater_controller::Broker>| {
         let ids: Vec<_> = brokers.iter().map(|broker| broker.id.to_string()).collect();
         if ids.is_empty() {
             "none".to_owned()

@@ -7,6 +7,8 @@ use std::os::unix::fs::{PermissionsExt as _, fchown};
 
 use bytes::Bytes;
 use highwater_auth::LOCAL_SOCKET;
+use highwater_net::access::METHODS;
+use highwater_net::raw_codec::Raw;
 use highwater_proto::{ApiError, FILE_DESCRIPTOR_SET, Reason};
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
@@ -17,9 +19,8 @@ use tonic::{Code, Request, Status};
 use tower::service_fn;
 
 use super::request;
-use crate::access::METHODS;
-use crate::net::raw_codec::Raw;
-use crate::{Broker, BrokerBuilder};
+use crate::Broker;
+use crate::BrokerBuilder;
 
 const STRANGER: u32 = 54_321;
 

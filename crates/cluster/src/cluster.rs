@@ -1,0 +1,28 @@
+//! Requests to the controller, coordinators and partition leaders.
+
+mod controller_client;
+mod coordination;
+mod leaders;
+mod member_owners;
+mod partitions;
+mod producer_ids;
+mod ranges;
+mod transaction_commands;
+mod transaction_completion;
+mod transaction_remnants;
+mod transaction_steps;
+mod unwritable;
+mod watermarks;
+
+pub use controller_client::{ControllerClient, unexpected};
+pub use coordination::{Coordination, coordinator_of};
+pub use leaders::Leaders;
+pub use member_owners::MemberOwners;
+pub use partitions::{Partitions, UnderReplicated};
+pub use producer_ids::ProducerIds;
+pub use ranges::{Ranges, exported, fetch_range, is_verified_whole};
+pub use transaction_commands::{COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction};
+pub use transaction_completion::settle_later;
+pub use transaction_remnants::{Traces, remnants_in};
+pub use transaction_steps::TransactionSteps;
+pub use watermarks::{MAX_QUESTIONS, Watermarks, high_watermark, measure_lags};

@@ -1,0 +1,433 @@
+//! The client of the active controller, local or remote.
+//!
+//! If this broker leads the controller group, its own replica handles a request. Otherwise the
+//! request goes to the leader known to that replica. A request is retried, on the current leader,
+//! only if it definitely had no effect. The answer is returned once this broker's own metadata
+//! shows the change.
+
+mod features;
+mod leadership;
+mod propagation;
+mod search;
+mod traces;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_consensus::machine::Role;
+use highwater_consensus::{self as raft, Shards};
+use highwater_controller::{
+    AWAY_AFTER, CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response,
+};
+use highwater_machines::{self as replica, GroupMachine, Hosted};
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, BrokerId, Reason, never_left};
+use tokio::time::Instant;
+use tracing::debug;
+use uuid::Uuid;
+use wire::controller_service_client::ControllerServiceClient;
+
+use crate::api_error;
+use crate::peer::{CountedChannel, Peers};
+
+/// Memory of a command beside the text it holds, for the mailbox.
+const COMMAND_BYTES: usize = 512;
+/// Backoff between attempts to find the controller. A local role change ends it early.
+const SEARCH_PAUSE: Duration = Duration::from_millis(50);
+/// How long a describe request waits for the controller before it uses local metadata.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+
+/// Sends commands to the active controller.
+#[derive(Clone)]
+pub struct ControllerClient {
+    shards: Shards<GroupMachine>,
+    cluster: Arc<ClusterView>,
+    peers: Peers,
+    hosted: Arc<Hosted>,
+    timeout: Duration,
+}
+
+/// A request to the controller.
+enum Question {
+    Execute(Command),
+    /// Asks for an image version that includes all acknowledged changes.
+    Barrier,
+}
+
+/// The controller's reply.
+#[derive(Debug)]
+pub struct ControllerReply {
+    /// The result.
+    pub response: Response,
+    /// Version of the first image that surely shows it.
+    pub metadata_version: u64,
+}
+
+/// Where the active controller is, as far as this broker knows.
+enum ControllerLocation {
+    Here,
+    At(BrokerId),
+    Unknown,
+}
+
+impl ControllerClient {
+    pub fn new(
+        shards: Shards<GroupMachine>,
+        cluster: Arc<ClusterView>,
+        peers: Peers,
+        hosted: Arc<Hosted>,
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            shards,
+            cluster,
+            peers,
+            hosted,
+            timeout,
+        }
+    }
+
+    /// Returns a copy with a different request timeout.
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ..self.clone()
+        }
+    }
+
+    /// Carries out `command`; the answer comes when it is durable on a majority of the controllers
+    /// and this broker's image shows it.
+    ///
+    /// # Errors
+    /// What the controller refuses; `NOT_CONTROLLER` when none was found in time;
+    /// `REQUEST_TIMED_OUT` and others that are not definite when the outcome is not known.
+    pub async fn ask(&self, command: Command) -> Result<Response, ApiError> {
+        let deadline = Instant::now() + self.timeout;
+        let answered = match self.put(&Question::Execute(command), deadline).await {
+            // The caller goes on to use the topic, which this broker may not know yet.
+            Err(exists) if exists.reason == Reason::TopicAlreadyExists => {
+                self.catch_up().await;
+                return Err(exists);
+            }
+            answered => answered?,
+        };
+        self.await_image(answered.metadata_version, deadline)
+            .await
+            .ok_or_else(not_seen_yet)?;
+        Ok(answered.response)
+    }
+
+    /// This broker's image once it shows every change acknowledged before the call.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER` when no controller was found in time, `BROKER_NOT_AVAILABLE` when this
+    /// broker lags behind it.
+    pub async fn read_barrier(&self) -> Result<Arc<ClusterImage>, ApiError> {
+        let deadline = Instant::now() + self.timeout;
+        let answered = self.put(&Question::Barrier, deadline).await?;
+        let lagging = || {
+            ApiError::new(
+                Reason::BrokerNotAvailable,
+                "this broker does not have the newest metadata yet: try again, or ask another \
+                 broker",
+            )
+        };
+        self.await_image(answered.metadata_version, deadline)
+            .await
+            .ok_or_else(lagging)
+    }
+
+    /// A read barrier that returns, with an error if necessary, before `deadline`.
+    ///
+    /// # Errors
+    /// As [`read_barrier`](Self::read_barrier).
+    pub async fn newest_image(
+        &self,
+        deadline: Option<Instant>,
+    ) -> Result<Arc<ClusterImage>, ApiError> {
+        let left = deadline.map_or(self.timeout, |deadline| {
+            deadline.saturating_duration_since(Instant::now())
+        });
+        let limit = self.timeout.min(left) / 4 * 3;
+        self.with_timeout(limit).read_barrier().await
+    }
+
+    /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
+    /// what it wrote through another broker. Without a controller, reads use the local metadata.
+    pub async fn catch_up(&self) {
+        if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
+            debug!(%error, "answering from metadata that may be stale");
+        }
+    }
+
+    /// Carries out `command` if this broker is the active controller.
+    ///
+    /// # Errors
+    /// As [`ask`](Self::ask), and `NOT_CONTROLLER` at once.
+    pub async fn execute_here(&self, command: Command) -> Result<ControllerReply, ApiError> {
+        let command = match command {
+            Command::RecoverPartition(recover) => {
+                Command::RecoverPartition(self.traced(recover).await)
+            }
+            Command::CancelMoves(mut cancel) => {
+                cancel.down = self.brokers_away();
+                Command::CancelMoves(cancel)
+            }
+            command => avoiding(command, &self.brokers_down()),
+        };
+        let by = Instant::now() + self.timeout;
+        let executing =
+            replica::execute(&self.shards, CONTROLLER_GROUP, command, COMMAND_BYTES, by);
+        Ok(ControllerReply {
+            response: executing.await.map_err(refusal)?,
+            // The replica publishes before it answers.
+            metadata_version: self.cluster.image().version(),
+        })
+    }
+
+    /// The version of an image that shows everything that was acknowledged before the call, if this
+    /// broker is the active controller.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER` if it is not, or did not hear from a majority in time.
+    pub async fn barrier_here(&self) -> Result<ControllerReply, ApiError> {
+        let by = Instant::now() + self.timeout;
+        match self.shards.confirm_leadership(CONTROLLER_GROUP, by).await {
+            Ok(()) => Ok(ControllerReply {
+                response: Response::Done,
+                metadata_version: self.cluster.image().version(),
+            }),
+            Err(raft::Error::Refused(refused)) => Err(api_error::of_raft_to_controller(&refused)),
+            Err(error) => Err(not_controller(&error.to_string())),
+        }
+    }
+
+    /// Sends the request to the active controller.
+    async fn put(
+        &self,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<ControllerReply, ApiError> {
+        loop {
+            let mut role = self.cluster.watch_role();
+            let outcome = match self.place() {
+                ControllerLocation::Here => self.put_here(question).await,
+                ControllerLocation::At(broker) => self.put_to(broker, question, deadline).await,
+                ControllerLocation::Unknown => Err(not_controller("none is elected at the moment")),
+            };
+            let error = match outcome {
+                Err(error) if is_worth_another_try(&error) => error,
+                other => return other,
+            };
+            let pause = tokio::time::sleep(SEARCH_PAUSE);
+            tokio::select! {
+                () = tokio::time::sleep_until(deadline) => return Err(error),
+                () = pause => {}
+                changed = role.changed() => drop(changed),
+            }
+        }
+    }
+
+    async fn put_here(&self, question: &Question) -> Result<ControllerReply, ApiError> {
+        match question {
+            Question::Execute(command) => self.execute_here(command.clone()).await,
+            Question::Barrier => self.barrier_here().await,
+        }
+    }
+
+    async fn put_to(
+        &self,
+        broker: BrokerId,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<ControllerReply, ApiError> {
+        // A broker that joins has no image yet.
+        let cluster_id = self.peers.cluster_id().unwrap_or_default();
+        let channel = self.peers.channel(broker)?;
+        let calling = call(channel, cluster_id, self.peers.me().broker, question);
+        match tokio::time::timeout_at(deadline, calling).await {
+            Ok(answered) => answered,
+            Err(_) => Err(unknown_outcome()),
+        }
+    }
+
+    fn place(&self) -> ControllerLocation {
+        let leader = match self.cluster.role() {
+            Some(Role::Leader { .. }) => return ControllerLocation::Here,
+            Some(Role::Follower { leader, .. }) => leader,
+            Some(Role::Quarantined) | None => None,
+        };
+        leader
+            .and_then(|leader| self.peers.routes().broker_of(leader))
+            .map_or(ControllerLocation::Unknown, ControllerLocation::At)
+    }
+
+    /// This broker's image once it is at least of this version; `None` when it is not in time.
+    async fn await_image(&self, version: u64, deadline: Instant) -> Option<Arc<ClusterImage>> {
+        let mut images = self.cluster.watch();
+        let newer = images.wait_for(|image| image.version() >= version);
+        let image = tokio::time::timeout_at(deadline, newer).await.ok()?.ok()?;
+        Some(Arc::clone(&image))
+    }
+
+    /// Brokers that are down as far as this one knows.
+    fn brokers_down(&self) -> BTreeSet<BrokerId> {
+        let up = self.peers.liveness();
+        let up = up.borrow();
+        let image = self.cluster.image();
+        let is_down = |id: &BrokerId| *id != self.peers.me().broker && !up.contains(id);
+        image
+            .brokers()
+            .map(|broker| broker.id)
+            .filter(is_down)
+            .collect()
+    }
+
+    /// Brokers that have been silent for too long to be merely slow.
+    fn brokers_away(&self) -> BTreeSet<BrokerId> {
+        let image = self.cluster.image();
+        let ids = image.brokers().map(|broker| broker.id);
+        ids.filter(|id| self.peers.silence(*id) >= AWAY_AFTER)
+            .collect()
+    }
+}
+
+/// Adds to the command the brokers that should get no new replicas.
+fn avoiding(mut command: Command, down: &BTreeSet<BrokerId>) -> Command {
+    match &mut command {
+        Command::CreateTopic(create) => create.avoid.clone_from(down),
+        Command::AddPartitions(add) => add.avoid.clone_from(down),
+        Command::CreateCoordinators { avoid, .. } => avoid.clone_from(down),
+        Command::SetReplicationFactor(set) => set.avoid.clone_from(down),
+        Command::Decommission(decommission) => decommission.avoid.clone_from(down),
+        Command::AllowReplacement { avoid, .. } | Command::ContinueMoves { avoid } => {
+            avoid.clone_from(down);
+        }
+        _ => {}
+    }
+    command
+}
+
+/// Sends the request to a remote broker.
+async fn call(
+    channel: CountedChannel,
+    cluster_id: Uuid,
+    me: BrokerId,
+    question: &Question,
+) -> Result<ControllerReply, ApiError> {
+    let asking_broker_id = me.0;
+    let mut client = ControllerServiceClient::new(channel);
+    let cluster_id = highwater_controller::wire::encode_cluster_id(cluster_id);
+    let command = match question {
+        Question::Execute(command) => command,
+        Question::Barrier => {
+            let request = wire::BarrierRequest {
+                cluster_id,
+                asking_broker_id,
+            };
+            let answered = client.barrier(request).await.map_err(|status| {
+                // The request was read-only, so the failure is definite.
+                not_controller(status.message())
+            })?;
+            return Ok(ControllerReply {
+                response: Response::Done,
+                metadata_version: answered.into_inner().metadata_version,
+            });
+        }
+    };
+    let request = wire::ExecuteRequest {
+        cluster_id,
+        command: Some(command.encode().ok_or_else(unexpected)?),
+        asking_broker_id,
+    };
+    let answered = client.execute(request).await.map_err(|status| {
+        if never_left(&status) {
+            not_controller(status.message())
+        } else {
+            ApiError::from_status(&status)
+        }
+    })?;
+    let answered = answered.into_inner();
+    let result = answered.result.ok_or_else(unexpected)?;
+    Ok(ControllerReply {
+        response: Response::decode(result).map_err(|_| unexpected())?,
+        metadata_version: answered.metadata_version,
+    })
+}
+
+/// Whether the request definitely had no effect and can be retried.
+fn is_worth_another_try(error: &ApiError) -> bool {
+    matches!(
+        error.reason,
+        Reason::NotController | Reason::BrokerNotAvailable
+    )
+}
+
+/// Converts an error of the controller replica to an API error.
+fn refusal(error: replica::Error) -> ApiError {
+    match error {
+        replica::Error::Refused(refused) => api_error::of_raft_to_controller(&refused),
+        other => api_error::of_replica(other),
+    }
+}
+
+fn not_controller(detail: &str) -> ApiError {
+    ApiError::new(
+        Reason::NotController,
+        format!("the active controller was not reached: {detail}"),
+    )
+    .retry_after(SEARCH_PAUSE)
+}
+
+fn unknown_outcome() -> ApiError {
+    ApiError::new(
+        Reason::RequestTimedOut,
+        "the controller did not answer in time: the change may have been made, or may still be \
+         made",
+    )
+}
+
+fn not_seen_yet() -> ApiError {
+    ApiError::new(
+        Reason::RequestTimedOut,
+        "the change is made, but this broker does not know it yet",
+    )
+}
+
+/// The error for a response of the wrong type.
+pub fn unexpected() -> ApiError {
+    ApiError::new(
+        Reason::UnknownServerError,
+        "the controller's answer does not match the request",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Status;
+    use tonic::transport::Endpoint;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_to_nobody_never_left() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        drop(listener);
+        let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
+        let mut client = ControllerServiceClient::new(channel);
+        let request = wire::BarrierRequest::default();
+        let status = client.barrier(request).await.unwrap_err();
+        assert!(never_left(&status), "{status:?}");
+        assert!(!never_left(&Status::unavailable("a proxy said so")));
+    }
+
+    #[test]
+    fn only_what_did_nothing_is_asked_again() {
+        assert!(is_worth_another_try(&not_controller("elsewhere")));
+        for error in [unknown_outcome(), unexpected()] {
+            assert!(!is_worth_another_try(&error), "{error}");
+        }
+    }
+}

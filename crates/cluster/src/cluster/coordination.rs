@@ -1,0 +1,92 @@
+//! State that all callers of coordinators share: the clock for member sessions, and the topics as
+//! groups see them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use highwater_controller::{ClusterImage, ClusterView, Topic};
+use highwater_coordinator::{Catalog, CatalogTopic};
+use highwater_proto::PartitionIndex;
+use tokio::time::Instant;
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct Coordination {
+    /// Where the clock begins.
+    epoch: Instant,
+    cluster: Arc<ClusterView>,
+    catalog: ArcSwap<Catalog>,
+}
+
+impl Coordination {
+    /// A clock that begins now, and the topics of `cluster`.
+    pub fn new(cluster: Arc<ClusterView>) -> Self {
+        Self {
+            epoch: Instant::now(),
+            cluster,
+            catalog: ArcSwap::default(),
+        }
+    }
+
+    /// The time now.
+    pub fn now(&self) -> Duration {
+        self.epoch.elapsed()
+    }
+
+    /// The current topics. They are converted once for each version of the metadata.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        let image = self.cluster.image();
+        let known = self.catalog.load_full();
+        if known.version() == image.version() {
+            return known;
+        }
+        let catalog = Arc::new(catalog_of(&image));
+        // This may overwrite a newer catalog from a concurrent call; the next call notices.
+        self.catalog.store(Arc::clone(&catalog));
+        catalog
+    }
+}
+
+fn catalog_of(image: &ClusterImage) -> Catalog {
+    let topic = |topic: &Arc<Topic>| {
+        let racks = topic.partitions.iter().map(|partition| {
+            let brokers = partition
+                .replicas
+                .iter()
+                .filter_map(|replica| image.broker(replica.broker));
+            brokers.filter_map(|broker| broker.rack.clone()).collect()
+        });
+        let named = CatalogTopic {
+            name: topic.name.clone(),
+            racks: racks.collect(),
+        };
+        (topic.id, named)
+    };
+    Catalog::new(image.version(), image.client_topics().map(topic))
+}
+
+/// Which of `count` coordinators owns the group. The result never changes, because `count` is
+/// fixed.
+pub fn coordinator_of(group: &str, count: usize) -> PartitionIndex {
+    let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
+    PartitionIndex(crc_fast::crc32_iscsi(group.as_bytes()) % count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_where_it_always_was() {
+        // Committed offsets are found by these: they must never change.
+        let found: Vec<_> = ["", "a", "billing", "zz"]
+            .map(|group| coordinator_of(group, 4).0)
+            .into();
+        assert_eq!(found, [0, 0, 0, 2]);
+        let spread: std::collections::BTreeSet<_> = (0..100)
+            .map(|number| coordinator_of(&format!("group-{number}"), 4).0)
+            .collect();
+        assert_eq!(spread.len(), 4);
+    }
+}

@@ -1,0 +1,190 @@
+//! The partitions of the cluster as this broker sees them: which are here, and who leads the
+//! others.
+
+use std::sync::Arc;
+
+use highwater_controller::{ClusterView, Topic};
+use highwater_machines::{
+    Hosted, HostedPartition, PartitionName, no_topic, unknown_topic, unknown_topic_id,
+};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, TopicIdPartition};
+use highwater_storage::Term;
+
+use super::leaders::Leaders;
+use crate::peer::Peers;
+
+/// See the module's documentation. Clones see the same.
+#[derive(Clone)]
+pub struct Partitions {
+    /// What the controller decided.
+    pub cluster: Arc<ClusterView>,
+    /// Those that are here.
+    pub hosted: Arc<Hosted>,
+    pub leaders: Leaders,
+}
+
+/// A partition that is led here, and the brokers whose replicas are out of sync.
+pub struct UnderReplicated {
+    pub partition: Arc<HostedPartition>,
+    pub behind: Vec<BrokerId>,
+    /// The number of in-sync replicas, including the leader.
+    pub in_sync: usize,
+}
+
+impl Partitions {
+    pub fn new(
+        me: BrokerId,
+        cluster: Arc<ClusterView>,
+        hosted: Arc<Hosted>,
+        peers: &Peers,
+    ) -> Self {
+        let leaders = Leaders {
+            me,
+            table: Arc::clone(peers.leaders()),
+            up: peers.liveness(),
+        };
+        Self {
+            cluster,
+            hosted,
+            leaders,
+        }
+    }
+
+    /// This broker.
+    pub fn me(&self) -> BrokerId {
+        self.leaders.me
+    }
+
+    /// The broker that leads the controller, as far as this one knows.
+    pub fn controller(&self) -> Option<BrokerId> {
+        let image = self.cluster.image();
+        self.leaders.controller(&image, self.cluster.role())
+    }
+
+    /// The broker that leads a partition, as far as is known.
+    pub fn leader_of_partition(&self, place: TopicIdPartition) -> Option<BrokerId> {
+        let image = self.cluster.image();
+        let partition = image.topic(place.topic)?.partition(place.index)?;
+        let hosted = self.hosted.load();
+        let here = hosted.get(place.topic, place.index);
+        self.leaders.of(partition, here.map(AsRef::as_ref)).0
+    }
+
+    /// The partitions that are led here and have out-of-sync replicas.
+    pub fn under_replicated(&self) -> Vec<UnderReplicated> {
+        let image = self.cluster.image();
+        let hosted = self.hosted.load();
+        let led = hosted
+            .iter()
+            .filter(|partition| partition.shared.role().is_serving());
+        let under_replicated = led.filter_map(|partition| {
+            let topic = image.topic(partition.topic.id)?;
+            let placed = topic.partition(partition.index)?;
+            let in_sync = self.leaders.in_sync(placed);
+            let replicas = placed.replicas.iter().map(|replica| replica.broker);
+            let behind: Vec<_> = replicas.filter(|on| !in_sync.contains(on)).collect();
+            (!behind.is_empty()).then(|| UnderReplicated {
+                partition: Arc::clone(partition),
+                in_sync: placed.replicas.len() - behind.len(),
+                behind,
+            })
+        });
+        under_replicated.collect()
+    }
+
+    /// The partition that a request names, on this broker.
+    ///
+    /// # Errors
+    /// As [`HostedPartitions::find`](highwater_machines::HostedPartitions::find);
+    /// `NOT_LEADER_OR_FOLLOWER` where only other brokers have replicas of it, with the one that
+    /// leads it.
+    pub fn find(&self, named: PartitionName<'_>) -> Result<Arc<HostedPartition>, ApiError> {
+        self.hosted.find(named).map_err(|error| {
+            let is_placed = error.reason == Reason::LeaderNotAvailable;
+            let elsewhere = is_placed.then(|| self.is_elsewhere(named)).flatten();
+            elsewhere.unwrap_or(error)
+        })
+    }
+
+    /// The identity of the partition that a request names, wherever it is.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` where no topic is named, `UNKNOWN_TOPIC_ID`, `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub fn identify(&self, named: PartitionName<'_>) -> Result<TopicIdPartition, ApiError> {
+        let image = self.cluster.image();
+        let topic = match named.topic_id {
+            Some(id) => {
+                let found = image.topic(id).filter(|topic| !topic.is_internal());
+                let is_named =
+                    |topic: &&Arc<Topic>| named.topic.is_empty() || topic.name == named.topic;
+                found.filter(is_named).ok_or_else(|| unknown_topic_id(id))?
+            }
+            None if named.topic.is_empty() => return Err(no_topic()),
+            None => {
+                let found = image.topic_named(named.topic);
+                found.ok_or_else(|| unknown_topic(named.topic))?
+            }
+        };
+        let index = PartitionIndex(named.partition);
+        if topic.partition(index).is_none() {
+            let message = format!("topic {} has no partition {index}", topic.name);
+            return Err(ApiError::new(Reason::UnknownTopicOrPartition, message));
+        }
+        let topic = topic.id;
+        Ok(TopicIdPartition { topic, index })
+    }
+
+    fn is_elsewhere(&self, named: PartitionName<'_>) -> Option<ApiError> {
+        let image = self.cluster.image();
+        let topic = match named.topic_id {
+            Some(id) => image.topic(id)?,
+            None => image.topic_named(named.topic)?,
+        };
+        let partition = topic.partitions.get(named.partition as usize)?;
+        if partition.replica_on(self.leaders.me).is_some() {
+            return None;
+        }
+        let error = ApiError::new(
+            Reason::NotLeaderOrFollower,
+            format!(
+                "no replica of partition {} of topic {} is on this broker: refresh the metadata \
+                 and ask its leader",
+                named.partition, topic.name
+            ),
+        );
+        Some(with_leader(error, self.leaders.of(partition, None)))
+    }
+
+    /// Adds the partition's leader to an error that sends the client to another broker.
+    pub fn with_leader_of(&self, partition: &HostedPartition, error: ApiError) -> ApiError {
+        if error.reason != Reason::NotLeaderOrFollower {
+            return error;
+        }
+        match self.leader_of(partition.topic.id, partition.index, partition) {
+            Some((Some(leader), term)) if leader != self.leaders.me => {
+                with_leader(error, (Some(leader), term))
+            }
+            _ => error,
+        }
+    }
+
+    fn leader_of(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+        hosted: &HostedPartition,
+    ) -> Option<(Option<BrokerId>, Term)> {
+        let image = self.cluster.image();
+        let partition = image.topic(topic)?.partitions.get(index.0 as usize)?;
+        Some(self.leaders.of(partition, Some(hosted)))
+    }
+}
+
+fn with_leader(error: ApiError, (leader, term): (Option<BrokerId>, Term)) -> ApiError {
+    match leader {
+        Some(leader) => error
+            .with("leader_broker_id", leader)
+            .with("leader_epoch", term),
+        None => error,
+    }
+}

@@ -1,0 +1,136 @@
+//! Finds out what became of transactions that are still open in a replica, or have offsets staged.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_consensus::ShardOperation;
+use highwater_coordinator::transaction::{self, Remnant, Traced};
+use highwater_machines::HostedPartition;
+use highwater_partition::{self as partition, OpenTransaction, State};
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_storage::RaftIndex;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+use wire::take_step_request::Step;
+
+use super::transaction_commands::{COMMAND_BYTES, STEP_LIMIT};
+use super::{MAX_QUESTIONS, TransactionSteps};
+
+/// How long the coordinators may take to answer a trace. One of them may be without a leader.
+const TRACE_LIMIT: Duration = Duration::from_secs(3);
+/// Bytes of frames read at once.
+const READ_BYTES: u64 = 1 << 20;
+
+/// What the coordinators know of some remnants.
+pub struct Traces {
+    /// For each remnant, what the coordinator of its producer id said.
+    pub found: Vec<Option<Traced>>,
+    /// Why coordinators did not answer.
+    pub failures: Vec<Reason>,
+}
+
+impl TransactionSteps {
+    /// Takes a step at every coordinator, also if one fails.
+    pub async fn at_all_coordinators(
+        &self,
+        step: Step,
+        limit: Duration,
+    ) -> Vec<Result<wire::TakeStepResponse, ApiError>> {
+        let image = self.partitions.cluster.image();
+        let mut asking = Vec::new();
+        if let Some(topic) = image.coordinators() {
+            for (index, _) in topic.numbered() {
+                let topic = topic.id;
+                let target = TopicIdPartition { topic, index };
+                asking.push(timeout(limit, self.take(target, step.clone())));
+            }
+        }
+        let late = || ApiError::new(Reason::RequestTimedOut, "a coordinator does not answer");
+        let answers = join_all(asking).await.into_iter();
+        answers
+            .map(|answer| answer.unwrap_or_else(|_| Err(late())))
+            .collect()
+    }
+
+    /// Asks all coordinators about remnants.
+    pub async fn trace(&self, remnants: &[Remnant]) -> Traces {
+        let (mut found, mut failures) = (Vec::new(), Vec::new());
+        for some in remnants.chunks(MAX_QUESTIONS) {
+            let (step, first) = (transaction::wire::trace_step(some), found.len());
+            found.resize(first + some.len(), None);
+            for answer in self.at_all_coordinators(step, TRACE_LIMIT).await {
+                let traced = answer.map(|answer| answer.traced).unwrap_or_else(|error| {
+                    failures.push(error.reason);
+                    Vec::new()
+                });
+                for traced in traced.into_iter().map(transaction::wire::decode_traced) {
+                    if let Some(place) = found[first..].get_mut(traced.position) {
+                        *place = Some(traced);
+                    }
+                }
+            }
+        }
+        Traces { found, failures }
+    }
+
+    /// Commits the open transactions of a partition that is led here whose marker was lost, and
+    /// returns the others with what is known of them.
+    pub async fn commit_orphans(
+        &self,
+        here: &HostedPartition,
+    ) -> Option<(Vec<OpenTransaction>, Traces)> {
+        let (open, remnants): (Vec<_>, Vec<_>) =
+            remnants_in(here, false).await?.into_iter().unzip();
+        let Traces { found, failures } = self.trace(&remnants).await;
+        let mut others = Vec::new();
+        for (orphan, traced) in open.into_iter().zip(found) {
+            let Some(marker) = traced.as_ref().and_then(Traced::lost_commit) else {
+                others.push((orphan, traced));
+                continue;
+            };
+            let commit = partition::Command::CommitOrphan(orphan, marker);
+            let committing = here.execute(commit, COMMAND_BYTES, Instant::now() + STEP_LIMIT);
+            if let Ok(partition::Response::OrphanCommitted) = committing.await {
+                warn!(
+                    partition = ?here,
+                    owner = traced.map(|traced| traced.owner.to_string()),
+                    first_offset = %orphan.first_offset,
+                    "committed a transaction whose marker was lost"
+                );
+            }
+        }
+        let (open, found) = others.into_iter().unzip();
+        Some((open, Traces { found, failures }))
+    }
+}
+
+/// The transactions that are open in a replica of a partition; `None` if it does not run.
+/// `with_tail` includes the entries that it has not applied, as a recovery does.
+pub async fn remnants_in(
+    here: &HostedPartition,
+    with_tail: bool,
+) -> Option<Vec<(OpenTransaction, Remnant)>> {
+    let group = here.group;
+    let status = here.shards.status(group).await.ok()??;
+    let snapshot = |answer| ShardOperation::Snapshot { group, answer };
+    let snapshot = here.shards.ask(group, snapshot).await.ok()??;
+    let (reader, mut next) = (here.reader.clone(), status.applied.next());
+    let end: RaftIndex = if with_tail { status.last.next() } else { next };
+    let reads = std::iter::from_fn(move || {
+        let frames = (next < end).then(|| reader.entries(next, end, READ_BYTES))?;
+        let frames = frames.ok()?;
+        next = frames.last()?.index.next();
+        Some(frames)
+    });
+    let open = tokio::task::spawn_blocking(move || State::open_after(&snapshot, reads.flatten()));
+    let remnants = open.await.ok()?.ok()?.into_iter().map(|(open, number)| {
+        let remnant = Remnant {
+            producer: open.producer,
+            partition: Some(here.id()),
+            number,
+        };
+        (open, remnant)
+    });
+    Some(remnants.collect())
+}

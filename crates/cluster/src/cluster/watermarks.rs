@@ -1,0 +1,207 @@
+//! Answers peers' queries about the offsets of local partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_controller::ClusterView;
+use highwater_machines::{Hosted, HostedPartition, HostedPartitions};
+use highwater_net::ConnectionInfo;
+use highwater_partition::compaction::vouched_offset;
+use highwater_partition::readable_end::{may_end_in_gap, readable_end};
+use highwater_partition::record_time::record_time;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId};
+use highwater_storage::{Offset, Term};
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+use tracing::debug;
+use wire::watermark_service_server::WatermarkService;
+
+use crate::peer::check_member;
+
+/// Questions in one request: each is looked up, and may wait for a majority.
+pub const MAX_QUESTIONS: usize = 10_000;
+/// The limit for decompressing a batch, needed if a group's offset lies inside it.
+const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
+/// How long a leader may take to confirm its leadership with a majority.
+const READ_INDEX_LIMIT: Duration = Duration::from_secs(5);
+/// The timeout for an election that the query triggers.
+const LEADER_LIMIT: Duration = Duration::from_secs(2);
+
+/// Answers other brokers for the partitions that are led here.
+pub struct Watermarks {
+    pub hosted: Arc<Hosted>,
+    pub cluster: Arc<ClusterView>,
+}
+
+impl Watermarks {
+    /// Whether a request is from a broker of the same cluster, and not too
+    /// large.
+    fn check(
+        &self,
+        origin: Option<&ConnectionInfo>,
+        sender: (&[u8], u32),
+        questions: usize,
+    ) -> Result<(), ApiError> {
+        check_sender(&self.cluster, origin, sender)?;
+        if questions > MAX_QUESTIONS {
+            let message = format!("at most {MAX_QUESTIONS} partitions may be asked about at once");
+            return Err(ApiError::new(Reason::LimitExceeded, message));
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a request which names `asking` is from a broker of the same cluster.
+pub(super) fn check_sender(
+    cluster: &ClusterView,
+    origin: Option<&ConnectionInfo>,
+    (cluster_id, asking): (&[u8], u32),
+) -> Result<(), ApiError> {
+    let image = cluster.image();
+    let own = image.cluster_id();
+    if own.is_none_or(|own| *cluster_id != own.as_bytes()[..]) {
+        let message = "this broker and the caller belong to different clusters";
+        return Err(ApiError::new(Reason::ClusterAuthorizationFailed, message));
+    }
+    check_member(origin, asking, &image)
+}
+
+#[tonic::async_trait]
+impl WatermarkService for Watermarks {
+    async fn get_high_watermarks(
+        &self,
+        request: Request<wire::GetHighWatermarksRequest>,
+    ) -> Result<Response<wire::GetHighWatermarksResponse>, Status> {
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
+        let request = request.into_inner();
+        let sender = (&request.cluster_id[..], request.asking_broker_id);
+        self.check(origin.as_ref(), sender, request.partitions.len())?;
+        let hosted = self.hosted.load();
+        let answers = request.partitions.iter().map(|question| {
+            let partition = TopicId::from_slice(&question.topic_id)
+                .and_then(|topic| hosted.get(topic, PartitionIndex(question.partition)))
+                .cloned();
+            async move {
+                let partition = partition?;
+                high_watermark(&partition, Offset(question.expected)).await
+            }
+        });
+        let answers = futures::future::join_all(answers).await;
+        let answer = |offset: Option<Offset>| wire::WatermarkAnswer {
+            high_watermark: offset.map(|offset| offset.0),
+        };
+        let partitions = answers.into_iter().map(answer).collect();
+        Ok(Response::new(wire::GetHighWatermarksResponse {
+            partitions,
+        }))
+    }
+
+    async fn measure_lag(
+        &self,
+        request: Request<wire::MeasureLagRequest>,
+    ) -> Result<Response<wire::MeasureLagResponse>, Status> {
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
+        let request = request.into_inner();
+        let sender = (&request.cluster_id[..], request.asking_broker_id);
+        self.check(origin.as_ref(), sender, request.partitions.len())?;
+        let partitions = measure_lags(self.hosted.load(), request.partitions).await;
+        Ok(Response::new(wire::MeasureLagResponse { partitions }))
+    }
+
+    async fn get_clean_offsets(
+        &self,
+        request: Request<wire::GetCleanOffsetsRequest>,
+    ) -> Result<Response<wire::GetCleanOffsetsResponse>, Status> {
+        let origin = request.extensions().get::<ConnectionInfo>().cloned();
+        let request = request.into_inner();
+        let sender = (&request.cluster_id[..], request.asking_broker_id);
+        self.check(origin.as_ref(), sender, request.replicas.len())?;
+        let hosted = self.hosted.load();
+        let mut clean_offsets = Vec::with_capacity(request.replicas.len());
+        for question in &request.replicas {
+            clean_offsets.push(clean_offset(&hosted, question).await.map_or(0, u64::from));
+        }
+        Ok(Response::new(wire::GetCleanOffsetsResponse {
+            clean_offsets,
+        }))
+    }
+}
+
+async fn clean_offset(
+    hosted: &HostedPartitions,
+    question: &wire::CleanOffsetQuestion,
+) -> Option<Offset> {
+    let topic = TopicId::from_slice(&question.topic_id)?;
+    let partition = hosted.get(topic, PartitionIndex(question.partition))?;
+    let status = partition.shards.status(partition.group).await.ok()??;
+    (status.replica.0 == question.replica_id)
+        .then(|| vouched_offset(&status, &partition.reader, Term(question.term)))
+}
+
+/// Reports how much there is to read in the partitions that are led here. Records are read off the
+/// network threads.
+pub async fn measure_lags(
+    hosted: Arc<HostedPartitions>,
+    questions: Vec<wire::LagQuestion>,
+) -> Vec<wire::LagAnswer> {
+    let measuring = tokio::task::spawn_blocking(move || {
+        let answer = |question: &wire::LagQuestion| wire::LagAnswer {
+            lag: measure_lag(&hosted, question),
+        };
+        questions.iter().map(answer).collect()
+    });
+    // Only a panic, which has been logged, leaves no answers.
+    measuring.await.unwrap_or_default()
+}
+
+fn measure_lag(
+    hosted: &HostedPartitions,
+    question: &wire::LagQuestion,
+) -> Option<wire::MeasuredLag> {
+    let topic = TopicId::from_slice(&question.topic_id)?;
+    let partition = hosted.get(topic, PartitionIndex(question.partition))?;
+    // A sole replica knows its log end even if it has held no election since startup.
+    let leads = partition.shared.role().is_serving();
+    if (!leads && !partition.is_sole_replica) || partition.shared.is_short() {
+        return None;
+    }
+    let from = Offset(question.offset).max(partition.shared.log_start());
+    let mut upto = partition.shared.high_watermark();
+    // Offsets after the last record do not count as lag.
+    let (shared, log) = (&partition.shared, &partition.reader);
+    if shared.last_stable_offset() == upto
+        && may_end_in_gap(shared, log, upto)
+        && let Ok(end) = readable_end(shared, log, true, MAX_DECOMPRESSED_BYTES)
+    {
+        upto = end.max(from).min(upto);
+    }
+    let found = record_time(&partition.reader, from, upto, MAX_DECOMPRESSED_BYTES);
+    let next_timestamp_ms = match found {
+        Ok(found) => found.map(|(_, timestamp_ms)| timestamp_ms),
+        Err(error) => {
+            debug!(?partition, %error, "cannot determine a group's lag in seconds");
+            None
+        }
+    };
+    Some(wire::MeasuredLag {
+        high_watermark: upto.0,
+        next_timestamp_ms: next_timestamp_ms.filter(|timestamp_ms| *timestamp_ms >= 0),
+    })
+}
+
+/// The high watermark of a locally led partition. A value below `expected` is returned only if no
+/// other leader can have advanced it; `None` if that is uncertain.
+pub async fn high_watermark(partition: &HostedPartition, expected: Offset) -> Option<Offset> {
+    let seen = partition.shared.high_watermark();
+    if seen >= expected {
+        // Committed records stay committed under any leader.
+        return Some(seen);
+    }
+    partition.await_leader(Instant::now() + LEADER_LIMIT).await;
+    let by = Instant::now() + READ_INDEX_LIMIT;
+    let confirming = partition.shards.confirm_leadership(partition.group, by);
+    confirming.await.ok()?;
+    let leads = partition.shared.role().is_serving();
+    leads.then(|| partition.shared.high_watermark())
+}

@@ -1,0 +1,161 @@
+//! Settings from a TOML file, the environment and flags.
+//!
+//! Each component has one struct, and each default is in one place.
+//!
+//! Every value has its unit in its name. All problems are reported at once, each with the key,
+//! where it was set, and what is allowed. An unknown key is refused, so that a misspelt limit is
+//! never silently ignored. The error suggests the nearest known key.
+//!
+//! `docs/reference/configuration.md` is generated from the declarations in here.
+
+#![expect(missing_docs, reason = "only the broker's own crates use it")]
+
+mod advertised;
+mod auth;
+mod check;
+mod cluster;
+mod compaction;
+mod effective;
+mod error;
+mod exposure;
+mod groups;
+mod keys;
+mod layers;
+mod log_level;
+mod named_listener;
+mod otlp;
+mod reference;
+mod requests;
+mod scrub;
+mod server;
+mod setting;
+mod tls;
+mod transactions;
+mod upkeep;
+
+use std::path::PathBuf;
+
+pub use auth::{AuditConfig, AuthConfig, TokenConfig};
+pub use auth::{AuthMethod, is_loopback_url, safe_url};
+use check::Check;
+pub use cluster::{ClusterConfig, Seed};
+pub use compaction::CompactionConfig;
+pub use effective::Effective;
+pub use error::{Error, Problem, Source};
+pub use groups::GroupsConfig;
+pub use layers::Layers;
+pub use log_level::LogLevel;
+pub use named_listener::NamedListener;
+pub use named_listener::{CLIENT_LISTENER, default_listener};
+pub use otlp::OtlpConfig;
+pub use reference::reference;
+pub use requests::{AdminConfig, FetchConfig, OffsetsConfig, ProduceConfig, RequestsConfig};
+pub use scrub::ScrubConfig;
+pub use server::{
+    AUDIT_TARGET, Http2Config, HttpListenerConfig, KafkaListenerConfig, ListenerConfig, LogConfig,
+    LogFormat, PeerListenerConfig, ServerConfig,
+};
+use setting::settings;
+pub use tls::TlsConfig;
+pub use transactions::TransactionsConfig;
+pub use upkeep::{ShardsConfig, StorageConfig, TopicsConfig, UpkeepConfig};
+
+settings! {
+    /// The whole configuration of a broker.
+    pub struct Config {
+        /// Directory that holds everything the broker stores. One broker process at a time uses it.
+        pub data_dir: PathBuf = PathBuf::from("highwater-data");
+        /// Allows listeners on addresses that other machines can reach, without TLS or logins:
+        /// for networks that are trusted.
+        pub insecure: bool = false;
+        /// Number of this broker, kept in the data directory from the first start on, so that a
+        /// directory is never started as another broker's.
+        pub broker_id: u32 = 1, in 1..=u64::from(u32::MAX);
+        /// Rack or zone of this broker, shown in metadata; empty: none.
+        pub rack: String = String::new();
+        /// How this broker finds the others.
+        pub cluster: ClusterConfig = ClusterConfig::default();
+        /// The broker's own log, on stderr.
+        pub log: LogConfig = LogConfig::default();
+        /// Traces of calls, for an OpenTelemetry collector. Only in a broker that was built with
+        /// the feature `otlp`.
+        pub otlp: OtlpConfig = OtlpConfig::default();
+        /// Where and how it listens.
+        pub server: ServerConfig = ServerConfig::default();
+        /// How clients log in, on every listener for clients.
+        pub auth: AuthConfig = AuthConfig::default();
+        /// The record of logins, refusals and changes.
+        pub audit: AuditConfig = AuditConfig::default();
+        /// Limits that all requests share.
+        pub requests: RequestsConfig = RequestsConfig::default();
+        /// Limits of produce requests and streams.
+        pub produce: ProduceConfig = ProduceConfig::default();
+        /// Limits of fetch requests and subscriptions.
+        pub fetch: FetchConfig = FetchConfig::default();
+        /// Limits of offset queries.
+        pub offsets: OffsetsConfig = OffsetsConfig::default();
+        /// Limits of administration and metadata.
+        pub admin: AdminConfig = AdminConfig::default();
+        /// Consumer groups and their offsets.
+        pub groups: GroupsConfig = GroupsConfig::default();
+        /// Transactions.
+        pub transactions: TransactionsConfig = TransactionsConfig::default();
+        /// Defaults and limits of topics.
+        pub topics: TopicsConfig = TopicsConfig::default();
+        /// The threads that own the partitions.
+        pub shards: ShardsConfig = ShardsConfig::default();
+        /// The data directory.
+        pub storage: StorageConfig = StorageConfig::default();
+        /// Reading stored data through in the background.
+        pub scrub: ScrubConfig = ScrubConfig::default();
+        /// The cleaner of compacted topics.
+        pub compaction: CompactionConfig = CompactionConfig::default();
+        /// What happens by the clock.
+        pub upkeep: UpkeepConfig = UpkeepConfig::default();
+    }
+}
+
+impl Config {
+    /// Checks each value by itself and against the others.
+    ///
+    /// # Errors
+    /// Everything that is wrong.
+    pub fn validate(&self) -> Result<(), Error> {
+        let mut check = Check::default();
+        self.check(&mut check);
+        Error::of(check.into_problems()).map_or(Ok(()), Err)
+    }
+
+    fn check(&self, check: &mut Check) {
+        let table = keys::table_of(self);
+        for key in keys::all() {
+            if let Some((least, most)) = key.bounds {
+                let value = keys::value(&table, key).as_integer().unwrap_or_default();
+                check.within(key.name, value, least, most);
+            }
+        }
+        let has_data_dir = !self.data_dir.as_os_str().is_empty();
+        check.that("data_dir", "empty", has_data_dir, "the path of a directory");
+        self.cluster.check(check);
+        self.log.check(check);
+        self.otlp.check(check);
+        self.server.check(check);
+        exposure::check(self, check);
+        if self.server.kafka.is_on() && i32::try_from(self.broker_id).is_err() {
+            let reason = "Kafka clients support broker ids only up to 2147483647: unset \
+                 server.kafka.address";
+            check.wrong("broker_id", self.broker_id, reason.to_owned());
+        }
+        self.auth.check(check, &self.server);
+        self.requests.check(check);
+        self.produce.check(check, &self.requests);
+        self.fetch.check(check, &self.requests);
+        self.admin.check(check, &self.requests);
+        self.groups.check(check);
+        self.topics.check(check);
+        self.storage.check(check);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+//! Users, access rules and quotas.
+
+use highwater_access::wire::Wire;
+use highwater_access::{Change, Login, ResourceType};
+use highwater_operations::{AccessControl, within};
+use highwater_proto::{ApiError, v1};
+use tonic::{Request, Response, Status};
+use v1::access_service_server::AccessService;
+
+use super::decode::{caller, invalid};
+
+type Answer<T> = Result<Response<T>, Status>;
+
+/// The access service.
+#[derive(Clone)]
+pub struct Access(pub AccessControl);
+
+#[tonic::async_trait]
+impl AccessService for Access {
+    async fn describe_users(
+        &self,
+        request: Request<v1::DescribeUsersRequest>,
+    ) -> Answer<v1::DescribeUsersResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let users = self
+            .0
+            .users(&caller, request.name.as_deref())
+            .await?
+            .encode();
+        Ok(Response::new(v1::DescribeUsersResponse { users }))
+    }
+
+    async fn alter_user(
+        &self,
+        request: Request<v1::AlterUserRequest>,
+    ) -> Answer<v1::AlterAccessResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let change = Change::User(request.name, decode(request.action)?);
+        let outcome = self.0.alter(&caller, change, false).await?;
+        Ok(Response::new(outcome.encode()))
+    }
+
+    async fn describe_rules(
+        &self,
+        request: Request<v1::DescribeRulesRequest>,
+    ) -> Answer<v1::DescribeRulesResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let filter = decode(request.filter.unwrap_or_default())?;
+        let rules = self.0.rules(&caller, &filter).await?.encode();
+        Ok(Response::new(v1::DescribeRulesResponse { rules }))
+    }
+
+    async fn alter_rules(
+        &self,
+        request: Request<v1::AlterRulesRequest>,
+    ) -> Answer<v1::AlterAccessResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let (validate_only, change) = (request.validate_only, Change::Rules(decode(request)?));
+        let outcome = self.0.alter(&caller, change, validate_only).await?;
+        Ok(Response::new(outcome.encode()))
+    }
+
+    async fn explain_access(
+        &self,
+        request: Request<v1::ExplainAccessRequest>,
+    ) -> Answer<v1::ExplainAccessResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let most = self.0.config.admin.max_items;
+        within(request.groups.len(), "groups", "admin.max_items", most)?;
+        let address = request.address.map(|text| text.parse()).transpose();
+        let subject = Login {
+            groups: decode(request.groups)?,
+            address: address.map_err(|_| invalid("`address` is not an IP address"))?,
+            ..Login::of(decode(request.principal)?)
+        };
+        let resource = decode::<ResourceType>(request.resource_type)?.named(&request.resource_name);
+        let explaining = self
+            .0
+            .explain(&caller, subject, decode(request.operation)?, resource);
+        Ok(Response::new(explaining.await?.encode()))
+    }
+
+    async fn describe_quotas(
+        &self,
+        request: Request<v1::DescribeQuotasRequest>,
+    ) -> Answer<v1::DescribeQuotasResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let quotas = self
+            .0
+            .quotas(&caller, request.user.as_deref())
+            .await?
+            .encode();
+        Ok(Response::new(v1::DescribeQuotasResponse { quotas }))
+    }
+
+    async fn alter_quota(
+        &self,
+        request: Request<v1::AlterQuotaRequest>,
+    ) -> Answer<v1::AlterAccessResponse> {
+        let (caller, request) = (caller(&request)?, request.into_inner());
+        let (validate_only, change) = (request.validate_only, Change::Quota(decode(request)?));
+        let outcome = self.0.alter(&caller, change, validate_only).await?;
+        Ok(Response::new(outcome.encode()))
+    }
+}
+
+fn decode<T: Wire>(message: T::Message) -> Result<T, ApiError> {
+    Ok(T::decode(message)?)
+}

@@ -1,0 +1,23 @@
+//! The broker's clock.
+
+use highwater_operations as ops;
+use highwater_proto::v1;
+use tonic::{Request, Response, Status};
+use v1::clock_service_server::ClockService;
+
+use super::decode::caller;
+
+/// The clock service.
+#[derive(Clone)]
+pub struct Clock(pub ops::Cluster);
+
+#[tonic::async_trait]
+impl ClockService for Clock {
+    async fn trust_clock(
+        &self,
+        request: Request<v1::TrustClockRequest>,
+    ) -> Result<Response<v1::TrustClockResponse>, Status> {
+        let time_ms = self.0.trust_clock(&caller(&request)?)?;
+        Ok(Response::new(v1::TrustClockResponse { time_ms }))
+    }
+}

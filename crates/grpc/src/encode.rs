@@ -1,0 +1,100 @@
+//! Answers in the messages of the API.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_net::health::{HealthFinding, HealthState};
+use highwater_net::metrics::Metrics;
+use highwater_operations::{
+    BrokerMetadata, BrokerState, ClusterMetadata, PartitionMetadata, TopicMetadata,
+};
+use highwater_proto::{ApiError, BrokerId, TopicId, v1};
+use uuid::Uuid;
+
+pub(super) fn topic_id(id: TopicId) -> Bytes {
+    Bytes::copy_from_slice(id.as_bytes())
+}
+
+/// Empty while there is no cluster.
+pub(super) fn cluster_id(id: Option<Uuid>) -> Bytes {
+    id.map(|id| Bytes::copy_from_slice(id.as_bytes()))
+        .unwrap_or_default()
+}
+
+pub(super) fn broker_ids(brokers: &[BrokerId]) -> Vec<u32> {
+    brokers.iter().map(|broker| broker.0).collect()
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The error of one item of a request, counted.
+pub(super) fn item_error(metrics: &Metrics, method: &str, error: ApiError) -> v1::Error {
+    let requests = &metrics.requests;
+    requests.failed_with(method, error.reason_name());
+    error.into()
+}
+
+pub(super) fn count(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+pub(super) fn health_state(state: HealthState) -> v1::HealthState {
+    match state {
+        HealthState::Warning => v1::HealthState::Warning,
+        HealthState::Critical => v1::HealthState::Critical,
+    }
+}
+
+pub(super) fn health_finding(finding: HealthFinding) -> v1::HealthFinding {
+    v1::HealthFinding {
+        state: health_state(finding.state).into(),
+        reason: finding.reason,
+        message: finding.message,
+        since_ms: finding.since_ms,
+    }
+}
+
+pub(super) fn cluster_metadata(cluster: ClusterMetadata) -> v1::ClusterMetadata {
+    v1::ClusterMetadata {
+        cluster_id: cluster_id(cluster.cluster_id),
+        brokers: cluster.brokers.into_iter().map(broker_metadata).collect(),
+        controller_broker_id: cluster.controller.map(|broker| broker.0),
+        topics: cluster.topics.into_iter().map(topic_metadata).collect(),
+        version: cluster.version,
+        image_version: cluster.image_version,
+        unauthorized_topics: cluster.unauthorized_topics,
+    }
+}
+
+pub(super) fn broker_metadata(broker: BrokerMetadata) -> v1::Broker {
+    let state = match broker.state {
+        BrokerState::Active => v1::BrokerState::Active,
+        BrokerState::Draining => v1::BrokerState::Draining,
+        BrokerState::Replaceable => v1::BrokerState::Replaceable,
+    };
+    v1::Broker {
+        broker_id: broker.id.0,
+        host: broker.host,
+        port: u32::from(broker.port),
+        rack: broker.rack.unwrap_or_default(),
+        alive: broker.is_up,
+        state: state.into(),
+    }
+}
+
+fn topic_metadata(topic: TopicMetadata) -> v1::TopicMetadata {
+    let partition = |(number, partition): (u32, PartitionMetadata)| v1::PartitionMetadata {
+        partition: number,
+        leader_broker_id: partition.leader.map(|broker| broker.0),
+        leader_epoch: partition.leader_epoch,
+        replica_broker_ids: broker_ids(&partition.replicas),
+    };
+    v1::TopicMetadata {
+        topic_id: topic_id(topic.id),
+        partitions: (0..).zip(topic.partitions).map(partition).collect(),
+        name: topic.name,
+        max_message_bytes: Some(topic.max_message_bytes),
+    }
+}

@@ -1,0 +1,82 @@
+//! Finding offsets: the first, the next, or that of a time.
+
+use std::sync::Arc;
+
+use highwater_net::access::Caller;
+use highwater_operations::{ElectionWait, FoundOffset, Isolation, OffsetAt, Reader, within};
+use highwater_proto::{ApiError, v1};
+use highwater_storage::Offset;
+use tonic::{Request, Response, Status};
+use v1::offset_spec::Spec;
+use v1::offsets_service_server::OffsetsService;
+
+use super::decode::{caller, invalid, isolation, partition};
+use super::encode::item_error;
+
+/// The offsets service.
+#[derive(Clone)]
+pub struct Offsets(pub Arc<Reader>);
+
+impl Offsets {
+    async fn find(
+        &self,
+        caller: &Caller,
+        item: &v1::ListOffsetsItem,
+        isolation: Isolation,
+        accepts_gaps: bool,
+        wait: &ElectionWait,
+    ) -> Result<FoundOffset, ApiError> {
+        let spec = item.spec.as_ref().and_then(|spec| spec.spec);
+        let spec = spec.ok_or_else(|| {
+            invalid(
+                "`spec` is missing: ask for `earliest`, `latest`, `timestamp_ms` or `at_offset`",
+            )
+        })?;
+        let at = match spec {
+            Spec::Earliest(_) => OffsetAt::Earliest,
+            Spec::Latest(_) if accepts_gaps => OffsetAt::Latest,
+            Spec::Latest(_) => OffsetAt::AfterLastRecord,
+            Spec::TimestampMs(timestamp_ms) => OffsetAt::Timestamp(timestamp_ms),
+            Spec::AtOffset(offset) => OffsetAt::Record(Offset(offset)),
+        };
+        let named = partition(item.partition.as_ref())?;
+        self.0
+            .find_offset(caller, named, None, at, isolation, wait)
+            .await
+    }
+}
+
+#[tonic::async_trait]
+impl OffsetsService for Offsets {
+    async fn list_offsets(
+        &self,
+        request: Request<v1::ListOffsetsRequest>,
+    ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
+        let caller = caller(&request)?;
+        let isolation = isolation(request.get_ref().isolation)?;
+        let accepts_gaps = request.get_ref().accepts_gaps;
+        let items = request.into_inner().items;
+        let most = self.0.config.offsets.max_items;
+        within(items.len(), "offsets", "offsets.max_items", most)?;
+        let mut offsets = Vec::with_capacity(items.len());
+        let wait = ElectionWait::default();
+        for item in items {
+            let finding = self.find(&caller, &item, isolation, accepts_gaps, &wait);
+            let (found, error) = match finding.await {
+                Ok(found) => (Some(found), None),
+                Err(error) => {
+                    let error = item_error(&self.0.metrics, "ListOffsets", error);
+                    (None, Some(error))
+                }
+            };
+            offsets.push(v1::ListedOffset {
+                partition: item.partition,
+                error,
+                offset: found.and_then(|found| found.offset).map(|offset| offset.0),
+                timestamp_ms: found.and_then(|found| found.timestamp_ms).unwrap_or(-1),
+                leader_epoch: found.map_or(0, |found| found.leader_epoch),
+            });
+        }
+        Ok(Response::new(v1::ListOffsetsResponse { offsets }))
+    }
+}

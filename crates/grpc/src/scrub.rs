@@ -1,0 +1,45 @@
+//! Scrubbing on request.
+
+use highwater_operations as ops;
+use highwater_proto::{PartitionIndex, v1};
+use highwater_storage::{LogId, RaftIndex};
+use tonic::{Request, Response, Status};
+use v1::scrub_service_server::ScrubService;
+
+use super::decode::caller;
+
+/// The scrub service.
+#[derive(Clone)]
+pub struct Scrub(pub ops::Scrubbing);
+
+#[tonic::async_trait]
+impl ScrubService for Scrub {
+    async fn scrub(
+        &self,
+        request: Request<v1::ScrubRequest>,
+    ) -> Result<Response<v1::ScrubResponse>, Status> {
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+        let position = request.position.unwrap_or_default();
+        let position = (LogId(position.replica_id), RaftIndex(position.index));
+        let partition = request.partition.map(PartitionIndex);
+        let scrubbing = self.0.scrub(&caller, &request.topic, partition, position);
+        let done = scrubbing.await?;
+        let damaged = done.damaged.into_iter().map(|range| v1::DamagedRange {
+            topic: range.topic,
+            partition: range.partition.0,
+            start_offset: range.offsets.start.0,
+            end_offset: range.offsets.end.0,
+            reason: range.reason,
+        });
+        Ok(Response::new(v1::ScrubResponse {
+            read_bytes: done.read_bytes,
+            replica_count: done.replica_count,
+            damaged: damaged.collect(),
+            position: done.position.map(|(log, index)| v1::ScrubPosition {
+                replica_id: log.0,
+                index: index.0,
+            }),
+        }))
+    }
+}

@@ -1,0 +1,111 @@
+//! The state of partitions and of the controller.
+
+use highwater_cluster::Partitions;
+use highwater_consensus::machine::Role;
+use highwater_machines::HostedPartitions;
+use highwater_net::metrics::Catalog;
+use highwater_partition::PartitionRole;
+use prometheus::{IntGauge, IntGaugeVec};
+
+use super::level;
+
+#[derive(Debug)]
+pub(super) struct ClusterLevels {
+    topics: IntGauge,
+    partitions: IntGaugeVec,
+    under_replicated: IntGauge,
+    leaderless: IntGauge,
+    below_min_in_sync: IntGauge,
+    controller: IntGauge,
+    leads_controller: IntGauge,
+    rules_index: IntGauge,
+}
+
+impl ClusterLevels {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        catalog.section("Cluster");
+        Self {
+            topics: catalog.gauge("highwater_topics", "Topics of the cluster"),
+            partitions: catalog.gauges(
+                "highwater_partitions",
+                "Partitions on this broker, by state: led here; electing a leader; led elsewhere; \
+                 idle (unused since startup, led here on first use); failed (writes are refused)",
+                &["state"],
+            ),
+            under_replicated: catalog.gauge(
+                "highwater_under_replicated_partitions",
+                "Partitions that are led here and have replicas that are not in sync",
+            ),
+            leaderless: catalog.gauge(
+                "highwater_partitions_without_leader",
+                "Partitions of the whole cluster that cannot get a leader, as this broker sees it: \
+                 too few of their replicas vote (one that is down, quarantined, lost or being \
+                 rebuilt does not), or they have had no leader for 5 s. Includes the partitions \
+                 of group coordinators",
+            ),
+            below_min_in_sync: catalog.gauge(
+                "highwater_partitions_below_min_insync",
+                "Partitions that are led here and refuse records, because fewer than \
+                 min.insync.replicas are in sync",
+            ),
+            controller: catalog.gauge(
+                "highwater_controller_broker_id",
+                "Id of the broker that leads the controller, as far as this one knows; 0: there \
+                 is no leader, and topics cannot be changed",
+            ),
+            leads_controller: catalog.gauge(
+                "highwater_controller_leader",
+                "1 on the broker that leads the controller",
+            ),
+            rules_index: catalog.gauge(
+                "highwater_rules_index",
+                "Index in the controller's log of the last change of users, access rules or \
+                 quotas that this broker applies. A broker with a lower value than the others is \
+                 behind",
+            ),
+        }
+    }
+
+    pub(super) fn read(&self, partitions: &Partitions) {
+        self.read_states(&partitions.hosted.load());
+        self.under_replicated
+            .set(level(partitions.under_replicated().len()));
+        let unwritable = partitions.unwritable();
+        self.leaderless.set(level(unwritable.leaderless));
+        self.below_min_in_sync
+            .set(level(unwritable.below_min_in_sync));
+        let controller = partitions.controller();
+        self.controller
+            .set(i64::from(controller.map_or(0, |broker| broker.0)));
+        let image = partitions.cluster.image();
+        self.topics.set(level(image.client_topics().count()));
+        self.rules_index.set(level(image.policy_index().0));
+        let leads = matches!(partitions.cluster.role(), Some(Role::Leader { .. }));
+        self.leads_controller.set(i64::from(leads));
+    }
+
+    fn read_states(&self, partitions: &HostedPartitions) {
+        let mut states = [
+            ("leading", 0),
+            ("electing", 0),
+            ("following", 0),
+            ("idle", 0),
+            ("failed", 0),
+        ];
+        for partition in partitions.iter() {
+            let state = match partition.shared.role() {
+                PartitionRole::Serving { .. } => 0,
+                PartitionRole::Opening { .. } => 1,
+                PartitionRole::Following {
+                    leader: Some(_), ..
+                } => 2,
+                PartitionRole::Following { leader: None, .. } => 3,
+                PartitionRole::Quarantined => 4,
+            };
+            states[state].1 += 1;
+        }
+        for (state, count) in states {
+            self.partitions.with_label_values(&[state]).set(count);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Free space, and the size of the logs.
+
+use highwater_machines::HostedPartitions;
+use highwater_net::metrics::Catalog;
+use prometheus::{IntCounter, IntGauge};
+
+use super::{Sources, follow, level};
+
+#[derive(Debug)]
+pub(super) struct DiskLevels {
+    disk_free: IntGauge,
+    disk_floor: IntGauge,
+    disk_refusing: IntGauge,
+    log_bytes: IntGauge,
+    log_segments: IntGauge,
+    open_segments: IntGauge,
+    log_entries: IntCounter,
+    log_entry_bytes: IntCounter,
+    written_bytes: IntCounter,
+}
+
+impl DiskLevels {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        catalog.section("Disk");
+        Self {
+            disk_free: catalog.gauge(
+                "highwater_disk_free_bytes",
+                "Bytes that are free on the file system of the data directory",
+            ),
+            disk_floor: catalog.gauge(
+                "highwater_disk_floor_bytes",
+                "Free bytes below which records are refused (storage.min_free_bytes)",
+            ),
+            disk_refusing: catalog.gauge(
+                "highwater_disk_refusing",
+                "1 while records are refused because the disk is full down to that reserve",
+            ),
+            log_bytes: catalog.gauge(
+                "highwater_log_bytes",
+                "Bytes of the logs of all partitions on this broker",
+            ),
+            log_segments: catalog.gauge(
+                "highwater_log_segments",
+                "Segments of the logs of all partitions on this broker",
+            ),
+            open_segments: catalog.gauge(
+                "highwater_open_segment_files",
+                "Segment files that are open",
+            ),
+            log_entries: catalog.counter(
+                "highwater_log_entries_total",
+                "Raft entries written to logs: batches, elections, events of the controller",
+            ),
+            log_entry_bytes: catalog
+                .counter("highwater_log_entry_bytes_total", "Bytes of those entries"),
+            written_bytes: catalog.counter(
+                "highwater_written_bytes_total",
+                "Bytes written to the journal, and bytes that topics with write.caching wrote to \
+                 memory only",
+            ),
+        }
+    }
+
+    pub(super) fn read(&self, sources: &Sources, partitions: &HostedPartitions) {
+        let store = sources.health.store();
+        let space = store.space();
+        self.disk_free.set(level(space.free_bytes));
+        self.disk_floor.set(level(space.floor_bytes));
+        self.disk_refusing.set(i64::from(space.refusing));
+        self.open_segments.set(level(store.open_segments()));
+        follow(&self.written_bytes, store.written_bytes());
+        let (mut bytes, mut count) = (0, 0);
+        for partition in partitions.iter() {
+            let segments = partition.reader.segments();
+            bytes += segments.iter().map(|segment| segment.bytes).sum::<u64>();
+            count += segments.len();
+        }
+        self.log_bytes.set(level(bytes));
+        self.log_segments.set(level(count));
+        let counters = sources.shards.counters();
+        let entries = counters.iter().map(|shard| shard.entries()).sum();
+        follow(&self.log_entries, entries);
+        let bytes = counters.iter().map(|shard| shard.entry_bytes()).sum();
+        follow(&self.log_entry_bytes, bytes);
+    }
+}

@@ -1,0 +1,70 @@
+//! Readiness, findings, and failed or damaged logs.
+
+use highwater_net::health::{Health, HealthState};
+use highwater_net::metrics::Catalog;
+use prometheus::{IntGauge, IntGaugeVec};
+
+use super::level;
+
+#[derive(Debug)]
+pub(super) struct HealthLevels {
+    ready: IntGauge,
+    findings: IntGaugeVec,
+    directory_failed: IntGauge,
+    failed_logs: IntGauge,
+    damaged_logs: IntGauge,
+}
+
+impl HealthLevels {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        catalog.section("Health");
+        Self {
+            ready: catalog.gauge(
+                "highwater_ready",
+                "1 while the broker serves clients, as /readyz says",
+            ),
+            findings: catalog.gauges(
+                "highwater_health_findings",
+                "Open health findings of this broker; `highwater cluster health` and /readyz say \
+                 what it is",
+                &["state"],
+            ),
+            directory_failed: catalog.gauge(
+                "highwater_data_directory_failed",
+                "1 when a write or sync of the journal or a checkpoint failed: nothing is \
+                 acknowledged until the broker is restarted on a sound disk",
+            ),
+            failed_logs: catalog.gauge(
+                "highwater_failed_logs",
+                "Logs that refuse records because a write failed",
+            ),
+            damaged_logs: catalog.gauge(
+                "highwater_damaged_logs",
+                "Logs that refuse records because reads found damage. Damage found during startup \
+                 is in highwater_health_findings",
+            ),
+        }
+    }
+
+    pub(super) fn set_ready(&self, ready: bool) {
+        self.ready.set(i64::from(ready));
+    }
+
+    pub(super) fn read(&self, health: &Health) {
+        let findings = health.findings();
+        for (label, state) in [
+            ("warning", HealthState::Warning),
+            ("critical", HealthState::Critical),
+        ] {
+            let of_state = findings.iter().filter(|finding| finding.state == state);
+            self.findings
+                .with_label_values(&[label])
+                .set(level(of_state.count()));
+        }
+        let directory = health.store().health();
+        self.directory_failed
+            .set(i64::from(directory.poisoned.is_some()));
+        self.failed_logs.set(level(directory.poisoned_logs.len()));
+        self.damaged_logs.set(level(directory.damaged_logs.len()));
+    }
+}

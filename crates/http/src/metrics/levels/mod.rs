@@ -1,0 +1,93 @@
+//! The gauges that are read at scrape time, one file for each section of the page.
+
+mod cluster;
+mod connections;
+mod disk;
+mod groups;
+mod health;
+mod queues;
+
+use std::sync::Arc;
+
+use highwater_cluster::Partitions;
+use highwater_consensus::Shards;
+use highwater_machines::GroupMachine;
+use highwater_net::budget::Budget;
+use highwater_net::health::{Health, Readiness};
+use highwater_net::metrics::{Catalog, Metrics};
+use highwater_net::tls::Tls;
+use highwater_net::{Connections, ListenerName};
+use prometheus::IntCounter;
+
+use self::cluster::ClusterLevels;
+use self::connections::ConnectionLevels;
+use self::disk::DiskLevels;
+use self::groups::GroupLevels;
+use self::health::HealthLevels;
+use self::queues::QueueLevels;
+
+/// Where levels are read. Complete once the broker has started.
+pub struct Sources {
+    pub readiness: Readiness,
+    pub metrics: Arc<Metrics>,
+    pub budget: Budget,
+    pub partitions: Partitions,
+    pub health: Arc<Health>,
+    pub shards: Shards<GroupMachine>,
+    /// By the listener's name.
+    pub connections: Vec<(ListenerName, Connections)>,
+    pub tls: Option<Tls>,
+}
+
+impl Sources {
+    pub(super) fn is_ready(&self) -> bool {
+        self.readiness.is_ready()
+    }
+}
+
+/// The metrics that are set from [`Sources`].
+#[derive(Debug)]
+pub(super) struct Levels {
+    health: HealthLevels,
+    disk: DiskLevels,
+    cluster: ClusterLevels,
+    groups: GroupLevels,
+    queues: QueueLevels,
+    connections: ConnectionLevels,
+}
+
+impl Levels {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        Self {
+            health: HealthLevels::new(catalog),
+            disk: DiskLevels::new(catalog),
+            cluster: ClusterLevels::new(catalog),
+            groups: GroupLevels::new(catalog),
+            queues: QueueLevels::new(catalog),
+            connections: ConnectionLevels::new(catalog),
+        }
+    }
+
+    pub(super) fn set_ready(&self, ready: bool) {
+        self.health.set_ready(ready);
+    }
+
+    pub(super) fn read(&self, sources: &Sources) {
+        let hosted = sources.partitions.hosted.load();
+        self.health.read(&sources.health);
+        self.disk.read(sources, &hosted);
+        self.cluster.read(&sources.partitions);
+        self.groups.read(&hosted);
+        self.queues.read(sources);
+        self.connections.read(sources);
+    }
+}
+
+/// Advances a counter to a value counted elsewhere.
+fn follow(counter: &IntCounter, counted: u64) {
+    counter.inc_by(counted.saturating_sub(counter.get()));
+}
+
+fn level(value: impl TryInto<i64>) -> i64 {
+    value.try_into().unwrap_or(i64::MAX)
+}

@@ -1,0 +1,149 @@
+//! What the HTTP listener shows.
+
+use std::fmt::Write as _;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use highwater_auth::Secret;
+use highwater_auth::sasl::strip_scheme;
+use highwater_net::health::{HealthState, Readiness};
+use highwater_net::metrics::Catalog;
+use highwater_operations::{GroupLags, MeasuredGroups};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, Response, StatusCode};
+use http_body_util::Full;
+
+use super::metrics::{MainPage, Sources, groups, topics};
+
+/// Content type of pages for people.
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
+/// Content type of Prometheus' text format.
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The pages of one broker, from the start of its process on.
+pub struct Pages {
+    readiness: Readiness,
+    metrics: MainPage,
+    /// The fingerprint of the token that metrics and findings require.
+    token: Option<[u8; 32]>,
+    /// Absent while the broker starts.
+    sources: OnceLock<Sources>,
+    /// Likewise.
+    lags: OnceLock<GroupLags>,
+}
+
+impl Pages {
+    /// The pages of a broker that starts; `counted` are its metrics.
+    pub fn new(readiness: Readiness, counted: Catalog, token: Option<&Secret>) -> Self {
+        Self {
+            readiness,
+            metrics: MainPage::new(counted),
+            token: token.map(Secret::fingerprint),
+            sources: OnceLock::new(),
+            lags: OnceLock::new(),
+        }
+    }
+
+    /// The broker has started: there is more to show.
+    pub fn complete(&self, sources: Sources, lags: GroupLags) {
+        // Only the first call counts, and a broker makes one.
+        let _first = self.sources.set(sources);
+        let _first = self.lags.set(lags);
+    }
+
+    /// Whether a request may see metrics and findings.
+    pub(super) fn trusts(&self, headers: &HeaderMap) -> bool {
+        let value = headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.to_str().ok());
+        let shown = value.and_then(|value| strip_scheme(value, "Bearer"));
+        self.token.is_none() || self.token == shown.map(|token| Secret::from(token).fingerprint())
+    }
+
+    /// Whether clients are served, without the reasons.
+    pub(super) fn ready_briefly(&self) -> Response<Full<Bytes>> {
+        let status = self.ready().status();
+        let text = if status.is_success() {
+            "ready\n"
+        } else {
+            "not ready\n"
+        };
+        page(status, TEXT, text.to_owned())
+    }
+
+    /// Reports readiness and health findings.
+    pub(super) fn ready(&self) -> Response<Full<Bytes>> {
+        let Some(sources) = self.sources.get() else {
+            return not_ready(&format!("it starts: {}", self.readiness.why_not()));
+        };
+        if !self.readiness.is_ready() {
+            return not_ready("it stops, or does not listen yet");
+        }
+        let findings = sources.health.findings();
+        let mut text = String::new();
+        for finding in &findings {
+            let state = match finding.state {
+                HealthState::Critical => "critical",
+                HealthState::Warning => "warning",
+            };
+            // Writing to a string does not fail.
+            let _written = writeln!(text, "{state} {}: {}", finding.reason, finding.message);
+        }
+        if sources.health.store().poisoned().is_some() {
+            return page(
+                StatusCode::SERVICE_UNAVAILABLE,
+                TEXT,
+                format!("not ready: nothing can be written\n{text}"),
+            );
+        }
+        page(StatusCode::OK, TEXT, format!("ready\n{text}"))
+    }
+
+    /// The main page for Prometheus.
+    pub(super) fn metrics(&self) -> Response<Full<Bytes>> {
+        let text = self.metrics.render(self.sources.get());
+        page(StatusCode::OK, PROMETHEUS, text)
+    }
+
+    /// The page of per-topic metrics.
+    pub(super) fn topics(&self) -> Response<Full<Bytes>> {
+        let text = self
+            .sources
+            .get()
+            .map(|sources| topics::render(&sources.partitions.hosted.load()));
+        page(StatusCode::OK, PROMETHEUS, text.unwrap_or_default())
+    }
+
+    /// The page with what each user does.
+    pub(super) fn users(&self) -> Response<Full<Bytes>> {
+        let sources = self.sources.get();
+        let text = sources.map(|sources| sources.metrics.users.catalog.render());
+        page(StatusCode::OK, PROMETHEUS, text.unwrap_or_default())
+    }
+
+    /// Measures the lag of consumer groups, and returns what renders their page.
+    pub(super) async fn groups(&self) -> impl FnOnce() -> Response<Full<Bytes>> + use<> {
+        let measured = match self.lags.get() {
+            Some(lags) => lags.measure().await,
+            None => MeasuredGroups::default(),
+        };
+        move || page(StatusCode::OK, PROMETHEUS, groups::render(&measured))
+    }
+}
+
+fn not_ready(why: &str) -> Response<Full<Bytes>> {
+    let text = format!("not ready: {why}\n");
+    page(StatusCode::SERVICE_UNAVAILABLE, TEXT, text)
+}
+
+pub(super) fn page(
+    status: StatusCode,
+    content_type: &'static str,
+    text: String,
+) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(Bytes::from(text)));
+    *response.status_mut() = status;
+    let content_type = HeaderValue::from_static(content_type);
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
+}

@@ -1,0 +1,151 @@
+//! The configs of topics and brokers as Kafka describes them: with type, source and synonyms.
+
+use highwater_config::Config;
+use highwater_kafka::messages::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
+use highwater_operations::default_replication_factor;
+use highwater_topic::config_keys::{self, Key, Overrides, ValueType};
+
+pub(super) type Entry = DescribeConfigsResourceResult;
+
+/// Where a value comes from.
+#[derive(Clone, Copy)]
+enum Source {
+    Topic = 1,
+    BrokerSettings = 4,
+    Default = 5,
+}
+
+/// Every config of a topic that sets `overrides`, by name.
+pub(super) fn of_topic(overrides: &Overrides) -> Vec<Entry> {
+    let of_key = |key: &Key| {
+        let own = overrides
+            .get(key.name)
+            .map(|value| synonym(key.name, value.clone(), Source::Topic));
+        let default = |name| synonym(name, key.default_value(), Source::Default);
+        let in_force = own.clone().unwrap_or_else(|| default(key.name));
+        Entry {
+            synonyms: own
+                .into_iter()
+                .chain(key.broker_name.map(default))
+                .collect(),
+            documentation: Some(key.documentation.to_owned()),
+            ..entry(in_force, key.value_type())
+        }
+    };
+    let is_listed =
+        |key: &&Key| key.name != config_keys::OWNER.name || overrides.contains_key(key.name);
+    sorted(config_keys::all().filter(is_listed).map(of_key))
+}
+
+/// The defaults of topics, and the settings of this broker that Kafka has a name for, by name.
+pub(super) fn of_broker(config: &Config, broker_count: usize) -> Vec<Entry> {
+    let read_only = |name, value_type, value: String, default: String| {
+        let own = (value != default).then(|| synonym(name, value, Source::BrokerSettings));
+        let default = synonym(name, default, Source::Default);
+        let in_force = own.clone().unwrap_or_else(|| default.clone());
+        Entry {
+            read_only: true,
+            synonyms: own.into_iter().chain([default]).collect(),
+            ..entry(in_force, value_type)
+        }
+    };
+    let topic_defaults = config_keys::all().filter_map(|key| {
+        let value = key.default_value();
+        Some(read_only(
+            key.broker_name?,
+            key.value_type(),
+            value.clone(),
+            value,
+        ))
+    });
+    let defaults = settings(&Config::default(), broker_count);
+    let settings = settings(config, broker_count).into_iter().zip(defaults);
+    let settings =
+        settings.map(|((name, kind, value), (.., default))| read_only(name, kind, value, default));
+    sorted(topic_defaults.chain(settings))
+}
+
+fn settings(config: &Config, broker_count: usize) -> Vec<(&'static str, ValueType, String)> {
+    let int = |name, value: u32| (name, ValueType::Int, value.to_string());
+    let flag = |name, value: bool| (name, ValueType::Boolean, value.to_string());
+    let text = |name, value: &str| (name, ValueType::String, value.to_owned());
+    let narrow = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
+    let (topics, groups) = (&config.topics, &config.groups);
+    vec![
+        flag(
+            "auto.create.topics.enable",
+            config.server.kafka.auto_create_topics,
+        ),
+        flag("auto.leader.rebalance.enable", true),
+        int("broker.id", config.broker_id),
+        text("broker.rack", &config.rack),
+        int(
+            "default.replication.factor",
+            default_replication_factor(topics.default_replication_factor, broker_count),
+        ),
+        flag("delete.topic.enable", true),
+        int("fetch.max.bytes", config.fetch.max_bytes),
+        int(
+            "group.max.session.timeout.ms",
+            groups.max_session_timeout_ms,
+        ),
+        int("group.max.size", narrow(groups.max_members as u64)),
+        int(
+            "group.min.session.timeout.ms",
+            groups.min_session_timeout_ms,
+        ),
+        // Consoles read this to choose the requests that they use.
+        text("inter.broker.protocol.version", "4.0"),
+        (
+            "log.dirs",
+            ValueType::List,
+            config.data_dir.display().to_string(),
+        ),
+        int("node.id", config.broker_id),
+        int("num.partitions", topics.default_partitions),
+        int(
+            "offset.metadata.max.bytes",
+            narrow(groups.max_metadata_bytes as u64),
+        ),
+        int(
+            "offsets.retention.minutes",
+            narrow(groups.offsets_retention_ms.div_ceil(60_000)),
+        ),
+        int("offsets.topic.num.partitions", groups.coordinators),
+        int(
+            "socket.request.max.bytes",
+            config.requests.max_kafka_produce_bytes(),
+        ),
+    ]
+}
+
+fn entry(in_force: DescribeConfigsSynonym, value_type: ValueType) -> Entry {
+    Entry {
+        name: in_force.name,
+        value: in_force.value,
+        config_source: in_force.source,
+        config_type: match value_type {
+            ValueType::Boolean => 1,
+            ValueType::String => 2,
+            ValueType::Int => 3,
+            ValueType::Long => 5,
+            ValueType::Double => 6,
+            ValueType::List => 7,
+        },
+        ..Default::default()
+    }
+}
+
+fn synonym(name: &str, value: String, source: Source) -> DescribeConfigsSynonym {
+    DescribeConfigsSynonym {
+        name: name.to_owned(),
+        value: Some(value),
+        source: source as i8,
+    }
+}
+
+fn sorted(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries
+}

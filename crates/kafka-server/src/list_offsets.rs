@@ -1,0 +1,182 @@
+//! ListOffsets and OffsetForLeaderEpoch.
+
+use std::collections::HashSet;
+
+use futures::future::join_all;
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::{
+    EpochEndOffset, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
+    ListOffsetsTopicResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    OffsetForLeaderTopicResult,
+};
+use highwater_operations::{
+    ElectionWait, FoundOffset, Isolation, OffsetAt, PartitionName, Reader, within,
+};
+
+use super::call::Call;
+use super::{ids, items};
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+/// Partitions that are searched at once. Each may have to elect its leader or read from disk.
+const AT_ONCE: usize = 64;
+
+/// A partition, the leader epoch that the client knows, and what it wants to know.
+type Query<'a> = (PartitionName<'a>, i32, OffsetAt, Isolation);
+
+pub(super) async fn list(
+    reader: &Reader,
+    call: &Call,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
+    let mut queries = Vec::new();
+    for topic in &request.topics {
+        for wanted in &topic.partitions {
+            let at = match wanted.timestamp {
+                LATEST => OffsetAt::Latest,
+                EARLIEST | EARLIEST_LOCAL => OffsetAt::Earliest,
+                MAX_TIMESTAMP => OffsetAt::MaxTimestamp,
+                // The other negative ones ask about tiered storage, which holds no record.
+                ..0 => OffsetAt::Timestamp(i64::MAX),
+                timestamp_ms => OffsetAt::Timestamp(timestamp_ms),
+            };
+            let partition = ids::partition(&topic.name, wanted.partition_index);
+            queries.push((
+                partition,
+                wanted.current_leader_epoch,
+                at,
+                ids::isolation(request.isolation_level),
+            ));
+        }
+    }
+    let mut found = find(reader, call, &queries).await.into_iter();
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut found);
+        let partitions = partitions.map(|(wanted, found)| ListOffsetsPartitionResponse {
+            partition_index: wanted.partition_index,
+            ..found
+        });
+        ListOffsetsTopicResponse {
+            partitions: partitions.collect(),
+            name: topic.name,
+        }
+    });
+    ListOffsetsResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+/// Tells consumers where an epoch ended. They use it to detect log truncation, which happens only
+/// when a partition is recovered after the loss of its majority.
+pub(super) async fn epoch_ends(
+    reader: &Reader,
+    call: &Call,
+    request: OffsetForLeaderEpochRequest,
+) -> OffsetForLeaderEpochResponse {
+    let mut queries = Vec::new();
+    for topic in &request.topics {
+        for wanted in &topic.partitions {
+            let at = OffsetAt::EndOfEpoch(u64::try_from(wanted.leader_epoch).unwrap_or(u64::MAX));
+            let partition = ids::partition(&topic.topic, wanted.partition);
+            queries.push((
+                partition,
+                wanted.current_leader_epoch,
+                at,
+                Isolation::Uncommitted,
+            ));
+        }
+    }
+    let mut found = find(reader, call, &queries).await.into_iter();
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut found);
+        let partitions = partitions.map(|(wanted, found)| EpochEndOffset {
+            error_code: found.error_code,
+            partition: wanted.partition,
+            leader_epoch: if found.offset < 0 {
+                -1
+            } else {
+                wanted.leader_epoch
+            },
+            end_offset: found.offset,
+        });
+        OffsetForLeaderTopicResult {
+            partitions: partitions.collect(),
+            topic: topic.topic,
+        }
+    });
+    OffsetForLeaderEpochResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+/// The answers in the order of the queries, without the numbers of their partitions.
+async fn find(
+    reader: &Reader,
+    call: &Call,
+    queries: &[Query<'_>],
+) -> Vec<ListOffsetsPartitionResponse> {
+    let most = reader.config.offsets.max_items;
+    if let Err(error) = within(queries.len(), "partitions", "offsets.max_items", most) {
+        return vec![nothing(call.code(&error)); queries.len()];
+    }
+    let mut found = Vec::with_capacity(queries.len());
+    let (mut seen, wait) = (HashSet::new(), &ElectionWait::default());
+    for some in queries.chunks(AT_ONCE) {
+        let mut round = Vec::new();
+        for &query in some {
+            let is_new = seen.insert((query.0.topic, query.0.partition));
+            round.push(async move {
+                match is_new {
+                    true => find_one(reader, call, query, wait).await,
+                    false => nothing(call.code(&items::repeated())),
+                }
+            });
+        }
+        found.extend(join_all(round).await);
+    }
+    found
+}
+
+async fn find_one(
+    reader: &Reader,
+    call: &Call,
+    query: Query<'_>,
+    wait: &ElectionWait,
+) -> ListOffsetsPartitionResponse {
+    let (partition, known_epoch, at, isolation) = query;
+    match reader
+        .find_offset(
+            &call.caller,
+            partition,
+            ids::known_term(known_epoch),
+            at,
+            isolation,
+            wait,
+        )
+        .await
+    {
+        Ok(FoundOffset {
+            offset: Some(offset),
+            timestamp_ms,
+            leader_epoch,
+        }) => ListOffsetsPartitionResponse {
+            offset: ids::offset(offset),
+            timestamp: timestamp_ms.unwrap_or(-1),
+            leader_epoch: ids::leader_epoch(leader_epoch),
+            ..Default::default()
+        },
+        Ok(_) => nothing(ErrorCode::None),
+        Err(error) => nothing(call.code(&error)),
+    }
+}
+
+fn nothing(error_code: ErrorCode) -> ListOffsetsPartitionResponse {
+    ListOffsetsPartitionResponse {
+        error_code,
+        ..Default::default()
+    }
+}

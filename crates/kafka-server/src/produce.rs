@@ -1,0 +1,260 @@
+//! Produce. A batch stays a slice of its frame until it is in the log.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_kafka::ErrorCode;
+use highwater_kafka::messages::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
+    TopicProduceResponse,
+};
+use highwater_net::access::QuotaKind;
+use highwater_net::budget::Charge;
+use highwater_operations::Operations;
+use highwater_operations::transaction::Protocol;
+use highwater_operations::{
+    Acks, Appender, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending,
+};
+use highwater_proto::{ApiError, Reason};
+use highwater_storage::mutex::lock;
+use tokio::time::Instant;
+
+use super::call::Call;
+use super::dispatch::{Answering, Request};
+use super::frames::{self, Disconnect, Response};
+use super::open_batches::{BatchKey, OpenBatches};
+use super::{ids, metadata, transactions};
+
+/// Memory that a topic or a batch of a request takes until it is answered, beside its frame.
+const ITEM_BYTES: usize = 512;
+
+/// The batches of one connection that are on their way.
+#[derive(Default)]
+pub(super) struct Pipeline {
+    lanes: Lanes,
+    open: Mutex<OpenBatches>,
+}
+
+/// A batch that was sent to its partition.
+struct Sent {
+    pending: Pending,
+    /// Present if its producer may continue a sequence.
+    key: Option<BatchKey>,
+}
+
+impl Pipeline {
+    /// Hands the batches of a request to their partitions.
+    pub(super) async fn begin<'a>(
+        &'a self,
+        operations: &'a Operations,
+        mut request: Request,
+        mut memory: Charge,
+    ) -> Result<Answering<'a>, Disconnect> {
+        let (config, appender) = (&operations.config, &operations.appender);
+        request.decoded_bytes = request
+            .decoded_bytes
+            .min(config.produce.max_items * ITEM_BYTES);
+        let mut body: ProduceRequest = request.decode()?;
+        let frame_bytes = request.body.len();
+        let Request { header, call, .. } = request;
+        call.caller.charge(QuotaKind::Produce, frame_bytes as u64);
+        let throttle_time_ms = call.throttle();
+        let items: usize = body
+            .topic_data
+            .iter()
+            .map(|topic| 1 + topic.partition_data.len())
+            .sum();
+        // Only a request with many tiny items is charged for them. If all requests were, those that
+        // hold the whole budget would wait for each other.
+        let unpaid = (items * ITEM_BYTES).saturating_sub(frame_bytes.max(4 * ITEM_BYTES));
+        if unpaid > 0 {
+            memory.merge(frames::charge(&operations.budget, &config.requests, unpaid).await?);
+        }
+        let (memory, arrived) = (Arc::new(memory), Instant::now());
+        let mut sent = Vec::with_capacity(items);
+        // Some clients send an empty id for none.
+        let owner = body
+            .transactional_id
+            .as_deref()
+            .filter(|id| !id.is_empty())
+            .map(OwnerName::Id);
+        for topic in &mut body.topic_data {
+            for data in &mut topic.partition_data {
+                let to = ids::partition(&topic.name, data.index);
+                let batch = data.records.take().unwrap_or_default();
+                let send = |acks| self.send(appender, &call, to, (batch, owner), acks, &memory);
+                sent.push(acks(body.acks).and_then(send));
+            }
+        }
+        let timeout_ms = match u32::try_from(body.timeout_ms) {
+            Ok(0) | Err(_) => config.produce.default_timeout_ms,
+            Ok(asked) => asked.min(config.produce.max_timeout_ms),
+        };
+        let deadline = arrived + Duration::from_millis(timeout_ms.into());
+        Ok(Box::pin(async move {
+            let mut outcomes = Vec::with_capacity(sent.len());
+            for sent in sent {
+                outcomes.push(self.outcome(appender, sent, deadline).await);
+                operations.metrics.records.acknowledged(arrived.elapsed());
+            }
+            let wants_response = body.acks != 0;
+            let response = ProduceResponse {
+                throttle_time_ms,
+                ..response(operations, &call, body, outcomes)
+            };
+            if !wants_response {
+                return silence(response);
+            }
+            Ok(Response::paid(
+                header.response(&response)?,
+                Arc::into_inner(memory),
+            ))
+        }))
+    }
+
+    fn send(
+        &self,
+        appender: &Appender,
+        call: &Call,
+        to: PartitionName<'_>,
+        (batch, owner): (Bytes, Option<OwnerName<'_>>),
+        acks: Acks,
+        memory: &Arc<Charge>,
+    ) -> Result<Sent, ApiError> {
+        let partition = appender.open(&call.caller, to);
+        let batch = match appender.check_and_normalize(batch) {
+            Ok(batch) => batch,
+            Err(error) => return Err(partition.err().unwrap_or(error)),
+        };
+        let protocol = transactions::protocol(call);
+        // Transactions of version 2 need no record, since each begins at sequence 0.
+        let may_continue = owner.is_none() || protocol == Protocol::V1;
+        let stamp = batch.header.producer.filter(|_| may_continue);
+        let key = stamp.map(|stamp| self.open().key(stamp, to));
+        let append = || {
+            let mut batch = batch.owned_by(&call.caller, owner, protocol)?;
+            // Recorded even if the partition is not here yet: it may arrive before the next batch.
+            if let Some(key) = key {
+                let topic_id = (partition.as_ref())
+                    .map_or_else(|_| appender.topic_id(to), |opened| Some(opened.topic_id()));
+                batch.first_sequence = self.open().arrive(key, topic_id, Instant::now());
+            }
+            let partition = partition?;
+            partition.check_owner(&batch, Ownership::Respect)?;
+            let memory = Some(Arc::clone(memory));
+            Ok(appender.append(&self.lanes, partition, batch, acks, memory))
+        };
+        let pending = self.note_refusal(key, append())?;
+        Ok(Sent { pending, key })
+    }
+
+    async fn outcome(
+        &self,
+        appender: &Appender,
+        sent: Result<Sent, ApiError>,
+        by: Instant,
+    ) -> Outcome {
+        let Sent { pending, key } = sent?;
+        let appended = self.note_refusal(key, pending.outcome(appender, by).await)?;
+        if let Some(key) = key {
+            self.open().acknowledged(key);
+        }
+        Ok(appended)
+    }
+
+    fn note_refusal<T>(
+        &self,
+        key: Option<BatchKey>,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        if let (Some(key), Err(error)) = (key, &result) {
+            self.open().refused(key, error.reason);
+        }
+        result
+    }
+
+    fn open(&self) -> MutexGuard<'_, OpenBatches> {
+        lock(&self.open)
+    }
+}
+
+/// With `acks=0` the connection still waits for the leader's disk, so that a fast client is slowed
+/// down instead of losing records.
+fn acks(acks: i16) -> Result<Acks, ApiError> {
+    match acks {
+        0 | 1 => Ok(Acks::Leader),
+        -1 => Ok(Acks::All),
+        _ => Err(ApiError::new(
+            Reason::InvalidRequest,
+            format!("`acks` is {acks}: use 0, 1 or -1"),
+        )),
+    }
+}
+
+/// A client that wants no response learns of an error by losing its connection.
+fn silence(response: ProduceResponse) -> Result<Response, Disconnect> {
+    let mut partitions = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partition_responses);
+    match partitions.find_map(|partition| partition.error_message) {
+        Some(message) => Err(Disconnect::Unacknowledged(message)),
+        None => Ok(Response::default()),
+    }
+}
+
+/// The records of a refused batch that are at fault, if the error lists them.
+fn record_errors(error: &ApiError) -> Vec<BatchIndexAndErrorMessage> {
+    let listed = error.metadata.get("records").map_or("", String::as_str);
+    let indexes = listed.split(',').filter_map(|index| index.parse().ok());
+    let at_fault = |batch_index| BatchIndexAndErrorMessage {
+        batch_index,
+        batch_index_error_message: None,
+    };
+    indexes.map(at_fault).collect()
+}
+
+fn response(
+    operations: &Operations,
+    call: &Call,
+    request: ProduceRequest,
+    outcomes: Vec<Outcome>,
+) -> ProduceResponse {
+    let mut hints = metadata::LeaderHints::new(&operations.cluster, call);
+    let mut answer = |index, outcome: Outcome| match outcome {
+        Ok(appended) => PartitionProduceResponse {
+            index,
+            base_offset: ids::offset(appended.base_offset),
+            log_append_time_ms: appended.log_append_time_ms.unwrap_or(-1),
+            log_start_offset: ids::offset(appended.log_start),
+            ..Default::default()
+        },
+        Err(error) => PartitionProduceResponse {
+            index,
+            error_code: acks(request.acks)
+                .map_or(ErrorCode::InvalidRequiredAcks, |_| call.code(&error)),
+            base_offset: -1,
+            current_leader: hints.leader_in(&error),
+            record_errors: record_errors(&error),
+            error_message: Some(error.message),
+            ..Default::default()
+        },
+    };
+    let mut outcomes = outcomes.into_iter();
+    let topics = request.topic_data.into_iter().map(|topic| {
+        let partitions = topic.partition_data.iter().zip(&mut outcomes);
+        TopicProduceResponse {
+            partition_responses: partitions
+                .map(|(data, outcome)| answer(data.index, outcome))
+                .collect(),
+            name: topic.name,
+            topic_id: topic.topic_id,
+        }
+    });
+    ProduceResponse {
+        responses: topics.collect(),
+        node_endpoints: hints.endpoints,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,401 @@
+//! Lock-free lookup of this broker's partitions by name or id, for request handlers.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use highwater_consensus::{
+    Acks, Answer, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
+};
+use highwater_controller::is_topic_name;
+use highwater_coordinator::CoordinatorView;
+use highwater_partition::{self as partition, Leaderships, PartitionRole, PartitionShared};
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
+use highwater_storage::LogReader;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::verification::Verifications;
+use crate::{Command, CommandOf, GroupMachine};
+
+/// One partition on this broker.
+pub struct HostedPartition {
+    /// Its topic.
+    pub topic: Arc<HostedTopic>,
+    /// Its number.
+    pub index: PartitionIndex,
+    /// Its Raft group.
+    pub group: GroupId,
+    /// Whether this is the only replica. If so, it stays readable when its log rejects writes.
+    pub is_sole_replica: bool,
+    /// What readers see of it.
+    pub shared: Arc<PartitionShared>,
+    /// Reads its log.
+    pub reader: LogReader,
+    /// The handle used to reach its shard.
+    pub shards: Shards<GroupMachine>,
+}
+
+impl std::fmt::Debug for HostedPartition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.topic.name, self.index)
+    }
+}
+
+impl HostedPartition {
+    /// Its identity.
+    pub fn id(&self) -> TopicIdPartition {
+        TopicIdPartition {
+            topic: self.topic.id,
+            index: self.index,
+        }
+    }
+
+    /// Whether no other replica can repair or serve what is damaged here.
+    pub fn is_damage_final(&self) -> bool {
+        self.is_sole_replica || self.reader.is_damage_lost()
+    }
+
+    /// Has the shard take a step of a repair.
+    ///
+    /// # Errors
+    /// Why it was not taken.
+    pub async fn repair<T>(
+        &self,
+        step: impl FnOnce(Answer<highwater_storage::Result<T>>) -> RepairStep,
+    ) -> Result<T, String> {
+        let operation = |answer| ShardOperation::Repair {
+            replica: ReplicaId(self.reader.id().0),
+            step: step(answer),
+        };
+        match self.shards.ask(self.group, operation).await {
+            Ok(Err(highwater_storage::Error::Invalid { reason })) => Err(reason),
+            Ok(done) => done.map_err(|error| error.to_string()),
+            Err(_) => Err("the replica does not answer".to_owned()),
+        }
+    }
+
+    /// Sends a command of `bytes` bytes to the shard, which answers `reply` according to `acks`.
+    pub fn send(
+        &self,
+        command: partition::Command,
+        bytes: usize,
+        acks: Acks,
+        reply: Reply<GroupMachine>,
+    ) {
+        self.shards.send(Request {
+            group: self.group,
+            command: Command::Partition(command),
+            bytes,
+            sender: None,
+            acks,
+            reply,
+        });
+    }
+
+    /// Sends a command of `bytes` bytes, and waits for the answer until `by`.
+    ///
+    /// # Errors
+    /// As [`execute`](crate::execute).
+    pub async fn execute<C: CommandOf>(
+        &self,
+        command: C,
+        bytes: usize,
+        by: Instant,
+    ) -> Result<C::Response, crate::Error> {
+        crate::execute(&self.shards, self.group, command, bytes, by).await
+    }
+
+    /// Waits until any replica leads; `None` if none does before `by`. Triggers an election if the
+    /// partition has not needed a leader since startup.
+    pub async fn await_leader(&self, by: Instant) -> Option<PartitionRole> {
+        self.elect_if_needed();
+        let leads = |role: PartitionRole| !role.is_opening();
+        self.shared.wait_until(by, leads).await
+    }
+
+    /// Triggers an election if the partition has not needed a leader since startup.
+    pub fn elect_if_needed(&self) {
+        if matches!(
+            self.shared.role(),
+            PartitionRole::Following { leader: None, .. }
+        ) {
+            let operation = ShardOperation::ElectIfNeeded { group: self.group };
+            if let Err(error) = self.shards.operate(self.group, operation) {
+                debug!(
+                    group = self.group.0,
+                    %error,
+                    "a partition that has not started could not elect its leader"
+                );
+            }
+        }
+    }
+}
+
+/// A coordinator of consumer groups on this broker.
+#[derive(Clone, Debug)]
+pub struct HostedCoordinator {
+    /// Its replica, as that of a partition.
+    pub partition: Arc<HostedPartition>,
+    /// The view of its consumer groups.
+    pub view: Arc<CoordinatorView>,
+}
+
+/// A partition as a request names it: by its topic's name, id, or both.
+#[derive(Clone, Copy, Debug)]
+pub struct PartitionName<'a> {
+    /// Empty: by its id alone.
+    pub topic: &'a str,
+    pub topic_id: Option<TopicId>,
+    pub partition: u32,
+}
+
+/// Identity of a topic.
+#[derive(Debug, PartialEq, Eq)]
+pub struct HostedTopic {
+    pub id: TopicId,
+    pub name: String,
+}
+
+/// All partitions on this broker. The node replaces the map when replicas start or stop; readers
+/// keep what they have.
+#[derive(Debug)]
+pub struct Hosted {
+    current: ArcSwap<HostedPartitions>,
+    leaderships: Arc<Leaderships>,
+    verifications: Verifications,
+}
+
+/// A snapshot of the local partitions.
+#[derive(Clone, Debug, Default)]
+pub struct HostedPartitions {
+    by_name: HashMap<String, TopicId>,
+    topics: HashMap<TopicId, HostedEntry>,
+    coordinators: HashMap<PartitionIndex, HostedCoordinator>,
+    /// The reason for each lost local replica of a partition or coordinator.
+    lost: HashMap<TopicIdPartition, String>,
+}
+
+#[derive(Clone, Debug)]
+struct HostedEntry {
+    topic: Arc<HostedTopic>,
+    /// Number of partitions that the topic has, here or elsewhere.
+    partition_count: u32,
+    partitions: HashMap<PartitionIndex, Arc<HostedPartition>>,
+}
+
+impl Hosted {
+    /// Creates an empty map. `leaderships` counts the leader changes.
+    pub fn new(leaderships: Arc<Leaderships>) -> Self {
+        Self {
+            current: ArcSwap::default(),
+            leaderships,
+            verifications: Verifications::new(),
+        }
+    }
+
+    /// The scrubs that changes of replicas wait for.
+    pub fn verifications(&self) -> &Verifications {
+        &self.verifications
+    }
+
+    /// Counts changes to the set of local partitions and to their leaders.
+    pub fn leaderships(&self) -> &Arc<Leaderships> {
+        &self.leaderships
+    }
+
+    /// The partitions now.
+    pub fn load(&self) -> Arc<HostedPartitions> {
+        self.current.load_full()
+    }
+
+    /// Replaces the snapshot.
+    pub fn store(&self, partitions: HostedPartitions) {
+        self.current.store(Arc::new(partitions));
+        self.leaderships.changed();
+    }
+
+    /// The partition that a request names.
+    ///
+    /// # Errors
+    /// As [`HostedPartitions::find`].
+    pub fn find(&self, named: PartitionName<'_>) -> Result<Arc<HostedPartition>, ApiError> {
+        self.current.load().find(named)
+    }
+}
+
+impl HostedPartitions {
+    /// Adds a topic, or sets its partition count.
+    pub fn set_topic(&mut self, topic: &Arc<HostedTopic>, partition_count: u32) {
+        self.by_name.insert(topic.name.clone(), topic.id);
+        self.topics
+            .entry(topic.id)
+            .or_insert_with(|| HostedEntry {
+                topic: Arc::clone(topic),
+                partition_count,
+                partitions: HashMap::new(),
+            })
+            .partition_count = partition_count;
+    }
+
+    /// Adds a partition of a topic that was set.
+    pub fn insert(&mut self, partition: Arc<HostedPartition>) {
+        if let Some(entry) = self.topics.get_mut(&partition.topic.id) {
+            entry.partitions.insert(partition.index, partition);
+        }
+    }
+
+    /// Adds a coordinator.
+    pub fn insert_coordinator(&mut self, coordinator: HostedCoordinator) {
+        let index = coordinator.partition.index;
+        self.coordinators.insert(index, coordinator);
+    }
+
+    /// The coordinator of this number.
+    pub fn coordinator(&self, index: PartitionIndex) -> Option<&HostedCoordinator> {
+        self.coordinators.get(&index)
+    }
+
+    /// A partition by its identity, also one that is a coordinator.
+    pub fn replica(&self, topic: TopicId, index: PartitionIndex) -> Option<&Arc<HostedPartition>> {
+        let coordinator = || {
+            let coordinator = self.coordinator(index)?;
+            Some(&coordinator.partition).filter(|partition| partition.topic.id == topic)
+        };
+        self.get(topic, index).or_else(coordinator)
+    }
+
+    /// Every coordinator, in no order.
+    pub fn coordinators(&self) -> impl Iterator<Item = &HostedCoordinator> {
+        self.coordinators.values()
+    }
+
+    /// Notes that a partition or a coordinator has lost its replica here.
+    pub fn set_lost(&mut self, topic: TopicId, index: PartitionIndex, reason: String) {
+        self.lost.insert(TopicIdPartition { topic, index }, reason);
+    }
+
+    /// Every partition, in no order, without the coordinators.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<HostedPartition>> {
+        self.topics
+            .values()
+            .flat_map(|entry| entry.partitions.values())
+    }
+
+    /// Every replica, in no order: of partitions and of coordinators.
+    pub fn replicas(&self) -> impl Iterator<Item = &Arc<HostedPartition>> {
+        let coordinators = self.coordinators();
+        self.iter()
+            .chain(coordinators.map(|coordinator| &coordinator.partition))
+    }
+
+    /// The partitions and coordinators that have lost their replica here, and why.
+    pub fn lost(&self) -> impl Iterator<Item = (TopicId, PartitionIndex, &str)> {
+        let lost = self.lost.iter();
+        lost.map(|(place, reason)| (place.topic, place.index, &**reason))
+    }
+
+    /// Why a partition or a coordinator has lost its replica here, if it has.
+    pub fn lost_reason(&self, topic: TopicId, index: PartitionIndex) -> Option<&str> {
+        let place = TopicIdPartition { topic, index };
+        self.lost.get(&place).map(String::as_str)
+    }
+
+    /// The partitions of one topic, in no order.
+    pub fn of_topic(&self, topic: TopicId) -> Vec<Arc<HostedPartition>> {
+        let entry = self.topics.get(&topic);
+        entry.map_or_else(Vec::new, |entry| {
+            entry.partitions.values().cloned().collect()
+        })
+    }
+
+    /// A partition by its identity.
+    pub fn get(&self, topic: TopicId, index: PartitionIndex) -> Option<&Arc<HostedPartition>> {
+        self.topics.get(&topic)?.partitions.get(&index)
+    }
+
+    /// The partition that a request names.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if no topic is named; `UNKNOWN_TOPIC_ID`, also if name and id belong to
+    /// different topics; `UNKNOWN_TOPIC_OR_PARTITION`; `LEADER_NOT_AVAILABLE` for a partition that
+    /// exists and has no replica here yet, `DATA_LOSS` for one that has lost it.
+    pub fn find(&self, named: PartitionName<'_>) -> Result<Arc<HostedPartition>, ApiError> {
+        let entry = self.find_topic(named.topic, named.topic_id)?;
+        let index = PartitionIndex(named.partition);
+        if let Some(partition) = entry.partitions.get(&index) {
+            return Ok(Arc::clone(partition));
+        }
+        let name = &entry.topic.name;
+        if let Some(reason) = self.lost_reason(entry.topic.id, index) {
+            let message = format!(
+                "partition {index} of topic {name} has lost its log on this broker: {reason}"
+            );
+            return Err(ApiError::new(Reason::DataLoss, message));
+        }
+        Err(if named.partition < entry.partition_count {
+            ApiError::new(
+                Reason::LeaderNotAvailable,
+                format!(
+                    "partition {index} of topic {name} has no leader on this broker yet: try again \
+                     shortly"
+                ),
+            )
+        } else {
+            ApiError::new(
+                Reason::UnknownTopicOrPartition,
+                format!(
+                    "topic {name} has no partition {index}: its partitions are 0 to {}",
+                    entry.partition_count.saturating_sub(1)
+                ),
+            )
+        })
+    }
+
+    fn find_topic(&self, name: &str, id: Option<TopicId>) -> Result<&HostedEntry, ApiError> {
+        match id {
+            Some(id) => {
+                let entry = self.topics.get(&id).ok_or_else(|| unknown_topic_id(id))?;
+                if !name.is_empty() && entry.topic.name != name {
+                    return Err(ApiError::new(
+                        Reason::UnknownTopicId,
+                        format!("the topic with the id {id} is not the one that was named"),
+                    ));
+                }
+                Ok(entry)
+            }
+            None if name.is_empty() => Err(no_topic()),
+            None => self
+                .by_name
+                .get(name)
+                .and_then(|id| self.topics.get(id))
+                .ok_or_else(|| unknown_topic(name)),
+        }
+    }
+}
+
+/// The answer to a request that names no topic.
+pub fn no_topic() -> ApiError {
+    ApiError::new(
+        Reason::InvalidRequest,
+        "neither topic name nor topic id is given: name the topic",
+    )
+}
+
+/// The error for an unknown topic id.
+pub fn unknown_topic_id(id: TopicId) -> ApiError {
+    ApiError::new(
+        Reason::UnknownTopicId,
+        format!("no topic has the id {id}: it was deleted, or is not known here yet"),
+    )
+}
+
+/// The error for an unknown topic name. An invalid name is not echoed.
+pub fn unknown_topic(name: &str) -> ApiError {
+    let message = if is_topic_name(name) {
+        format!("topic {name} does not exist: check the name, or create it")
+    } else {
+        "invalid topic name: use 1 to 249 letters, digits, `.`, `_` and `-`".to_owned()
+    };
+    ApiError::new(Reason::UnknownTopicOrPartition, message)
+}

@@ -1,0 +1,130 @@
+//! The wording of findings about a replica that runs with damaged ranges.
+
+use highwater_proto::{BrokerId, PartitionIndex};
+use highwater_storage::DamagedRange;
+
+use super::{HealthFinding, HealthState, finding};
+
+/// A replica that takes part in its group although it cannot read some old entries.
+#[derive(Clone, Copy, Debug)]
+pub struct RangeFinding<'a> {
+    pub topic: &'a str,
+    pub partition: PartitionIndex,
+    /// The first of the ranges.
+    pub range: &'a DamagedRange,
+    pub range_count: usize,
+    pub prospect: &'a Prospect,
+    /// Why the last attempt to fetch them failed.
+    pub setback: &'a str,
+    pub repair_command: &'a str,
+}
+
+/// What becomes of damaged ranges.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Prospect {
+    /// They are being fetched.
+    #[default]
+    Fetching,
+    /// They cannot be fetched, so a new replica takes the place of this one.
+    Rebuild,
+    /// The same, after the change of replicas that is under way.
+    AwaitChange,
+    /// The same, once the other replicas are a majority that is in sync.
+    AwaitMajority,
+    /// The one other replica is whole, but no majority that could rebuild this one.
+    NeedsThirdReplica,
+    /// No whole replica is in reach; these brokers may have one.
+    AwaitBrokers(Vec<BrokerId>),
+    /// No replica is whole, but those of these brokers are behind or damaged in other places.
+    Scattered(Vec<BrokerId>),
+    /// Every replica is damaged in the same place.
+    NoSource,
+    /// There is no other replica.
+    Alone,
+}
+
+impl RangeFinding<'_> {
+    fn outlook(&self) -> (HealthState, String) {
+        let Self {
+            topic,
+            partition,
+            setback,
+            repair_command,
+            ..
+        } = self;
+        let whole = |then: &str| {
+            let words = format!(
+                "They cannot be fetched: {setback}. Another replica is whole and serves them. \
+                 {then}"
+            );
+            (HealthState::Warning, words)
+        };
+        let critical = |words| (HealthState::Critical, words);
+        match self.prospect {
+            Prospect::Fetching => (
+                HealthState::Warning,
+                "They are being fetched from another replica, and their readers wait".to_owned(),
+            ),
+            Prospect::Rebuild => whole("This one is rebuilt from it"),
+            Prospect::AwaitChange => whole(
+                "This one is rebuilt after the current change of replicas: see that \
+                 `highwater cluster moves` comes to an end. One that leaves no whole replica \
+                 waits: undo it with `highwater cluster cancel`",
+            ),
+            Prospect::AwaitMajority => whole(
+                "This one is rebuilt once the others are a majority that is in sync: start the \
+                 brokers that hold them",
+            ),
+            Prospect::NeedsThirdReplica => whole(&format!(
+                "It is no majority that could rebuild this one: add a replica with `highwater \
+                 topic alter {topic} -r 3`, or move this one away with `highwater cluster move`"
+            )),
+            Prospect::AwaitBrokers(brokers) => critical(format!(
+                "No replica that has them is in reach, so their readers and new replicas wait. \
+                 Start brokers {}, or make them reachable",
+                numbers(brokers)
+            )),
+            Prospect::Scattered(brokers) => {
+                let from = self.range.missing.from_offset;
+                let count = self.range.missing.to_offset.0.saturating_sub(from.0);
+                critical(format!(
+                    "No replica is whole, and this one cannot be repaired: {setback}. Brokers {} \
+                     may still hold these records. To save them, let one of those lead \
+                     (`highwater cluster transfer-leader {topic} {partition} --to BROKER`) and \
+                     read them (`highwater consume {topic} -p {partition} -o {from} -n {count}`). \
+                     The last resort, which deletes them on those brokers too: stop this broker \
+                     and run `{repair_command} --include-replicated`",
+                    numbers(brokers)
+                ))
+            }
+            Prospect::NoSource => critical(format!(
+                "No replica is whole, and they cannot be fetched: {setback}. To continue without \
+                 them, stop the broker and run `{repair_command} --include-replicated`"
+            )),
+            Prospect::Alone => critical(format!(
+                "No other broker holds the partition, which refuses writes once a reader meets \
+                 them. To continue without them, stop the broker and run `{repair_command}`"
+            )),
+        }
+    }
+}
+
+fn numbers(brokers: &[BrokerId]) -> String {
+    let brokers: Vec<_> = brokers.iter().map(ToString::to_string).collect();
+    brokers.join(", ")
+}
+
+impl From<RangeFinding<'_>> for HealthFinding {
+    fn from(found: RangeFinding<'_>) -> Self {
+        let (state, outlook) = found.outlook();
+        let more = match found.range_count {
+            0 | 1 => String::new(),
+            count => format!(" (the first of {count} ranges)"),
+        };
+        let message = format!(
+            "entries of partition {} of topic {} are damaged on this broker{more}: {}. {outlook}",
+            found.partition, found.topic, found.range.reason
+        );
+        finding(state, "SEGMENT_DAMAGED", message)
+    }
+}

@@ -1,0 +1,161 @@
+//! Sessions: a login lasts until it expires, its password is no longer valid, or its user
+//! is blocked or deleted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use highwater_access::{Login, Method, Policy, Principal};
+use highwater_auth::scram::Verifier;
+use highwater_proto::{ApiError, Reason};
+use prometheus::IntGauge;
+use tokio_util::sync::CancellationToken;
+
+use super::failures::Failure;
+use super::origin::Origin;
+
+const NEVER_MS: i64 = i64::MAX;
+/// Longer than a change of a user waits for the other brokers.
+const LINGER: Duration = Duration::from_secs(10);
+
+/// What an accepted credential proves.
+#[derive(Debug)]
+pub(super) struct Identity {
+    pub(super) principal: Principal,
+    pub(super) groups: Vec<Principal>,
+    /// In milliseconds since the Unix epoch.
+    pub(super) expiry_ms: i64,
+    /// The verifier that the password fitted.
+    pub(super) verifier: Option<Verifier>,
+}
+
+impl Identity {
+    /// A user without groups, for an unlimited time.
+    pub(super) fn user(name: &str) -> Result<Self, Failure> {
+        Ok(Self {
+            principal: Principal::user(name)
+                .map_err(|error| Failure::new("invalid_name", error))?,
+            groups: Vec::new(),
+            expiry_ms: NEVER_MS,
+            verifier: None,
+        })
+    }
+}
+
+/// A client that is logged in. Its connection and its calls share it.
+#[derive(Debug)]
+pub struct Session {
+    pub login: Arc<Login>,
+    verifier: Option<Verifier>,
+    expiry_ms: AtomicI64,
+    ended: CancellationToken,
+    close_connection: CancellationToken,
+    lingers: AtomicBool,
+    is_closing: AtomicBool,
+    open_sessions: IntGauge,
+}
+
+impl Session {
+    pub(super) fn new(identity: Identity, method: Method, origin: &Origin, open: IntGauge) -> Self {
+        open.inc();
+        Self {
+            login: Arc::new(Login {
+                principal: identity.principal,
+                groups: identity.groups,
+                address: origin.address,
+                method,
+                is_admin: method == Method::Local,
+            }),
+            verifier: identity.verifier,
+            expiry_ms: AtomicI64::new(identity.expiry_ms),
+            ended: CancellationToken::new(),
+            close_connection: origin.close.clone(),
+            lingers: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
+            open_sessions: open,
+        }
+    }
+
+    /// Cancelled when the session ends. Its calls must end with it.
+    pub fn ended(&self) -> &CancellationToken {
+        &self.ended
+    }
+
+    /// Delays the closing of the connection when the session ends, because it may be this client
+    /// who deletes or blocks the user, and awaits the answer. No other request is served meanwhile.
+    pub fn linger(&self) {
+        self.lingers.store(true, Ordering::Relaxed);
+    }
+
+    /// The time that is left, as both protocols state it: 0 stands for no limit.
+    pub(super) fn lifetime_ms(&self, now_ms: i64) -> i64 {
+        match self.expiry_ms.load(Ordering::Relaxed) {
+            NEVER_MS => 0,
+            expiry_ms => expiry_ms.saturating_sub(now_ms).max(1),
+        }
+    }
+
+    /// Takes over the expiry of `newer` if both have the same rights and password, and ends
+    /// otherwise. Returns whether this session continues.
+    pub(super) fn extend_by(&self, newer: &Self) -> bool {
+        // A rotation gives a verifier an expiry, and it is still the same password.
+        let [old, new] = [self, newer].map(|one| Some(&one.verifier.as_ref()?.stored_key));
+        if self.login == newer.login && old == new {
+            self.expiry_ms
+                .store(newer.expiry_ms.load(Ordering::Relaxed), Ordering::Relaxed);
+        } else {
+            self.ended.cancel();
+        }
+        !self.ended.is_cancelled()
+    }
+
+    /// Ends the session if that is due. Returns whether it is still valid.
+    pub(super) fn check(&self, policy: &Policy, now_ms: i64) -> bool {
+        if self.login.method == Method::Local {
+            return true;
+        }
+        let is_expired = now_ms >= self.expiry_ms.load(Ordering::Relaxed);
+        let user = policy.user(self.login.principal.name());
+        let lost_password = user.zip(self.verifier.as_ref()).is_some_and(|(user, own)| {
+            let mut valid = user.valid_verifiers(own.mechanism, now_ms);
+            !valid.any(|stored| stored.stored_key == own.stored_key)
+        });
+        let lost_user = match user {
+            Some(user) => user.is_blocked,
+            // Certificates and tokens need no stored user.
+            None => self.verifier.is_some(),
+        };
+        if lost_user || lost_password || is_expired {
+            self.ended.cancel();
+        }
+        // A certificate can be shown again only on a new connection.
+        if lost_user || (is_expired && self.login.method == Method::Certificate) {
+            self.close();
+        }
+        !self.ended.is_cancelled()
+    }
+
+    fn close(&self) {
+        if !self.lingers.load(Ordering::Relaxed) {
+            self.close_connection.cancel();
+        } else if !self.is_closing.swap(true, Ordering::Relaxed) {
+            let close = self.close_connection.clone();
+            tokio::spawn(async move {
+                close.run_until_cancelled(tokio::time::sleep(LINGER)).await;
+                close.cancel();
+            });
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.open_sessions.dec();
+    }
+}
+
+/// What the calls of a session get after its end.
+pub fn session_expired() -> ApiError {
+    let message = "the login has expired or was ended: log in again, then repeat the call";
+    ApiError::new(Reason::SessionExpired, message)
+}

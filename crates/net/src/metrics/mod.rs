@@ -1,0 +1,129 @@
+//! Prometheus counters, gauges and histograms.
+//!
+//! Frequent events are recorded where they happen, through handles created at startup: no lock, no
+//! allocation and no label lookup. Gauges that can be read at any time (sizes, levels, health) are
+//! not here: the Prometheus page reads them at scrape time.
+
+mod access;
+mod buckets;
+mod catalog;
+mod compaction;
+mod logins;
+mod peers;
+mod records;
+mod requests;
+mod scrub;
+mod transactions;
+mod users;
+
+pub use catalog::Catalog;
+pub use catalog::Entry;
+pub use compaction::Compaction;
+use highwater_consensus::Instruments;
+pub(crate) use logins::Logins;
+pub use peers::Peers;
+pub use records::Records;
+pub(crate) use requests::OpenStream;
+pub use requests::Requests;
+pub use scrub::Scrub;
+pub use transactions::Transactions;
+pub(crate) use users::UserCounters;
+
+/// All metrics of one broker.
+#[derive(Debug)]
+pub struct Metrics {
+    /// Calls to the API.
+    pub requests: Requests,
+    /// Refusals and delays.
+    pub access: access::Access,
+    /// Records in and out.
+    pub records: Records,
+    /// Transactions.
+    pub transactions: Transactions,
+    /// The cleaner.
+    pub compaction: Compaction,
+    /// Scrubbing and repairs.
+    pub scrub: Scrub,
+    /// The shards, the journal and checkpoints.
+    pub raft: Instruments,
+    /// The other brokers.
+    pub peers: Peers,
+    /// Logins and the audit log.
+    pub logins: Logins,
+    /// What each user does.
+    pub users: users::Users,
+}
+
+impl Metrics {
+    /// Metrics at zero, which `catalog` shows. `methods` are the methods of the API by number.
+    pub fn new(catalog: &mut Catalog, methods: &[String]) -> Self {
+        let requests = Requests::new(catalog, methods);
+        let records = Records::new(catalog);
+        let transactions = Transactions::new(catalog);
+        let raft = instruments(catalog);
+        let peers = Peers::new(catalog);
+        Self {
+            requests,
+            records,
+            access: access::Access::new(catalog),
+            transactions,
+            compaction: Compaction::new(catalog),
+            scrub: Scrub::new(catalog),
+            raft,
+            peers,
+            logins: Logins::new(catalog),
+            users: users::Users::new(),
+        }
+    }
+}
+
+fn instruments(catalog: &mut Catalog) -> Instruments {
+    use buckets::{BYTES, COUNTS, SECONDS};
+    catalog.section("Shards and journal");
+    Instruments {
+        turn_seconds: catalog.histogram(
+            "highwater_shard_turn_duration_seconds",
+            "Time that a shard's turn took: deciding, writing to logs, applying. A shard serves \
+             all of its partitions, so a long turn holds up all of them",
+            SECONDS,
+        ),
+        turn_commands: catalog.histogram(
+            "highwater_shard_turn_commands",
+            "Commands, mostly batches, that a shard handled in one turn. Turns without commands \
+             are not counted",
+            COUNTS,
+        ),
+        sync_seconds: catalog.histogram(
+            "highwater_journal_sync_duration_seconds",
+            "Time to write the pending data to the journal and sync it. Every acknowledgement \
+             waits for one",
+            SECONDS,
+        ),
+        group_turns: catalog.histogram(
+            "highwater_journal_group_turns",
+            "Turns of shards that one sync of the journal made durable. More than 1: group commit \
+             is at work",
+            COUNTS,
+        ),
+        group_bytes: catalog.histogram(
+            "highwater_journal_group_bytes",
+            "Bytes written from one sync of the journal to the next, those of topics with \
+             write.caching among them",
+            BYTES,
+        ),
+        checkpoint_seconds: catalog.histogram(
+            "highwater_checkpoint_duration_seconds",
+            "Duration of a checkpoint. Writes continue meanwhile",
+            SECONDS,
+        ),
+        checkpoint_bytes: catalog.histogram(
+            "highwater_checkpoint_bytes",
+            "Bytes written since the previous checkpoint",
+            BYTES,
+        ),
+        checkpoint_failures: catalog.counter(
+            "highwater_checkpoint_failures_total",
+            "Checkpoints that failed. They are tried again; writing stops when the journal is full",
+        ),
+    }
+}

@@ -1,0 +1,41 @@
+//! Scrubbing, and the repair of damaged ranges.
+
+use prometheus::{IntCounter, IntGauge};
+
+use super::catalog::Catalog;
+
+/// What was read, found and repaired.
+#[derive(Clone, Debug)]
+pub struct Scrub {
+    pub read_bytes: IntCounter,
+    pub completed: IntGauge,
+    pub damaged_ranges: IntGauge,
+    pub repaired_segments: IntCounter,
+}
+
+impl Scrub {
+    pub(super) fn new(catalog: &mut Catalog) -> Self {
+        catalog.section("Scrubbing");
+        Self {
+            read_bytes: catalog.counter(
+                "highwater_scrub_read_bytes_total",
+                "Bytes of stored data that were read to verify their checksums",
+            ),
+            completed: catalog.gauge(
+                "highwater_scrub_completed_timestamp_seconds",
+                "When all replicas on this broker were last read through, in seconds since 1970; \
+                 0 until that has happened since startup",
+            ),
+            damaged_ranges: catalog.gauge(
+                "highwater_damaged_ranges",
+                "Ranges that running replicas on this broker cannot read, and that are not \
+                 repaired yet",
+            ),
+            repaired_segments: catalog.counter(
+                "highwater_repaired_segments_total",
+                "Damaged segments that were repaired from other replicas. If it grows, check the \
+                 disk",
+            ),
+        }
+    }
+}

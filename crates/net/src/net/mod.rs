@@ -1,0 +1,34 @@
+//! Listeners, handshakes and request admission.
+
+mod authentication;
+mod call_span;
+mod connection;
+mod gate;
+mod half_open;
+mod handshake;
+mod listener;
+mod local_socket;
+pub mod meter;
+mod metered_body;
+mod owners;
+mod pacing;
+mod paid_body;
+mod pending;
+#[cfg(any(test, feature = "testing"))]
+pub mod raw_codec;
+pub mod schema;
+#[cfg(target_os = "linux")]
+mod sendfile;
+mod socket_table;
+mod stall;
+
+pub use authentication::Authentication;
+#[cfg(feature = "otlp")]
+pub use call_span::CALL_TARGET;
+pub use connection::{Connection, ConnectionInfo};
+pub use gate::{GateLayer, caller, explain};
+pub use listener::{Connections, HalfOpenLimits, Listener, ListenerName};
+pub use metered_body::MessageCharges;
+pub use owners::Owners;
+pub use paid_body::AnswerCharges;
+pub use stall::Stalls;

@@ -1,0 +1,353 @@
+//! Builds the TLS configurations from the configured files.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use highwater_auth::certificate::Names;
+use highwater_auth::file::Content;
+use highwater_auth::revocation::RevocationLists;
+use highwater_auth::tls::{Form, Identity, certificates};
+use highwater_config::{AuthMethod, Config};
+use highwater_proto::BrokerId;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoClientAuth;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+
+use super::error::{Error, Problem};
+use super::names::{broker_name, dns_names};
+use super::validity;
+use super::verifier::Verifier;
+
+const CERTIFICATE: &str = "server.tls.certificate";
+const KEY: &str = "server.tls.key";
+const CLIENT_CA: &str = "server.tls.client_ca";
+const CLIENT_REVOKED: &str = "server.tls.client_revoked";
+const PEER_CA: &str = "server.tls.peer_ca";
+
+const HTTP_2: &[u8] = b"h2";
+const HTTP_1: &[u8] = b"http/1.1";
+/// All peers are Highwater brokers, so none needs an older TLS version.
+const BETWEEN_BROKERS: &[&SupportedProtocolVersion] = &[&TLS13];
+const WITH_OTHERS: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
+
+/// Where the files are.
+pub(super) struct Source {
+    certificate: PathBuf,
+    key: PathBuf,
+    client_ca: Option<PathBuf>,
+    client_revoked: Option<PathBuf>,
+    /// Whether clients may connect without a certificate.
+    is_certificate_optional: bool,
+    /// Present where other brokers come in with TLS.
+    peer_ca: Option<PathBuf>,
+    broker: BrokerId,
+}
+
+/// The contents of the files.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Files {
+    certificate: Content,
+    key: Content,
+    client_ca: Option<Content>,
+    client_revoked: Option<Content>,
+    peer_ca: Option<Content>,
+}
+
+/// Files that must fit each other, and are taken up together. A bad file holds back only its part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The revocation lists.
+    Revocations,
+    /// The authorities of clients.
+    ClientAuthorities,
+    /// This broker's certificate and key, and the authorities of brokers.
+    Own,
+}
+
+impl Part {
+    /// Lists come first, so that a new authority and its list take effect together.
+    pub(super) const ALL: [Self; 3] = [Self::Revocations, Self::ClientAuthorities, Self::Own];
+}
+
+/// The TLS configurations for new connections.
+pub(super) struct Material {
+    pub(super) files: Files,
+    pub(super) clients: Arc<ServerConfig>,
+    pub(super) peers: Arc<ServerConfig>,
+    pub(super) probes: Arc<ServerConfig>,
+    pub(super) dial: Arc<ClientConfig>,
+    pub(super) lists: Arc<RevocationLists>,
+    /// The authorities of clients that have signed none of the lists in their name.
+    unverified: BTreeSet<String>,
+    /// The names in the lists, if none is that of an authority of clients.
+    unrelated: BTreeSet<String>,
+    /// The last second in which the certificate is valid, since the Unix epoch.
+    pub(super) certificate_end: Option<u64>,
+    /// The certificate of this broker, followed by those between it and its authority.
+    chain: Vec<CertificateDer<'static>>,
+    /// The authorities trusted for brokers; `None` if the peer listener has no TLS.
+    of_brokers: Option<RootCertStore>,
+}
+
+impl Source {
+    pub(super) fn of(config: &Config) -> Self {
+        let (tls, auth) = (&config.server.tls, &config.auth);
+        // Unless logins are enforced, the certificate is all that keeps strangers out.
+        let is_one_of_several =
+            auth.enforce && auth.has(AuthMethod::Certificate) && auth.methods().len() > 1;
+        let named = |path: &PathBuf| (!path.as_os_str().is_empty()).then(|| path.clone());
+        Self {
+            certificate: tls.certificate.clone(),
+            key: tls.key.clone(),
+            client_ca: named(&tls.client_ca),
+            client_revoked: named(&tls.client_revoked),
+            is_certificate_optional: tls.optional || is_one_of_several,
+            peer_ca: named(&tls.peer_ca).filter(|_| config.server.peer.tls),
+            broker: BrokerId(config.broker_id),
+        }
+    }
+
+    /// Reads all files.
+    pub(super) fn read(&self) -> Result<Files, Error> {
+        let mut parts = Part::ALL.into_iter().rev();
+        parts.try_fold(Files::default(), |files, part| self.read_part(part, files))
+    }
+
+    /// Replaces one part of `files` by what is there now.
+    pub(super) fn read_part(&self, part: Part, mut files: Files) -> Result<Files, Error> {
+        let optional = |key, path: &Option<PathBuf>| {
+            let read = path.as_deref().map(|path| read(key, path));
+            read.transpose()
+        };
+        match part {
+            Part::Revocations => {
+                files.client_revoked = optional(CLIENT_REVOKED, &self.client_revoked)?;
+            }
+            Part::ClientAuthorities => files.client_ca = optional(CLIENT_CA, &self.client_ca)?,
+            Part::Own => {
+                files.certificate = read(CERTIFICATE, &self.certificate)?;
+                files.key = read(KEY, &self.key)?;
+                files.peer_ca = optional(PEER_CA, &self.peer_ca)?;
+            }
+        }
+        Ok(files)
+    }
+
+    fn wrong(&self, key: &'static str, problem: Problem) -> Error {
+        let path = match key {
+            KEY => Some(&self.key),
+            CLIENT_CA => self.client_ca.as_ref(),
+            CLIENT_REVOKED => self.client_revoked.as_ref(),
+            PEER_CA => self.peer_ca.as_ref(),
+            _ => Some(&self.certificate),
+        };
+        let path = path.cloned().unwrap_or_default();
+        Error { key, path, problem }
+    }
+}
+
+fn read(key: &'static str, path: &Path) -> Result<Content, Error> {
+    highwater_auth::tls::read(path).map_err(|error| Error {
+        key,
+        path: path.to_owned(),
+        problem: Problem::Unreadable(error),
+    })
+}
+
+impl Material {
+    /// Builds the TLS configurations from the files.
+    pub(super) fn of(files: Files, source: &Source) -> Result<Self, Error> {
+        Self::after(None, files, source)
+    }
+
+    /// Likewise, with the revocation lists of `previous` that the files drop or set back.
+    pub(super) fn after(
+        previous: Option<&Self>,
+        files: Files,
+        source: &Source,
+    ) -> Result<Self, Error> {
+        let wrong = |key| move |problem| source.wrong(key, problem);
+        let identity =
+            Identity::parse(&files.certificate, &files.key).map_err(|(form, error)| {
+                let key = if form == Form::PrivateKey {
+                    KEY
+                } else {
+                    CERTIFICATE
+                };
+                source.wrong(key, error.into())
+            })?;
+        let (lists, issuers) = lists_and_issuers(previous, &files, source)?;
+        let clients = files
+            .client_ca
+            .as_ref()
+            .map(|pem| authorities(pem, &lists))
+            .transpose();
+        let clients = clients.map_err(wrong(CLIENT_CA))?;
+        let of_brokers = files
+            .peer_ca
+            .as_ref()
+            .map(|pem| authorities(pem, &RevocationLists::default()))
+            .transpose();
+        let of_brokers = of_brokers.map_err(wrong(PEER_CA))?;
+        if of_brokers.is_some() {
+            check_name(&identity, source.broker).map_err(wrong(CERTIFICATE))?;
+        }
+        let of_clients = verifier(clients, Arc::clone(&lists), source.is_certificate_optional);
+        let of_peers = verifier(of_brokers.clone(), Arc::default(), false);
+        let server = |versions, verifier, protocol| {
+            let config = server_config(&identity, versions, verifier, protocol);
+            config.map(Arc::new).map_err(wrong(CERTIFICATE))
+        };
+        // Without a CA for brokers there is no TLS listener for them, and no peer is trusted.
+        let trusted = of_brokers.clone().unwrap_or_else(RootCertStore::empty);
+        let names = Names::of(&identity.chain[0]);
+        Ok(Self {
+            clients: server(WITH_OTHERS, of_clients.map_err(wrong(CLIENT_CA))?, HTTP_2)?,
+            peers: server(BETWEEN_BROKERS, of_peers.map_err(wrong(PEER_CA))?, HTTP_2)?,
+            probes: server(WITH_OTHERS, nobody(), HTTP_1)?,
+            dial: Arc::new(client_config(&identity, trusted).map_err(wrong(CERTIFICATE))?),
+            unverified: lists.unverified(&issuers),
+            unrelated: lists.unrelated(&issuers),
+            lists,
+            certificate_end: names.and_then(|names| names.not_after.try_into().ok()),
+            chain: identity.chain,
+            of_brokers,
+            files,
+        })
+    }
+
+    /// Checks that clients and other brokers accept the certificate at `now`.
+    pub(super) fn check(&self, source: &Source, now: UnixTime) -> Result<(), Error> {
+        let checked = match &self.of_brokers {
+            Some(trusted) => validity::check_between_brokers(&self.chain, &trusted.roots, now),
+            None => validity::check_for_clients(&self.chain, now),
+        };
+        checked.map_err(|problem| source.wrong(CERTIFICATE, problem))
+    }
+
+    /// Whether other brokers are shown the certificate.
+    pub(super) fn is_for_brokers(&self) -> bool {
+        self.of_brokers.is_some()
+    }
+
+    /// A message for each authority whose clients are refused for want of a list that it signed.
+    pub(super) fn unverified_lists(&self) -> Vec<String> {
+        let message = |name| {
+            format!(
+                "an authority {name} in {CLIENT_CA} has signed none of the lists in its name in \
+                 {CLIENT_REVOKED}, so all its clients are refused. Add a list that it has signed: \
+                 authorities with one name and different keys need a list each"
+            )
+        };
+        self.unverified.iter().map(message).collect()
+    }
+
+    /// Those messages, and one if the lists may revoke nothing.
+    pub(super) fn doubts_about_lists(&self) -> Vec<String> {
+        let mut doubts = self.unverified_lists();
+        if !self.unrelated.is_empty() {
+            let names = Vec::from_iter(self.unrelated.iter().map(String::as_str)).join("; ");
+            doubts.push(format!(
+                "no list in {CLIENT_REVOKED} is of an authority in {CLIENT_CA}. They are of \
+                 {names}, and revoke nothing unless clients present that as an intermediate \
+                 authority. Add the lists of the trusted authorities"
+            ));
+        }
+        doubts
+    }
+}
+
+/// The revocation lists, and the authorities of clients that they do not revoke.
+fn lists_and_issuers(
+    previous: Option<&Material>,
+    files: &Files,
+    source: &Source,
+) -> Result<(Arc<RevocationLists>, Vec<CertificateDer<'static>>), Error> {
+    let (Some(revoked), Some(trusted)) = (&files.client_revoked, &files.client_ca) else {
+        return Ok((Arc::default(), Vec::new()));
+    };
+    let lists = RevocationLists::parse(revoked);
+    let mut lists = lists.map_err(|error| source.wrong(CLIENT_REVOKED, error.into()))?;
+    let trusted = certificates(trusted).map_err(|error| source.wrong(CLIENT_CA, error.into()))?;
+    if let Some(previous) = previous {
+        if previous.files.client_ca != files.client_ca {
+            previous.lists.forget_signers();
+        }
+        lists.keep(&previous.lists, &trusted);
+    }
+    let issuers = lists.unrevoked(&trusted);
+    Ok((Arc::new(lists), issuers))
+}
+
+/// Checks that other brokers would accept the certificate as that of `broker`.
+fn check_name(identity: &Identity, broker: BrokerId) -> Result<(), Problem> {
+    let (wanted, names) = (broker_name(broker), dns_names(&identity.chain[0]));
+    if names.contains(&wanted) {
+        return Ok(());
+    }
+    Err(Problem::OtherBroker { wanted, names })
+}
+
+fn server_config(
+    identity: &Identity,
+    versions: &[&'static SupportedProtocolVersion],
+    verifier: Arc<dyn ClientCertVerifier>,
+    protocol: &[u8],
+) -> Result<ServerConfig, Problem> {
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(versions)
+        .map_err(unusable)?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(identity.chain.clone(), identity.key.clone_key())
+        .map_err(unusable)?;
+    config.alpn_protocols = vec![protocol.to_vec()];
+    Ok(config)
+}
+
+fn client_config(identity: &Identity, trusted: RootCertStore) -> Result<ClientConfig, Problem> {
+    let mut config = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(BETWEEN_BROKERS)
+        .map_err(unusable)?
+        .with_root_certificates(trusted)
+        .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())
+        .map_err(unusable)?;
+    config.alpn_protocols = vec![HTTP_2.to_vec()];
+    Ok(config)
+}
+
+fn unusable(error: rustls::Error) -> Problem {
+    Problem::Unusable(error.to_string())
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
+/// The authorities of a file, without those that `lists` revoke.
+fn authorities(content: &[u8], lists: &RevocationLists) -> Result<RootCertStore, Problem> {
+    let mut roots = RootCertStore::empty();
+    for certificate in lists.unrevoked(&certificates(content)?) {
+        roots.add(certificate).map_err(unusable)?;
+    }
+    Ok(roots)
+}
+
+/// Without authorities, no certificate is asked for.
+fn verifier(
+    authorities: Option<RootCertStore>,
+    lists: Arc<RevocationLists>,
+    is_optional: bool,
+) -> Result<Arc<dyn ClientCertVerifier>, Problem> {
+    Ok(match authorities {
+        Some(authorities) => Arc::new(Verifier::new(authorities, lists, is_optional)?),
+        None => nobody(),
+    })
+}
+
+fn nobody() -> Arc<dyn ClientCertVerifier> {
+    Arc::new(NoClientAuth)
+}

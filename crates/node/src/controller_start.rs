@@ -1,0 +1,384 @@
+//! Starts this broker's controller replica: an existing one, the first of a new cluster, or a new
+//! one that joins a cluster or replaces an unusable replica.
+//!
+//! A data directory that records a cluster id durably holds that replica's log: the log is created
+//! first, and no group message is accepted or sent before the id is recorded. An interrupted
+//! founding therefore resumes (the seeds are queried again, and the log shows the decision). An
+//! interrupted join is repeated with the same replica id, which has made no promises yet.
+//!
+//! A replica with a damaged log or a stale data directory never starts under its old id: it could
+//! vote although it has lost entries that it acknowledged. The broker gets a new replica, which
+//! catches up from the others and replaces the old one in the group. Partition data stays in place
+//! meanwhile.
+
+mod controller_recovery;
+pub(super) mod fork;
+mod replacing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_cluster::ControllerClient;
+use highwater_cluster::peer::Peers;
+use highwater_config::Config;
+use highwater_consensus::machine::Role;
+use highwater_consensus::{FoundLog, LogSource, Members, ReplicaId, ShardOperation, Shards};
+use highwater_controller::{
+    CONTROLLER_GROUP, ClusterView, Command, ControllerLogs, ControllerReplica, DIRECTORY,
+    FIRST_FEATURE_LEVEL, FOUNDING_REPLICA, Limits, Registration,
+};
+use highwater_machines::GroupMachine;
+use highwater_net::health::{HealthFinding, Readiness};
+use highwater_storage::{Identity, LogSpec, NewClusterId, Part, RecoveredLog, Store};
+use tokio::time::Instant;
+use tracing::{info, warn};
+use uuid::Uuid;
+
+use self::replacing::Replaced;
+use super::founding::{self, Course, Myself};
+use super::joining::Registered;
+use super::{Error, controller_membership, joining};
+
+/// The controller's log is rolled at this size; its snapshot replaces what is older.
+const SEGMENT_BYTES: u64 = 4 << 20;
+/// How long the only voter may take to elect itself, which takes one sync.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long startup waits for the expected number of voters. The cause of a shortfall is reported
+/// elsewhere.
+const VOTERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Polling interval for that wait.
+const VOTERS_PAUSE: Duration = Duration::from_millis(20);
+/// Wait before a cluster that cannot take this broker now is asked again.
+const JOIN_PAUSE: Duration = Duration::from_millis(500);
+
+/// The inputs of the controller replica's start.
+pub(super) struct ControllerStart<'a> {
+    pub(super) config: &'a Config,
+    pub(super) shards: &'a Shards<GroupMachine>,
+    pub(super) cluster: &'a Arc<ClusterView>,
+    pub(super) peers: &'a Peers,
+    pub(super) controller: &'a ControllerClient,
+    pub(super) store: &'a Arc<Store>,
+    pub(super) identity: Identity,
+    pub(super) me: Registration,
+    /// Reports what startup is waiting for.
+    pub(super) readiness: &'a Readiness,
+    /// The cluster that the data directory moves to during this start.
+    pub(super) new_cluster_id: Option<NewClusterId>,
+}
+
+impl ControllerStart<'_> {
+    /// Starts the replica, founding or joining a cluster first if needed, and waits until this
+    /// broker is registered. `logs` are the controller logs in the data directory, `begun` is the
+    /// replica from a controller recovery, if any, and `holds_others` is whether other logs exist.
+    /// Returns any health findings.
+    ///
+    /// # Errors
+    /// Why the start failed and how to fix it.
+    pub(super) async fn run(
+        mut self,
+        mut logs: ControllerLogs,
+        begun: Option<ReplicaId>,
+        holds_others: bool,
+    ) -> Result<Vec<HealthFinding>, Error> {
+        self.check_id()?;
+        self.count_start().await?;
+        let mut replaced: Vec<_> = std::mem::take(&mut logs.older)
+            .into_iter()
+            .map(Replaced::found)
+            .collect();
+        let mut findings = Vec::new();
+        let own = match self.identity.cluster {
+            _ if begun.is_some() => begun.unwrap_or(FOUNDING_REPLICA),
+            Some(cluster_id) => {
+                let going_on = self.go_on(cluster_id, logs, &mut replaced, &mut findings);
+                going_on.await?
+            }
+            None if logs.damage.is_some() => {
+                return Err(Error::ControllerDamaged {
+                    data_dir: self.data_dir(),
+                    reason: logs.damage.unwrap_or_default(),
+                });
+            }
+            None if logs.newest.is_none() && holds_others => {
+                return Err(
+                    self.unusable("the data directory holds logs and has no controller log")
+                );
+            }
+            None => self.settle(logs.newest).await?,
+        };
+        let own = self.register(own, &mut replaced, &mut findings).await?;
+        if let Some(new) = self.new_cluster_id.filter(|new| new.part == Part::Stays) {
+            // The fork drops the addresses that were registered before it.
+            self.await_fork(new.cluster).await;
+            self.register(own, &mut replaced, &mut findings).await?;
+            self.make_durable().await?;
+        }
+        let image = self.cluster.image();
+        joining::check_feature_level(image.feature_level(), self.peers.me().feature_level)
+            .map_err(Error::Join)?;
+        let known = image.cluster_id();
+        let own = self.peers.cluster_id();
+        if known != own {
+            let shown = |id: Option<Uuid>| id.map_or("none".to_owned(), |id| id.to_string());
+            return Err(self.unusable(&format!(
+                "it is that of cluster {}, and the data directory belongs to {}",
+                shown(known),
+                shown(own)
+            )));
+        }
+        if let Some(new_cluster_id) = self.new_cluster_id.filter(|_| begun.is_none()) {
+            self.change_cluster_id(new_cluster_id).await?;
+        }
+        self.await_voters(&replaced).await?;
+        self.delete(replaced).await?;
+        Ok(findings)
+    }
+
+    /// Whether the data directory is that of this broker.
+    fn check_id(&self) -> Result<(), Error> {
+        let id = u64::from(self.me.id.0);
+        match self.identity.broker_id.filter(|found| *found != id) {
+            None => Ok(()),
+            Some(found) => Err(Error::OtherBroker {
+                found,
+                configured: self.me.id.0,
+            }),
+        }
+    }
+
+    /// Waits until there are as many voters as the seeds allow, none of them in `replaced`: a
+    /// cluster that reports ready must survive the loss of any one broker.
+    async fn await_voters(&self, replaced: &[Replaced]) -> Result<(), Error> {
+        let seeds = self.config.cluster.seeds().len();
+        let wanted = controller_membership::voters(self.config.cluster.controller_voters, seeds);
+        let deadline = Instant::now() + VOTERS_TIMEOUT;
+        loop {
+            let status = self.shards.status(CONTROLLER_GROUP).await?;
+            let image = self.cluster.image();
+            let is_held = |id: &&ReplicaId| image.controller_replicas().any(|at| at.id == **id);
+            let members = status.map(|status| status.members).unwrap_or_default();
+            // One that is to be replaced still counts in the group.
+            let voters = members.voters.iter().filter(is_held).count();
+            let mut replaced = replaced.iter();
+            if voters >= wanted && replaced.all(|old| !members.votes(old.replica)) {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                warn!(
+                    voters,
+                    wanted, "the cluster has fewer controllers than it should"
+                );
+                return Ok(());
+            }
+            tokio::time::sleep(VOTERS_PAUSE).await;
+        }
+    }
+
+    /// Resumes the replica stored in the data directory.
+    async fn resume(&self, cluster_id: Uuid, own: &Replaced) -> Result<ReplicaId, Error> {
+        let replica = own.replica;
+        self.start(replica, own.found.clone()).await?;
+        if self.is_sole_voter(replica).await? {
+            self.await_leadership().await?;
+            // The image of a fork has the original's id at first.
+            let is_forking =
+                self.new_cluster_id.is_some() && self.cluster.image().cluster_id().is_some();
+            if replica == FOUNDING_REPLICA && !is_forking {
+                self.found(cluster_id).await?;
+            }
+        }
+        Ok(replica)
+    }
+
+    /// Founds or joins a cluster.
+    async fn settle(&self, log: Option<RecoveredLog>) -> Result<ReplicaId, Error> {
+        let known = log.as_ref().map(|log| ReplicaId(log.log.id().0));
+        let log = log.map(FoundLog::new);
+        let myself = Myself {
+            broker: self.me.id,
+            incarnation_id: self.me.incarnation_id,
+            seeds: self.config.cluster.seeds(),
+            has_begun: known == Some(FOUNDING_REPLICA),
+        };
+        loop {
+            let (seed, cluster_id) =
+                match founding::settle(self.peers, &myself, self.readiness).await {
+                    Course::Found => {
+                        self.start(FOUNDING_REPLICA, log).await?;
+                        self.await_leadership().await?;
+                        let cluster_id = Uuid::new_v4();
+                        self.adopt(cluster_id).await?;
+                        info!(%cluster_id, "cluster founded");
+                        self.found(cluster_id).await?;
+                        return Ok(FOUNDING_REPLICA);
+                    }
+                    Course::Join { seed, cluster_id } => (seed, cluster_id),
+                };
+            match joining::join(self.peers, seed, &self.me).await {
+                Ok(joined) => {
+                    let replica = match joined.registered {
+                        Registered::With(replica) if known.is_none_or(|id| id == replica) => {
+                            replica
+                        }
+                        _ => {
+                            return Err(self.unusable(&format!(
+                                "it belongs to another broker of cluster {cluster_id}, or to one \
+                                 that was removed, or is an old copy: start with an empty data \
+                                 directory",
+                            )));
+                        }
+                    };
+                    self.start(replica, log).await?;
+                    self.make_durable().await?;
+                    self.adopt(joined.cluster_id).await?;
+                    info!(cluster_id = %joined.cluster_id, "cluster joined");
+                    return Ok(replica);
+                }
+                Err(error) if error.is_retriable() => {
+                    self.readiness.waits(format!(
+                        "it waits for cluster {cluster_id} to take it in: {error}"
+                    ));
+                    warn!(
+                        %seed,
+                        %cluster_id,
+                        %error,
+                        "waiting for the cluster to accept this broker"
+                    );
+                    tokio::time::sleep(JOIN_PAUSE).await;
+                }
+                Err(error) => return Err(Error::Join(error)),
+            }
+        }
+    }
+
+    /// Starts the replica from `log`, or with a new log. A new log receives all entries from the
+    /// first, as every replica of the group did.
+    async fn start(&self, replica: ReplicaId, log: Option<FoundLog>) -> Result<(), Error> {
+        self.start_from(
+            replica,
+            match log {
+                Some(log) => LogSource::Recovered(log),
+                None => LogSource::New {
+                    spec: LogSpec {
+                        directory: format!("{DIRECTORY}{}", replica.0),
+                        max_segment_bytes: SEGMENT_BYTES,
+                        write_caching: false,
+                    },
+                    members: Members::of_voters([FOUNDING_REPLICA]),
+                    snapshot: Bytes::new(),
+                },
+            },
+        )
+        .await
+    }
+
+    async fn start_from(&self, replica: ReplicaId, origin: LogSource) -> Result<(), Error> {
+        let topics = &self.config.topics;
+        let limits = Limits {
+            max_partitions_per_topic: topics.max_partitions_per_topic,
+            max_partitions: topics.max_partitions as usize,
+            default_partitions: topics.default_partitions,
+            default_replication_factor: topics.default_replication_factor,
+        };
+        let view = Arc::clone(self.cluster);
+        let started = self
+            .shards
+            .perform(CONTROLLER_GROUP, |answer| ShardOperation::Start {
+                group: CONTROLLER_GROUP,
+                replica,
+                origin,
+                build: Box::new(move |_reader, applied| {
+                    ControllerReplica::new(&applied.snapshot, limits, view)
+                        .map(|replica| GroupMachine::Controller(Box::new(replica)))
+                        .map_err(|error| error.to_string())
+                }),
+                answer,
+            });
+        started.await?;
+        self.shards.operate(
+            CONTROLLER_GROUP,
+            ShardOperation::ElectIfNeeded {
+                group: CONTROLLER_GROUP,
+            },
+        )?;
+        Ok(())
+    }
+
+    async fn is_sole_voter(&self, replica: ReplicaId) -> Result<bool, Error> {
+        let status = self.shards.status(CONTROLLER_GROUP).await?;
+        Ok(status.is_some_and(|status| status.members.is_sole_voter(replica)))
+    }
+
+    /// Waits until this broker's replica has failed.
+    async fn quarantined(&self) {
+        let mut role = self.cluster.watch_role();
+        let failed = role
+            .wait_for(|role| *role == Some(Role::Quarantined))
+            .await
+            .is_ok();
+        if !failed {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    async fn await_leadership(&self) -> Result<(), Error> {
+        let mut role = self.cluster.watch_role();
+        let settled = role.wait_for(|role| {
+            matches!(
+                role,
+                Some(Role::Leader { serving: true, .. } | Role::Quarantined)
+            )
+        });
+        match tokio::time::timeout(ELECTION_TIMEOUT, settled).await {
+            Ok(Ok(role)) if *role == Some(Role::Quarantined) => {
+                Err(self.unusable("it failed; the log of this process says more"))
+            }
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(self.unusable("it did not become the leader in time")),
+        }
+    }
+
+    /// Founds the cluster, or verifies the id of the existing one.
+    async fn found(&self, cluster_id: Uuid) -> Result<(), Error> {
+        let found = Command::Found {
+            cluster_id,
+            feature_level: FIRST_FEATURE_LEVEL,
+            founder: self.me.clone(),
+        };
+        let founded = self.controller.execute_here(found).await;
+        founded.map(drop).map_err(Error::Join)
+    }
+
+    /// Waits until the log that was created is on disk.
+    async fn make_durable(&self) -> Result<(), Error> {
+        // When the shard answers again, the turn that created the log is over, and its writes wait
+        // for the next sync.
+        self.shards.status(CONTROLLER_GROUP).await?;
+        let store = Arc::clone(self.store);
+        super::blocking("syncing the controller's log", move || store.sync()).await?;
+        Ok(())
+    }
+
+    /// Binds the data directory and this broker to the cluster.
+    async fn adopt(&self, cluster_id: Uuid) -> Result<(), Error> {
+        let (store, id) = (Arc::clone(self.store), u64::from(self.me.id.0));
+        super::blocking("writing the identity", move || store.adopt(cluster_id, id)).await?;
+        if !self.peers.enter_cluster(cluster_id) {
+            return Err(self.unusable("this broker belongs to another cluster already"));
+        }
+        Ok(())
+    }
+
+    fn data_dir(&self) -> String {
+        self.config.data_dir.display().to_string()
+    }
+
+    fn unusable(&self, reason: &str) -> Error {
+        Error::Controller {
+            data_dir: self.data_dir(),
+            reason: reason.to_owned(),
+        }
+    }
+}

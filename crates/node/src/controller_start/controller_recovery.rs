@@ -1,0 +1,90 @@
+//! Recovers the controller from one broker, under a new cluster id, after its majority is
+//! permanently lost.
+//!
+//! An operator requests this while the brokers are stopped (see `offline`). It is safe because
+//! brokers of the old cluster are ignored: each peer connection begins with the cluster id, and the
+//! new id applies from startup. The replica is recovered as [`raft`](highwater_consensus) describes for
+//! partitions. Each start repeats this until a checkpoint holds the new members and the directory
+//! records the new cluster. No other member is added before then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_consensus::{FoundLog, LogSource, ReplicaId};
+use highwater_controller::{CONTROLLER_GROUP, Command, ControllerLogs};
+use highwater_storage::{NewClusterId, Part};
+use tracing::warn;
+
+use super::ControllerStart;
+use crate::{Error, blocking};
+
+/// How long a checkpoint may take.
+const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(60);
+
+impl ControllerStart<'_> {
+    /// Recovers the controller from the local replica, if requested. Returns the replica id.
+    pub(crate) async fn begin_again(
+        &mut self,
+        logs: &mut ControllerLogs,
+    ) -> Result<Option<ReplicaId>, Error> {
+        let begins = |new_cluster_id: &NewClusterId| new_cluster_id.part == Part::Begins;
+        let Some(new_cluster_id) = self.new_cluster_id.filter(begins) else {
+            return Ok(None);
+        };
+        self.check_id()?;
+        if let Some(reason) = logs.damage.take() {
+            let data_dir = self.data_dir();
+            return Err(Error::ControllerDamaged { data_dir, reason });
+        }
+        let newest = logs.newest.take();
+        let newest = newest.ok_or_else(|| self.unusable("there is no log to recover from"))?;
+        let replica = ReplicaId(newest.log.id().0);
+        warn!(
+            cluster_id = %new_cluster_id.cluster,
+            last_index = %newest.log.last_index(),
+            "the controller restarts with this broker as its only member, under a new cluster id; \
+             changes that others acknowledged after its last entry are lost"
+        );
+        let origin = LogSource::UncleanRecovery(FoundLog::new(newest));
+        self.start_from(replica, origin).await?;
+        let failure = self.shards.status(CONTROLLER_GROUP).await?;
+        if let Some(failure) = failure.and_then(|status| status.failure) {
+            return Err(self.unusable(&failure.reason));
+        }
+        self.await_leadership().await?;
+        let cluster_id = new_cluster_id.cluster;
+        let command = if new_cluster_id.is_fork {
+            Command::Fork { cluster_id }
+        } else {
+            Command::ChangeClusterId { cluster_id }
+        };
+        let succeeded = self.controller.execute_here(command);
+        succeeded.await.map_err(Error::Join)?;
+        let checkpointed = self.shards.checkpointed();
+        let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;
+        if checkpointed != Ok(true) {
+            return Err(
+                self.unusable("the recovery is not in a checkpoint yet: restart the broker")
+            );
+        }
+        self.change_cluster_id(new_cluster_id).await?;
+        Ok(Some(replica))
+    }
+
+    /// The data directory belongs to the new cluster from here on.
+    pub(super) async fn change_cluster_id(
+        &self,
+        new_cluster_id: NewClusterId,
+    ) -> Result<(), Error> {
+        let store = Arc::clone(self.store);
+        blocking("writing the identity", move || {
+            store.change_cluster_id(new_cluster_id)
+        })
+        .await?;
+        warn!(
+            cluster_id = %new_cluster_id.cluster,
+            "the data directory belongs to another cluster now"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,114 @@
+//! Inspects the data directory at startup: its contents and its problems.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_cluster::trusted_clock::LastTime;
+use highwater_config::Config;
+use highwater_controller::{ControllerLogs, is_controller_log};
+use highwater_net::health::{HealthFinding, HealthState, finding};
+use highwater_storage::fs::Fs;
+use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
+use rand::Rng as _;
+use tracing::{info, warn};
+
+use super::Error;
+
+/// What the data directory held.
+pub(super) struct Recovered {
+    pub(super) store: Arc<Store>,
+    pub(super) identity: Identity,
+    pub(super) logs: BTreeMap<LogId, RecoveredLog>,
+    pub(super) controller: ControllerLogs,
+    pub(super) new_cluster_id: Option<NewClusterId>,
+    pub(super) findings: Vec<HealthFinding>,
+    pub(super) damaged: BTreeMap<LogId, String>,
+    pub(super) last_time: LastTime,
+}
+
+/// Opens the data directory on a thread that may block.
+pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, Error> {
+    let storage = config.storage.to_storage();
+    let opened = tokio::task::spawn_blocking(move || -> highwater_storage::Result<_> {
+        let mut random = rand::rng();
+        let seed: u64 = random.random();
+        let mut generator: rand::rngs::StdRng = rand::SeedableRng::seed_from_u64(seed);
+        let mut opened = Store::open(fs, Box::new(move || generator.random()), storage)?;
+        let logs = std::mem::take(&mut opened.logs);
+        let (controller, logs) = logs.into_iter().partition(is_controller_log);
+        opened.logs = logs;
+        let new_cluster_id = opened.store.new_cluster_id()?;
+        if let Some(new_cluster_id) = new_cluster_id {
+            // From now on, brokers of the old cluster count as foreign.
+            opened.identity.cluster = Some(new_cluster_id.cluster);
+        }
+        let controller = ControllerLogs::of(controller);
+        let last_time = match opened.store.last_time_ms() {
+            Some(last_ms) => LastTime::At(last_ms),
+            None if opened.logs.is_empty() && controller.newest.is_none() => LastTime::Empty,
+            None => LastTime::Unknown,
+        };
+        Ok((opened, controller, new_cluster_id, last_time))
+    });
+    let data_dir = config.data_dir.display().to_string();
+    let (opened, controller, new_cluster_id, last_time): (Opened, ControllerLogs, _, _) = opened
+        .await
+        .map_err(|error| Error::Panicked {
+            what: "opening the data directory",
+            reason: error.to_string(),
+        })?
+        .map_err(|source| Error::Open {
+            data_dir: data_dir.clone(),
+            source,
+        })?;
+    let findings = findings(&opened, &data_dir);
+    let mut damaged = BTreeMap::new();
+    for recovered in &opened.logs {
+        if let Some(damage) = &recovered.damage {
+            warn!(log = %recovered.log.id(), reason = damage.reason, "a log is damaged");
+            damaged.insert(recovered.log.id(), damage.reason.clone());
+        }
+    }
+    info!(data_dir, logs = opened.logs.len(), "data directory opened");
+    Ok(Recovered {
+        controller,
+        new_cluster_id,
+        store: opened.store,
+        identity: opened.identity,
+        logs: opened
+            .logs
+            .into_iter()
+            .map(|recovered| (recovered.log.id(), recovered))
+            .collect(),
+        findings,
+        damaged,
+        last_time,
+    })
+}
+
+/// Health findings from opening the data directory.
+fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
+    let mut findings = Vec::new();
+    for directory in &opened.unknown_directories {
+        warn!(directory, "a directory belongs to no log; it is kept");
+        findings.push(finding(
+            HealthState::Warning,
+            "UNKNOWN_DIRECTORY",
+            format!(
+                "directory {directory} in {data_dir} belongs to no log. It is kept; remove it by \
+                 hand when it is not needed"
+            ),
+        ));
+    }
+    if let Some(damage) = &opened.damage {
+        findings.push(finding(
+            HealthState::Critical,
+            "JOURNAL_DAMAGED",
+            format!(
+                "the journal in {data_dir} is damaged: {damage}. Separate findings say what each \
+                 log may lack. A partition that was created in the lost part does not start"
+            ),
+        ));
+    }
+    findings
+}

@@ -1,0 +1,487 @@
+//! Reconciles this broker's replicas with the cluster image.
+//!
+//! One task watches the images, and [`reconcile`] plans the actions for each. Failed actions are
+//! retried, because most failures here (such as a full disk) are temporary.
+
+mod deleting;
+mod detaching;
+mod publishing;
+mod unclean_recovery;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use highwater_cluster::ControllerClient;
+use highwater_config::Config;
+use highwater_consensus::{
+    self as raft, BuildMachine, FoundLog, GroupId, LogSource, Members, ReplicaId, ShardOperation,
+    Shards,
+};
+use highwater_controller::reconcile::{Action, Location, Presence, StartReplica, reconcile};
+use highwater_controller::{ClusterImage, ClusterView, Command};
+use highwater_coordinator::{self as coordinator, CoordinatorReplica, CoordinatorView};
+use highwater_machines::{GroupMachine, Hosted};
+use highwater_net::health::Health;
+use highwater_partition::{self as partition, PartitionReplica, PartitionShared};
+use highwater_proto::BrokerId;
+use highwater_storage::{LogId, LogReader, LogSpec};
+use highwater_topic::TopicConfig;
+use tokio::sync::watch;
+use tracing::{debug, error, info};
+
+/// Maximum number of concurrent shard operations.
+const OPERATIONS_AT_ONCE: usize = 256;
+/// The initial and maximum retry backoff.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+const LONGEST_RETRY: Duration = Duration::from_secs(30);
+
+/// The reconciler's dependencies.
+pub(super) struct Parts {
+    pub(super) config: Arc<Config>,
+    pub(super) shards: Shards<GroupMachine>,
+    pub(super) cluster: Arc<ClusterView>,
+    pub(super) controller: ControllerClient,
+    pub(super) hosted: Arc<Hosted>,
+    pub(super) health: Arc<Health>,
+    /// Logs found at startup that no replica uses yet.
+    pub(super) recovered: BTreeMap<LogId, FoundLog>,
+}
+
+/// See the module's documentation.
+pub(super) struct Reconciler {
+    parts: Parts,
+    me: BrokerId,
+    limits: partition::Limits,
+    coordinator_limits: coordinator::Limits,
+    running: HashMap<Location, Running>,
+    /// Replicas that were detached in favour of their replacements.
+    detached: HashMap<Location, Running>,
+    /// Whole replicas that a recovery left out.
+    spares: HashSet<Location>,
+    /// The start errors of replicas whose logs are lost.
+    lost: HashMap<Location, String>,
+    done: watch::Sender<Arc<ClusterImage>>,
+    /// The image that was reconciled last.
+    last: Option<Arc<ClusterImage>>,
+}
+
+/// A replica that runs.
+#[derive(Clone)]
+struct Running {
+    group: GroupId,
+    shared: Arc<PartitionShared>,
+    reader: LogReader,
+    /// The view of its consumer groups, if it is a coordinator replica.
+    coordinator: Option<Arc<CoordinatorView>>,
+}
+
+/// The actions of a plan by kind, in the order in which they are carried out.
+#[derive(Default)]
+struct Work {
+    deletions: Vec<(Location, GroupId)>,
+    detachments: Vec<(Location, GroupId)>,
+    reattachments: Vec<StartReplica>,
+    unclean_recoveries: Vec<StartReplica>,
+    starts: Vec<StartReplica>,
+    reconfigurations: Vec<(Location, GroupId, Arc<TopicConfig>)>,
+    reports: Vec<Command>,
+}
+
+impl Work {
+    fn of(actions: Vec<Action>, broker: BrokerId) -> Self {
+        let mut work = Self::default();
+        for action in actions {
+            match action {
+                Action::DeleteReplica { location, group } => work.deletions.push((location, group)),
+                Action::Detach { location, group } => work.detachments.push((location, group)),
+                Action::Reattach(start) => work.reattachments.push(start),
+                Action::RecoverAsSoleVoter(start) => work.unclean_recoveries.push(start),
+                Action::StartReplica(start) => work.starts.push(start),
+                Action::Reconfigure {
+                    location,
+                    group,
+                    config,
+                } => work.reconfigurations.push((location, group, config)),
+                Action::ReportRemoval { replica } => {
+                    work.reports
+                        .push(Command::ReportRemoval { replica, broker });
+                }
+                Action::ReportDeletion { topic_id } => {
+                    work.reports
+                        .push(Command::ReportDeletion { topic_id, broker });
+                }
+            }
+        }
+        work
+    }
+}
+
+impl Reconciler {
+    /// Returns a reconciler and a watch of the last image it applied, fully or in part.
+    pub(super) fn new(parts: Parts) -> (Self, watch::Receiver<Arc<ClusterImage>>) {
+        let (done, reconciled) = watch::channel(Arc::default());
+        let topics = &parts.config.topics;
+        let limits = partition::Limits {
+            max_producers: topics.max_producers,
+            producer_expiration_ms: topics.producer_expiration_ms,
+            producer_expiration_min_ms: topics.producer_expiration_min_ms,
+            max_aborted: parts.config.transactions.max_aborted,
+        };
+        let reconciler = Self {
+            me: BrokerId(parts.config.broker_id),
+            coordinator_limits: coordinator::Limits {
+                max_groups: parts.config.groups.max_groups,
+                max_members: parts.config.groups.max_members,
+                initial_rebalance_delay_ms: parts.config.groups.initial_rebalance_delay_ms,
+                max_owners: parts.config.transactions.max_ids,
+                max_participants: parts.config.transactions.max_partitions,
+                ..coordinator::Limits::default()
+            },
+            parts,
+            limits,
+            running: HashMap::new(),
+            detached: HashMap::new(),
+            spares: HashSet::new(),
+            lost: HashMap::new(),
+            done,
+            last: None,
+        };
+        (reconciler, reconciled)
+    }
+
+    /// Follows the images until it is dropped.
+    pub(super) async fn run(mut self) {
+        let mut images = self.parts.cluster.watch();
+        let mut retry = FIRST_RETRY;
+        loop {
+            let image = Arc::clone(&images.borrow_and_update());
+            let is_done = self.follow(&image).await;
+            if is_done {
+                self.last = Some(Arc::clone(&image));
+                retry = FIRST_RETRY;
+            }
+            // Failed actions are retried later and must not block waiters.
+            self.done.send_replace(image);
+            tokio::select! {
+                changed = images.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(retry), if !is_done => {
+                    retry = (retry * 2).min(LONGEST_RETRY);
+                }
+            }
+        }
+    }
+
+    /// Applies the image. Returns whether every action succeeded.
+    async fn follow(&mut self, image: &Arc<ClusterImage>) -> bool {
+        let present = self.present(image);
+        let mut plan = reconcile(self.last.as_deref(), image, self.me, &present);
+        self.plan_spares(image, &mut plan);
+        self.parts
+            .health
+            .set_unknown_replicas(self.unknown(&plan.unknown, &present));
+        let Work {
+            deletions,
+            detachments,
+            reattachments,
+            unclean_recoveries,
+            mut starts,
+            reconfigurations,
+            reports,
+        } = Work::of(plan.actions, self.me);
+        if !deletions.is_empty() || !detachments.is_empty() {
+            // Hide them from readers first.
+            self.publish(image);
+        }
+        // A group's old replica must be gone before its new one starts.
+        let mut is_done = self.delete_all(deletions).await;
+        for (location, group) in detachments {
+            is_done &= succeeded(self.detach(location, group).await);
+        }
+        for start in reattachments {
+            match self.reattach(start).await {
+                Ok(to_start) => starts.extend(to_start),
+                Err(error) => {
+                    error!(%error, "a replica without a replacement cannot resume");
+                    is_done = false;
+                }
+            }
+        }
+        let mut begun = Vec::new();
+        for start in unclean_recoveries {
+            let (location, group) = (start.location, start.group);
+            if let Err(error) = self.recover_as_sole_voter(start).await {
+                error!(
+                    topic = %location.topic_id,
+                    partition = %location.partition,
+                    %error,
+                    "a partition cannot be recovered"
+                );
+                is_done = false;
+            } else if self.runs_in(location, group) {
+                begun.push((location, group));
+            }
+        }
+        is_done &= self.start_all(starts).await;
+        self.publish(image);
+        is_done &= self.report_unclean_recovery(&begun).await;
+        for (location, group, config) in reconfigurations {
+            is_done &= succeeded(self.reconfigure(location, group, config).await);
+        }
+        is_done & self.report_deletions(reports).await
+    }
+
+    /// The state of each local replica whose location is known.
+    fn present(&self, image: &ClusterImage) -> BTreeMap<Location, Presence> {
+        let mut present: BTreeMap<_, _> = self
+            .running
+            .keys()
+            .map(|location| (*location, Presence::Running))
+            .collect();
+        let detached = self.detached.keys();
+        present.extend(detached.map(|location| (*location, Presence::Detached)));
+        let mut note = |topic_id, partition, replica: ReplicaId| {
+            if self.parts.recovered.contains_key(&LogId(replica.0)) {
+                let location = Location {
+                    topic_id,
+                    partition,
+                    replica,
+                };
+                present.insert(location, Presence::Stopped);
+            }
+        };
+        for (id, removed) in image.removed_replicas() {
+            if removed.broker == self.me {
+                note(removed.topic_id, removed.partition, id);
+            }
+        }
+        let deleted = image.deleted_topics().map(|deleted| &deleted.topic);
+        for topic in image.topics().chain(deleted) {
+            for (index, partition) in topic.numbered() {
+                for replica in partition.everybody() {
+                    if replica.broker == self.me {
+                        note(topic.id, index, replica.id);
+                    }
+                }
+            }
+        }
+        present
+    }
+
+    /// Names the local logs and replicas that the image does not assign to this broker.
+    fn unknown(
+        &self,
+        running: &[Location],
+        present: &BTreeMap<Location, Presence>,
+    ) -> BTreeMap<LogId, String> {
+        let known: HashSet<_> = present
+            .keys()
+            .map(|location| LogId(location.replica.0))
+            .filter(|log| self.parts.recovered.contains_key(log))
+            .collect();
+        let stopped = self
+            .parts
+            .recovered
+            .keys()
+            .filter(|log| !known.contains(log));
+        let stopped = stopped.map(|log| (*log, format!("log {log}")));
+        let running = running.iter();
+        let running = running.map(|location| (LogId(location.replica.0), name_of(location)));
+        stopped.chain(running).collect()
+    }
+
+    async fn start_all(&mut self, starts: Vec<StartReplica>) -> bool {
+        if starts.is_empty() {
+            self.parts.health.set_failed_starts(Vec::new());
+            self.lost.clear();
+            return true;
+        }
+        let jobs: Vec<_> = starts
+            .into_iter()
+            .map(|start| self.start_one(start))
+            .collect();
+        let mut jobs = futures::stream::iter(jobs).buffer_unordered(OPERATIONS_AT_ONCE);
+        let mut started = Vec::new();
+        let mut failed = Vec::new();
+        let mut lost = HashMap::new();
+        while let Some(result) = jobs.next().await {
+            match result {
+                Ok(replica) => started.push(replica),
+                Err((location, error)) => {
+                    let is_lost = matches!(
+                        error,
+                        raft::Error::Storage(highwater_storage::Error::Corrupt { .. })
+                    );
+                    if !self.lost.contains_key(&location) {
+                        error!(
+                            topic = %location.topic_id,
+                            partition = %location.partition,
+                            %error,
+                            "a replica cannot be started"
+                        );
+                    }
+                    if is_lost {
+                        lost.insert(location, error.to_string());
+                    }
+                    failed.push(format!("{}: {error}", name_of(&location)));
+                }
+            }
+        }
+        if !started.is_empty() {
+            info!(count = started.len(), "replicas started");
+        }
+        self.lost = lost;
+        let is_done = failed.is_empty();
+        self.parts.health.set_failed_starts(failed);
+        for (location, running) in started {
+            self.note_running(location, running);
+        }
+        is_done
+    }
+
+    /// Marks the replica as running. It now owns the log.
+    fn note_running(&mut self, location: Location, running: Running) {
+        self.parts.recovered.remove(&LogId(location.replica.0));
+        self.running.insert(location, running);
+    }
+
+    /// Starts one replica, from its recovered log or with a new one.
+    fn start_one(
+        &mut self,
+        start: StartReplica,
+    ) -> impl Future<Output = Result<(Location, Running), (Location, raft::Error)>> + use<> {
+        let StartReplica {
+            location,
+            founders,
+            config,
+            ..
+        } = &start;
+        let log = LogId(location.replica.0);
+        let origin = match self.parts.recovered.get(&log) {
+            Some(found) => LogSource::Recovered(found.clone()),
+            None => LogSource::New {
+                spec: LogSpec {
+                    directory: format!(
+                        "topics/{}/{}-{}",
+                        location.topic_id, location.partition, location.replica.0
+                    ),
+                    max_segment_bytes: config.segment_bytes,
+                    write_caching: config.write_caching,
+                },
+                members: Members::of_voters(founders.iter().copied()),
+                snapshot: Bytes::new(),
+            },
+        };
+        self.start_from(start, origin)
+    }
+
+    /// Starts one replica from `origin`.
+    fn start_from(
+        &self,
+        start: StartReplica,
+        origin: LogSource,
+    ) -> impl Future<Output = Result<(Location, Running), (Location, raft::Error)>> + use<> {
+        let StartReplica {
+            location,
+            group,
+            founders,
+            config,
+            is_coordinator,
+            ..
+        } = start;
+        let shared = Arc::new(PartitionShared::new(
+            config,
+            Arc::clone(self.parts.hosted.leaderships()),
+        ));
+        let coordinator = is_coordinator.then(Arc::<CoordinatorView>::default);
+        let build = self.build(&shared, coordinator.clone());
+        let shards = self.parts.shards.clone();
+        // A new group has no leader, so its first founder can campaign immediately.
+        let leads_first = matches!(origin, LogSource::New { .. })
+            && founders.len() > 1
+            && founders[0] == location.replica;
+        async move {
+            let started = shards.perform(group, |answer| ShardOperation::Start {
+                group,
+                replica: location.replica,
+                origin,
+                build,
+                answer,
+            });
+            let reader = started.await.map_err(|error| (location, error))?.reader;
+            if leads_first
+                && let Err(error) = shards.operate(group, ShardOperation::Campaign { group })
+            {
+                debug!(group = group.0, %error, "a new partition elects its leader later");
+            }
+            Ok((
+                location,
+                Running {
+                    group,
+                    shared,
+                    reader,
+                    coordinator,
+                },
+            ))
+        }
+    }
+
+    /// Makes a replica's machine: a partition's, or that of a coordinator.
+    fn build(
+        &self,
+        shared: &Arc<PartitionShared>,
+        coordinator: Option<Arc<CoordinatorView>>,
+    ) -> BuildMachine<GroupMachine> {
+        let (partition_limits, coordinator_limits) = (self.limits, self.coordinator_limits);
+        let shared = Arc::clone(shared);
+        Box::new(move |_reader, applied| match coordinator {
+            None => PartitionReplica::new(&applied.snapshot, partition_limits, shared)
+                .map(|replica| GroupMachine::Partition(Box::new(replica)))
+                .map_err(|error| error.to_string()),
+            Some(view) => CoordinatorReplica::new(&applied.snapshot, coordinator_limits, view)
+                .map(|replica| GroupMachine::Coordinator {
+                    replica: Box::new(replica),
+                    shared,
+                })
+                .map_err(|error| error.to_string()),
+        })
+    }
+
+    async fn reconfigure(
+        &self,
+        location: Location,
+        group: GroupId,
+        config: Arc<TopicConfig>,
+    ) -> Result<(), raft::Error> {
+        if let Some(running) = self.running.get(&location) {
+            running.shared.set_config(Arc::clone(&config));
+        }
+        self.parts
+            .shards
+            .perform(group, |answer| ShardOperation::SetLogConfig {
+                group,
+                max_segment_bytes: config.segment_bytes,
+                write_caching: config.write_caching,
+                answer,
+            })
+            .await
+    }
+}
+
+/// Whether a change of a replica succeeded. Logs why if it did not.
+fn succeeded(result: Result<(), raft::Error>) -> bool {
+    if let Err(error) = &result {
+        error!(%error, "a change of a replica failed");
+    }
+    result.is_ok()
+}
+
+/// Describes a replica for messages.
+fn name_of(location: &Location) -> String {
+    format!(
+        "replica {} of partition {} of topic {}",
+        location.replica.0, location.partition, location.topic_id
+    )
+}

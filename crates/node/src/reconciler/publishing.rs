@@ -1,0 +1,66 @@
+//! Builds the snapshot of local partitions that request handlers use.
+
+use std::sync::Arc;
+
+use highwater_controller::ClusterImage;
+use highwater_controller::reconcile::Location;
+use highwater_machines::{HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic};
+
+use super::Reconciler;
+
+impl Reconciler {
+    /// Publishes the image's locally running partitions to the request handlers.
+    pub(super) fn publish(&self, image: &ClusterImage) {
+        let before = self.parts.hosted.load();
+        let mut hosted = HostedPartitions::default();
+        for topic in image.topics() {
+            let name = Arc::new(HostedTopic {
+                id: topic.id,
+                name: topic.name.clone(),
+            });
+            let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+            if !topic.is_internal() {
+                hosted.set_topic(&name, count);
+            }
+            for (index, partition) in topic.numbered() {
+                let Some(replica) = partition.replica_on(self.me) else {
+                    continue;
+                };
+                let location = Location {
+                    topic_id: topic.id,
+                    partition: index,
+                    replica: replica.id,
+                };
+                if let Some(reason) = self.lost.get(&location) {
+                    hosted.set_lost(topic.id, index, reason.clone());
+                }
+                let Some(running) = self.running.get(&location) else {
+                    continue;
+                };
+                let is_sole_replica = partition.everybody().count() == 1;
+                let known = before.replica(topic.id, index).filter(|known| {
+                    Arc::ptr_eq(&known.shared, &running.shared)
+                        && known.is_sole_replica == is_sole_replica
+                });
+                let partition = known.cloned().unwrap_or_else(|| {
+                    Arc::new(HostedPartition {
+                        topic: Arc::clone(&name),
+                        index,
+                        group: running.group,
+                        is_sole_replica,
+                        shared: Arc::clone(&running.shared),
+                        reader: running.reader.clone(),
+                        shards: self.parts.shards.clone(),
+                    })
+                });
+                match running.coordinator.clone() {
+                    Some(view) => {
+                        hosted.insert_coordinator(HostedCoordinator { partition, view });
+                    }
+                    None => hosted.insert(partition),
+                }
+            }
+        }
+        self.parts.hosted.store(hosted);
+    }
+}

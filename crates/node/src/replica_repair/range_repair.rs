@@ -1,0 +1,459 @@
+//! Repairs the damaged ranges of replicas that go on running.
+//!
+//! Each range is fetched from whichever other replica has it. Where that fails (brokers of a
+//! version that serves no ranges, a disk without room for the copy), the replica hands its
+//! leadership to a whole one, and is rebuilt as soon as the others can do without its vote.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cluster::{exported, fetch_range};
+use highwater_consensus::{Failure, FailureKind, RepairStep, ReplicaId, ShardOperation};
+use highwater_controller::{Partition, ReplicaAssignment};
+use highwater_machines::HostedPartition;
+use highwater_net::health::{Prospect, RangeFinding};
+use highwater_net::metrics;
+use highwater_partition::PartitionRole;
+use highwater_proto::BrokerId;
+use highwater_storage::{
+    DamageKind, DamagedRange, ExportedFrames, LogId, MissingFrames, RaftIndex,
+};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+use tracing::{debug, info, warn};
+
+use super::prospect::{Source, prospect};
+use super::segment_repair::SegmentRepair;
+use super::{AT_ONCE, INTERVAL, Patient, ReplicaRepair, placed};
+use crate::tasks::every;
+
+/// Attempts that may fail for a passing cause, before a rebuild or a critical finding.
+const ATTEMPTS: u32 = 3;
+/// The pause after the disk has failed a repair: each attempt reads and copies a whole segment.
+const AFTER_DISK_ERROR: Duration = Duration::from_secs(30);
+
+/// The task. See the module's documentation.
+pub(crate) struct RangeRepairs {
+    pub(crate) replicas: ReplicaRepair,
+    pub metrics: metrics::Scrub,
+    pub stop: CancellationToken,
+}
+
+/// What is remembered of one replica between attempts.
+#[derive(Default)]
+struct Progress {
+    /// One for each segment that was read, and still lacks frames.
+    repairs: Vec<SegmentRepair>,
+    /// Until when the disk is left alone.
+    paused_until: Option<Instant>,
+    /// Attempts in a row that left damage.
+    failures: u32,
+    /// Why the last of them did.
+    setback: String,
+    /// The other replicas, as of the first range that it left.
+    sources: Vec<(BrokerId, Source)>,
+    prospect: Prospect,
+}
+
+/// Why a range was not repaired.
+enum Setback {
+    /// The other replicas did not give it.
+    Sources(Vec<(BrokerId, Source)>, String),
+    /// They gave frames that do not fit.
+    Misfit(Vec<(BrokerId, Source)>, String),
+    /// It cannot be put in place here.
+    Here(String),
+}
+
+impl RangeRepairs {
+    /// Runs until the stop, and leaves no thread behind that writes to the data directory.
+    pub(crate) async fn run(self) {
+        let mut looks = every(INTERVAL);
+        let mut known = BTreeMap::<LogId, Progress>::new();
+        while self.stop.run_until_cancelled(looks.tick()).await.is_some() {
+            let hosted = self.replicas.hosted.load();
+            let is_damaged = |here: &&Arc<HostedPartition>| {
+                here.shared.role() != PartitionRole::Quarantined
+                    && !here.reader.damaged_ranges().is_empty()
+            };
+            let damaged: Vec<_> = hosted.replicas().filter(is_damaged).collect();
+            let mut before = std::mem::take(&mut known);
+            for log in damaged.iter().map(|here| here.reader.id()) {
+                known.insert(log, before.remove(&log).unwrap_or_default());
+            }
+            if !before.is_empty() {
+                // Dropping them removes files.
+                drop(tokio::task::spawn_blocking(move || drop(before)).await);
+            }
+            self.tell(&damaged, &known);
+            for here in &damaged {
+                let progress = known.entry(here.reader.id()).or_default();
+                self.attempt(here, progress).await;
+            }
+            self.tell(&damaged, &known);
+        }
+    }
+
+    fn tell(&self, damaged: &[&Arc<HostedPartition>], known: &BTreeMap<LogId, Progress>) {
+        let repair_command = self.replicas.health.repair_command();
+        let (mut findings, mut count) = (Vec::new(), 0);
+        for here in damaged {
+            let ranges = here.reader.damaged_ranges();
+            count += ranges.len();
+            if let Some((range, progress)) = ranges.first().zip(known.get(&here.reader.id())) {
+                let found = RangeFinding {
+                    topic: &here.topic.name,
+                    partition: here.index,
+                    range,
+                    range_count: ranges.len(),
+                    prospect: &progress.prospect,
+                    setback: &progress.setback,
+                    repair_command: &repair_command,
+                };
+                findings.push(found.into());
+            }
+        }
+        self.replicas.health.set_damaged_ranges(findings);
+        let count = i64::try_from(count).unwrap_or(i64::MAX);
+        self.metrics.damaged_ranges.set(count);
+    }
+
+    /// Tries to repair each range of a replica, and falls back on a rebuild.
+    async fn attempt(&self, here: &HostedPartition, progress: &mut Progress) {
+        let image = self.replicas.cluster.image();
+        let Some((topic, partition)) = placed(&image, here.topic.id, here.index) else {
+            return;
+        };
+        if here.is_sole_replica {
+            progress.prospect = Prospect::Alone;
+            return;
+        }
+        let Some((range, setback)) = self.repair_all(here, partition, progress).await else {
+            *progress = Progress::default();
+            return;
+        };
+        (progress.sources, progress.setback) = match setback {
+            Setback::Sources(sources, why) | Setback::Misfit(sources, why) => (sources, why),
+            Setback::Here(why) => (self.survey(here, partition, range.missing).await, why),
+        };
+        progress.failures = progress.failures.saturating_add(1);
+        if progress.failures == ATTEMPTS {
+            let reason = &progress.setback;
+            warn!(partition = ?here, reason, "a damaged range cannot be fetched");
+        }
+        self.hand_over(here, partition, &progress.sources);
+        if progress.failures < ATTEMPTS {
+            return;
+        }
+        let patient = Patient {
+            topic,
+            index: here.index,
+            partition,
+            replica: ReplicaId(here.reader.id().0),
+            failure: Failure {
+                failure_kind: FailureKind::Damaged,
+                reason: range.reason.to_string(),
+            },
+        };
+        progress.prospect = prospect(self.replicas.case(&patient), &progress.sources);
+        // Only the leader serves readers. With no whole replica to take over, they would wait for
+        // ever, even for records that a follower has.
+        here.reader.set_damage_lost(matches!(
+            progress.prospect,
+            Prospect::Scattered(_) | Prospect::NoSource | Prospect::Alone
+        ));
+        // A new replica is filled by the leader.
+        let leader = self.replicas.peers.leaders().get(partition.group);
+        let mut whole = whole(partition, &progress.sources);
+        if progress.prospect == Prospect::Rebuild
+            && leader.is_some_and(|leader| whole.any(|at| at.id == leader.replica))
+            && self.replicas.being_rebuilt(&image).len() < AT_ONCE
+        {
+            let rebuilding = self.replicas.rebuild(&patient);
+            self.stop.run_until_cancelled(rebuilding).await;
+        }
+    }
+
+    /// Returns the first range that is left, and why.
+    async fn repair_all(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        progress: &mut Progress,
+    ) -> Option<(DamagedRange, Setback)> {
+        let mut ranges = here.reader.damaged_ranges();
+        ranges.retain(|range| range.kind != DamageKind::Refilled);
+        let is_needed = |one: &SegmentRepair| match one {
+            SegmentRepair::Patch(patch) => patch.is_needed(),
+            SegmentRepair::Refill(refill) => ranges.iter().any(|range| refill.covers(range)),
+        };
+        progress.repairs.retain(is_needed);
+        let mut left = None;
+        for range in ranges {
+            // An earlier one may have been in the same segment.
+            if self.stop.is_cancelled() || !here.reader.damaged_ranges().contains(&range) {
+                continue;
+            }
+            if let Err(setback) = self.repair(here, partition, &range, progress).await {
+                left.get_or_insert((range, setback));
+            }
+        }
+        left
+    }
+
+    async fn repair(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        range: &DamagedRange,
+        progress: &mut Progress,
+    ) -> Result<(), Setback> {
+        if progress.paused_until.is_some_and(|at| Instant::now() < at) {
+            return Err(Setback::Here(progress.setback.clone()));
+        }
+        let commit = seal(here, range).await?;
+        let begun = progress.repairs.iter().position(|one| one.covers(range));
+        let repair = match begun {
+            Some(at) => progress.repairs.swap_remove(at),
+            None if range.kind == DamageKind::Gap => begin_refill(here, range).await?,
+            None => {
+                let (reader, range) = (here.reader.clone(), range.clone());
+                match on_disk(progress, move || reader.begin_repair(&range)).await? {
+                    Some(patch) => SegmentRepair::Patch(patch),
+                    None => return Ok(()),
+                }
+            }
+        };
+        let is_patch = matches!(repair, SegmentRepair::Patch(_));
+        let mut done = self
+            .complete(here, partition, repair, commit, progress)
+            .await;
+        if is_patch && matches!(done, Err(Setback::Misfit(..))) {
+            let refill = begin_refill(here, range).await?;
+            // The patch was put aside last.
+            progress.repairs.pop();
+            done = self
+                .complete(here, partition, refill, commit, progress)
+                .await;
+        }
+        done?;
+        self.metrics.repaired_segments.inc();
+        info!(
+            partition = ?here,
+            damage = &*range.reason,
+            "a damaged segment was repaired from another replica"
+        );
+        Ok(())
+    }
+
+    /// Fetches what `repair` lacks and puts it in place, or puts it aside for the next attempt.
+    async fn complete(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        mut repair: SegmentRepair,
+        commit: RaftIndex,
+        progress: &mut Progress,
+    ) -> Result<(), Setback> {
+        while let Some(wanted) = repair.wanted() {
+            let taken;
+            (repair, taken) = if wanted.to <= commit.next() {
+                self.fetch(here, partition, repair, wanted, progress)
+                    .await?
+            } else {
+                let why = "they are not committed yet".to_owned();
+                (repair, Err(Setback::Here(why)))
+            };
+            if taken.is_err() {
+                progress.repairs.push(repair);
+                return taken;
+            }
+        }
+        match repair {
+            SegmentRepair::Patch(patch) => on_disk(progress, move || patch.finish()).await,
+            SegmentRepair::Refill(refill) => {
+                let refilled = Box::new(on_disk(progress, move || refill.finish()).await?);
+                let install = here.repair(|answer| RepairStep::InstallRefilled(refilled, answer));
+                install.await.map_err(Setback::Here)
+            }
+        }
+    }
+
+    /// Asks one replica after the other for the next piece. The repair is lost with the outer
+    /// error only.
+    async fn fetch(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        mut repair: SegmentRepair,
+        wanted: MissingFrames,
+        progress: &mut Progress,
+    ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
+        let mut sources = Vec::new();
+        let (mut why, mut misfit) = ("no other replica sent them".to_owned(), None);
+        for other in self.others(partition) {
+            let (source, frames) = self.ask(here, partition, other, wanted).await;
+            sources.push((other.broker, source));
+            let frames = match frames {
+                Ok(Some(frames)) => frames,
+                Ok(None) => continue,
+                Err(refusal) => {
+                    why = refusal;
+                    continue;
+                }
+            };
+            let taking = move || match repair.take(&frames) {
+                Ok(()) => Ok((repair, None)),
+                Err(highwater_storage::Error::Invalid { reason }) => Ok((repair, Some(reason))),
+                Err(error) => Err(error),
+            };
+            (repair, misfit) = on_disk(progress, taking).await?;
+            if misfit.is_none() {
+                return Ok((repair, Ok(())));
+            }
+        }
+        let setback = match misfit {
+            Some(why) => Setback::Misfit(sources, why),
+            None => Setback::Sources(sources, why),
+        };
+        Ok((repair, Err(setback)))
+    }
+
+    /// Finds out how the other replicas stand, without taking their frames.
+    async fn survey(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        missing: MissingFrames,
+    ) -> Vec<(BrokerId, Source)> {
+        let first = MissingFrames {
+            to: missing.from.next(),
+            ..missing
+        };
+        let mut sources = Vec::new();
+        for other in self.others(partition) {
+            let (source, _) = self.ask(here, partition, other, first).await;
+            sources.push((other.broker, source));
+        }
+        sources
+    }
+
+    /// The replicas on other brokers that hold the partition, or are being filled with it.
+    fn others(&self, partition: &Partition) -> Vec<ReplicaAssignment> {
+        let brokers = partition.one_per_broker().map(|at| at.broker);
+        let others = brokers.filter(|broker| *broker != self.replicas.me);
+        let others = others.filter_map(|broker| partition.replica_on(broker).copied());
+        others.collect()
+    }
+
+    /// How another replica stands, and its frames or why it will never send any.
+    async fn ask(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        other: ReplicaAssignment,
+        wanted: MissingFrames,
+    ) -> (Source, Result<Option<ExportedFrames>, String>) {
+        let peers = &self.replicas.peers;
+        let is_up = peers.liveness().borrow().contains(&other.broker);
+        if !is_up {
+            return (Source::Unreachable, Ok(None));
+        }
+        let asking = fetch_range(peers, other.broker, here, wanted);
+        let answer = self.stop.run_until_cancelled(asking).await;
+        let keeps_up = self.keeps_up(partition, other.id);
+        let whole_if = |is_whole| match is_whole {
+            true => Source::Whole,
+            false => Source::Partial,
+        };
+        match answer {
+            Some(Ok(answer)) if answer.is_range_damaged => (Source::Damaged, Ok(None)),
+            Some(Ok(answer)) => {
+                let is_damaged = answer.is_damaged;
+                let frames = exported(answer);
+                let is_whole = !is_damaged && (keeps_up || frames.is_some());
+                (whole_if(is_whole), Ok(frames))
+            }
+            // Such a version leaves its group when it knows of damage.
+            Some(Err(status)) if status.code() == Code::Unimplemented => {
+                let why = format!("broker {} runs an older version", other.broker);
+                (whole_if(keeps_up), Err(why))
+            }
+            Some(Err(status)) => {
+                debug!(partition = ?here, broker = %other.broker, %status, "no range was fetched");
+                (Source::Unreachable, Ok(None))
+            }
+            None => (Source::Unreachable, Ok(None)),
+        }
+    }
+
+    fn keeps_up(&self, partition: &Partition, replica: ReplicaId) -> bool {
+        let leader = self.replicas.peers.leaders().get(partition.group);
+        leader.is_some_and(|leader| leader.in_sync.contains(&replica))
+    }
+
+    /// Lets a whole replica lead, so that readers and new replicas get everything.
+    fn hand_over(
+        &self,
+        here: &HostedPartition,
+        partition: &Partition,
+        sources: &[(BrokerId, Source)],
+    ) {
+        let successor = whole(partition, sources).find(|at| self.keeps_up(partition, at.id));
+        if let Some(successor) = successor.filter(|_| here.shared.role().is_serving()) {
+            let (group, to) = (here.group, successor.id);
+            let transfer = ShardOperation::TransferLeader { group, to };
+            if let Err(error) = here.shards.operate(group, transfer) {
+                debug!(partition = ?here, %error, "a damaged leader cannot hand over yet");
+            }
+        }
+    }
+}
+
+/// The replicas that were found whole.
+fn whole<'a>(
+    partition: &'a Partition,
+    sources: &'a [(BrokerId, Source)],
+) -> impl Iterator<Item = &'a ReplicaAssignment> {
+    let whole = sources.iter().filter(|(_, at)| *at == Source::Whole);
+    whole.filter_map(|(broker, _)| partition.replica_on(*broker))
+}
+
+async fn begin_refill(
+    here: &HostedPartition,
+    range: &DamagedRange,
+) -> Result<SegmentRepair, Setback> {
+    let begun = here.repair(|answer| RepairStep::BeginRefill(range.clone(), answer));
+    let refill = begun.await.map_err(Setback::Here)?;
+    Ok(SegmentRepair::Refill(Box::new(refill)))
+}
+
+/// Closes the active segment if `range` is in it, and returns the replica's commit index.
+async fn seal(here: &HostedPartition, range: &DamagedRange) -> Result<RaftIndex, Setback> {
+    let busy = || Setback::Here("the replica does not answer".to_owned());
+    let (group, segments) = (here.group, here.reader.segments());
+    if (segments.last()).is_some_and(|last| !last.sealed && last.first_index < range.missing.to) {
+        let rolled = here.shards.operate(group, ShardOperation::Roll { group });
+        rolled.map_err(|_| busy())?;
+    }
+    // A shard takes its operations in order.
+    let status = here.shards.status(group).await.ok().flatten();
+    let status = status.filter(|status| status.replica.0 == here.reader.id().0);
+    status.map(|status| status.commit).ok_or_else(busy)
+}
+
+/// Runs work that blocks, and pauses the repairs of the replica if it fails.
+async fn on_disk<T: Send + 'static>(
+    progress: &mut Progress,
+    work: impl FnOnce() -> highwater_storage::Result<T> + Send + 'static,
+) -> Result<T, Setback> {
+    let why = match tokio::task::spawn_blocking(work).await {
+        Ok(Ok(done)) => return Ok(done),
+        Ok(Err(error)) => error.to_string(),
+        Err(panic) => panic.to_string(),
+    };
+    progress.paused_until = Some(Instant::now() + AFTER_DISK_ERROR);
+    Err(Setback::Here(why))
+}

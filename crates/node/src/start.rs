@@ -1,0 +1,451 @@
+//! The startup steps after the data directory is open: start the shards, join the cluster, and
+//! serve.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use highwater_cluster::api_error::REMOVED_BROKER;
+use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
+use highwater_cluster::trusted_clock::TrustedClock;
+use highwater_cluster::{
+    ControllerClient, Coordination, MemberOwners, Partitions, Ranges, TransactionSteps, Watermarks,
+};
+use highwater_config::Config;
+use highwater_consensus::Clock;
+use highwater_consensus::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
+use highwater_controller::{ClusterImage, ClusterView, LATEST_FEATURE_LEVEL, Registration};
+use highwater_machines::{GroupMachine, Hosted};
+use highwater_net::Listener;
+use highwater_net::health::{Health, Readiness};
+use highwater_net::metrics::{self, Metrics};
+use highwater_partition::Leaderships;
+use highwater_proto::BrokerId;
+use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
+use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
+use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
+use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
+use highwater_storage::{Part, Store};
+use rand::Rng as _;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::balance::Balance;
+use super::cleaner::Cleaner;
+use super::controller_membership::ControllerMembership;
+use super::controller_start::{ControllerStart, fork};
+use super::copies::CopyCheck;
+use super::data_directory::Recovered;
+use super::engine::Engine;
+use super::reassignment::Reassigner;
+use super::reconciler::{self, Reconciler};
+use super::replica_repair::{RangeRepairs, ReplicaRepair};
+use super::room::Room;
+use super::scrubber::Scrubber;
+use super::tasks::Tasks;
+use super::timekeeping::Timekeeping;
+use super::transaction_upkeep::TransactionUpkeep;
+use super::{
+    Error, Node, auth_comparison, controller_service, group_upkeep, note_displacement,
+    note_removal, removal, strangers, upkeep,
+};
+
+/// Bytes of one step of a transaction, which may carry all offsets of a commit.
+const MAX_STEP_BYTES: usize = 64 << 20;
+
+/// A node whose shards are running. A failed or cancelled start drops it, which stops everything
+/// started so far.
+pub(super) struct Running {
+    config: Arc<Config>,
+    hosted: Arc<Hosted>,
+    cluster: Arc<ClusterView>,
+    controller: ControllerClient,
+    peers: Peers,
+    member_owners: Arc<MemberOwners>,
+    clock: Arc<TrustedClock>,
+    shards: Shards<GroupMachine>,
+    store: Arc<Store>,
+    transaction_metrics: metrics::Transactions,
+    compaction_metrics: metrics::Compaction,
+    scrub_metrics: metrics::Scrub,
+    tasks: Tasks,
+    engine: Engine,
+}
+
+impl Running {
+    /// Starts the shards, and serves peers if there is a peer listener.
+    pub(super) fn start(
+        config: &Arc<Config>,
+        recovered: &Recovered,
+        clock: Clock,
+        metrics: &Metrics,
+        peer_listener: Option<Listener>,
+    ) -> Result<Self, Error> {
+        let leaderships = Arc::new(Leaderships::since(SystemTime::now()));
+        let hosted = Arc::new(Hosted::new(Arc::clone(&leaderships)));
+        let trusted_clock = Arc::new(TrustedClock::new(clock.clone(), recovered.last_time));
+        let peers = Peers::new(PeersSpec {
+            config,
+            me: me(config, recovered),
+            // No peer is called or listened to before `CopyCheck` sets it.
+            cluster_id: None,
+            is_reachable: peer_listener.is_some(),
+            tls: peer_listener
+                .as_ref()
+                .and_then(Listener::tls)
+                .filter(|_| !config.server.peer.connect_plaintext)
+                .cloned(),
+            clock: Arc::clone(&trusted_clock),
+            leaderships,
+            metrics: metrics.peers.clone(),
+        });
+        for (directory, number) in recovered.controller.registrations.last_starts() {
+            peers.routes().note_start(directory, number);
+        }
+        let store = Arc::clone(&recovered.store);
+        let (shards, threads) = start_shards(config, &store, metrics.raft.clone(), &peers, clock)?;
+        let cluster = Arc::new(ClusterView::default());
+        let running = Self {
+            config: Arc::clone(config),
+            engine: Engine::new(threads, Arc::clone(&store)),
+            tasks: Tasks::new(),
+            controller: ControllerClient::new(
+                shards.clone(),
+                Arc::clone(&cluster),
+                peers.clone(),
+                Arc::clone(&hosted),
+                config.requests.timeout(),
+            ),
+            hosted,
+            cluster,
+            peers,
+            member_owners: Arc::default(),
+            clock: trusted_clock,
+            transaction_metrics: metrics.transactions.clone(),
+            compaction_metrics: metrics.compaction.clone(),
+            scrub_metrics: metrics.scrub.clone(),
+            shards,
+            store,
+        };
+        if let Some(listener) = peer_listener {
+            running.answer_brokers(listener);
+        }
+        Ok(running)
+    }
+
+    fn answer_brokers(&self, listener: Listener) {
+        let answering = controller_service::Controller {
+            client: self.controller.clone(),
+            cluster: Arc::clone(&self.cluster),
+            peers: self.peers.clone(),
+        };
+        let transactions = TransactionServiceServer::new(self.transaction_steps())
+            .max_decoding_message_size(MAX_STEP_BYTES);
+        let services = self
+            .peers
+            .services(self.shards.clone())
+            .add_service(ControllerServiceServer::new(answering))
+            .add_service(transactions)
+            .add_service(RangeServiceServer::new(Ranges {
+                hosted: Arc::clone(&self.hosted),
+                cluster: Arc::clone(&self.cluster),
+            }))
+            .add_service(WatermarkServiceServer::new(Watermarks {
+                hosted: Arc::clone(&self.hosted),
+                cluster: Arc::clone(&self.cluster),
+            }));
+        let counting = self.peers.counting();
+        self.tasks
+            .spawn_until(|stop| peer::serve(listener, services, counting, stop));
+        let (shards, cluster) = (self.shards.clone(), Arc::clone(&self.cluster));
+        self.tasks
+            .spawn_until(|stop| self.peers.clone().run(shards, cluster, stop));
+    }
+
+    /// Founds the cluster, joins it, or rejoins it as `me`. Reports to `readiness` what it is
+    /// waiting for.
+    ///
+    /// # Errors
+    /// The step that failed, with advice on how to fix it.
+    pub(super) async fn join(
+        &self,
+        recovered: &mut Recovered,
+        me: Registration,
+        readiness: &Readiness,
+    ) -> Result<(), Error> {
+        let copies = CopyCheck::new(&self.config, &self.peers, recovered);
+        copies.enter_cluster().await?;
+        let mut logs = std::mem::take(&mut recovered.controller);
+        let mut start = ControllerStart {
+            config: &self.config,
+            shards: &self.shards,
+            cluster: &self.cluster,
+            peers: &self.peers,
+            controller: &self.controller,
+            store: &self.store,
+            identity: recovered.identity,
+            me,
+            readiness,
+            new_cluster_id: recovered.new_cluster_id,
+        };
+        let begun = start.begin_again(&mut logs).await?;
+        // No member may be added before the controller recovery is durable.
+        let controller_membership = ControllerMembership {
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            controller: self.controller.clone(),
+            wanted_voters: self.config.cluster.controller_voters,
+        };
+        self.tasks.spawn(controller_membership.run());
+        if let Some(new) = recovered
+            .new_cluster_id
+            .filter(|new| new.part == Part::Stays)
+        {
+            let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
+            self.tasks
+                .spawn(fork::propose(controller, cluster, new.cluster));
+        }
+        let holds_others = !recovered.logs.is_empty();
+        let findings = tokio::select! {
+            started = start.run(logs, begun, holds_others) => {
+                started.map_err(|error| self.explained(error))
+            }
+            error = copies.refused(&self.cluster) => Err(error),
+            () = removal::removed(&self.peers, &self.cluster) => Err(Error::removed(&self.config)),
+        };
+        recovered.findings.extend(findings?);
+        self.peers.routes().forget_given();
+        Ok(())
+    }
+
+    /// The error of its own that a refusal by the cluster has, if any.
+    fn explained(&self, error: Error) -> Error {
+        let Error::Join(refused) = &error else {
+            return error;
+        };
+        if refused.metadata.contains_key(REMOVED_BROKER) {
+            return Error::removed(&self.config);
+        }
+        match refused.metadata.get(RUNNING_AT) {
+            Some(address) => Error::duplicate(&self.config, address.clone()),
+            None => error,
+        }
+    }
+
+    /// Starts the replicas assigned to this broker, and their background tasks.
+    pub(super) async fn serve(self, recovered: Recovered) -> Node {
+        let health = Arc::new(Health::new(
+            Arc::clone(&self.store),
+            self.config.data_dir.display().to_string(),
+            recovered.findings,
+            recovered.damaged,
+        ));
+        let found = recovered.logs.into_iter();
+        let (reconciler, reconciled) = Reconciler::new(reconciler::Parts {
+            config: Arc::clone(&self.config),
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            controller: self.controller.clone(),
+            hosted: Arc::clone(&self.hosted),
+            health: Arc::clone(&health),
+            recovered: found.map(|(id, log)| (id, FoundLog::new(log))).collect(),
+        });
+        self.tasks.spawn(reconciler.run());
+        self.wait_for_replicas(reconciled.clone()).await;
+        let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
+        self.look_after_replicas(&health, &coordination);
+        self.look_after_transactions();
+        self.start_cleaner();
+        let removed = CancellationToken::new();
+        self.look_after_broker(&health, &removed);
+        let (told, displaced) = watch::channel(None);
+        let (config, peers) = (Arc::clone(&self.config), self.peers.clone());
+        self.tasks
+            .spawn(note_displacement(config, peers, Arc::clone(&health), told));
+        Node {
+            transaction_steps: self.transaction_steps(),
+            hosted: self.hosted,
+            coordination,
+            cluster: self.cluster,
+            reconciled,
+            controller: self.controller,
+            health,
+            shards: self.shards,
+            peers: self.peers,
+            removed,
+            displaced,
+            engine: self.engine,
+            tasks: self.tasks,
+        }
+    }
+
+    async fn wait_for_replicas(&self, mut reconciled: watch::Receiver<Arc<ClusterImage>>) {
+        let version = self.cluster.image().version();
+        // The reconciler ends only with the node.
+        drop(
+            reconciled
+                .wait_for(|image| image.version() >= version)
+                .await,
+        );
+    }
+
+    fn look_after_replicas(&self, health: &Arc<Health>, coordination: &Arc<Coordination>) {
+        let balance = Balance {
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
+        };
+        self.tasks.spawn(balance.run());
+        self.tasks.spawn(group_upkeep::run(
+            self.config.groups.clone(),
+            Arc::clone(&self.hosted),
+            Arc::clone(coordination),
+            Arc::clone(&self.clock),
+        ));
+        let reassigner = Reassigner {
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
+            controller: self.controller.clone(),
+            at_once: self.config.cluster.moves_at_once,
+        };
+        self.tasks.spawn(reassigner.run());
+        let replica_repair = ReplicaRepair {
+            me: BrokerId(self.config.broker_id),
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
+            controller: self.controller.clone(),
+            health: Arc::clone(health),
+        };
+        self.look_for_damage(replica_repair.clone());
+        self.tasks.spawn(replica_repair.run());
+        self.tasks.spawn(upkeep::run(
+            Arc::clone(&self.config),
+            Arc::clone(&self.hosted),
+            Arc::clone(health),
+            self.shards.clone(),
+            Arc::clone(&self.clock),
+        ));
+    }
+
+    fn look_for_damage(&self, replicas: ReplicaRepair) {
+        let scrubber = Scrubber {
+            config: self.config.scrub.clone(),
+            hosted: Arc::clone(&self.hosted),
+            metrics: self.scrub_metrics.clone(),
+        };
+        self.tasks.spawn(scrubber.run());
+        self.tasks.spawn_until(|stop| {
+            let repairs = RangeRepairs {
+                replicas,
+                metrics: self.scrub_metrics.clone(),
+                stop,
+            };
+            repairs.run()
+        });
+    }
+
+    fn transaction_steps(&self) -> TransactionSteps {
+        let (cluster, hosted) = (Arc::clone(&self.cluster), Arc::clone(&self.hosted));
+        TransactionSteps {
+            owners: Arc::clone(&self.member_owners),
+            partitions: Partitions::new(self.peers.me().broker, cluster, hosted, &self.peers),
+            peers: self.peers.clone(),
+            controller: self.controller.clone(),
+        }
+    }
+
+    fn look_after_transactions(&self) {
+        let upkeep = Arc::new(TransactionUpkeep {
+            steps: self.transaction_steps(),
+            clock: Arc::clone(&self.clock),
+            metrics: self.transaction_metrics.clone(),
+        });
+        self.tasks.spawn(Arc::clone(&upkeep).run());
+        self.tasks
+            .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
+    }
+
+    fn start_cleaner(&self) {
+        let cleaner = Cleaner {
+            config: Arc::clone(&self.config),
+            hosted: Arc::clone(&self.hosted),
+            shards: self.shards.clone(),
+            store: Arc::clone(&self.store),
+            controller: self.controller.clone(),
+            peers: self.peers.clone(),
+            metrics: self.compaction_metrics.clone(),
+            throttle: Throttle::new(self.config.compaction.bytes_per_second),
+        };
+        self.tasks.spawn_until(|stop| cleaner.run(stop));
+    }
+
+    fn look_after_broker(&self, health: &Arc<Health>, removed: &CancellationToken) {
+        self.tasks.spawn(note_removal(
+            Arc::clone(&self.config),
+            self.peers.clone(),
+            Arc::clone(&self.cluster),
+            Arc::clone(health),
+            removed.clone(),
+        ));
+        self.tasks
+            .spawn(strangers::tell(self.peers.clone(), Arc::clone(health)));
+        self.tasks
+            .spawn(auth_comparison::run(self.peers.clone(), Arc::clone(health)));
+        let room = Room {
+            period: Duration::from_millis(u64::from(self.config.upkeep.disk_check_ms)),
+            health: Arc::clone(health),
+            shards: self.shards.clone(),
+            peers: self.peers.clone(),
+        };
+        self.tasks.spawn_until(|stop| room.run(stop));
+        let timekeeping = Timekeeping {
+            clock: Arc::clone(&self.clock),
+            store: Arc::clone(&self.store),
+            health: Arc::clone(health),
+            peers: self.peers.clone(),
+        };
+        self.tasks.spawn_until(|stop| timekeeping.run(stop));
+    }
+}
+
+/// This broker's identity toward its peers.
+fn me(config: &Config, recovered: &Recovered) -> LocalBroker {
+    let identity = &recovered.identity;
+    LocalBroker {
+        broker: BrokerId(config.broker_id),
+        incarnation_id: identity.incarnation,
+        run_id: rand::rng().random(),
+        feature_level: LATEST_FEATURE_LEVEL,
+        seeds: config.cluster.seeds.clone(),
+        client_auth: auth_comparison::summary(&config.auth),
+        was_empty: identity.cluster.is_none()
+            && recovered.logs.is_empty()
+            && recovered.controller.newest.is_none(),
+    }
+}
+
+fn start_shards(
+    config: &Config,
+    store: &Arc<Store>,
+    instruments: Instruments,
+    peers: &Peers,
+    clock: Clock,
+) -> Result<(Shards<GroupMachine>, ShardThreads<GroupMachine>), Error> {
+    let count = NonZeroUsize::new(config.shards.thread_count()).unwrap_or(NonZeroUsize::MIN);
+    let mut random = rand::rng();
+    let spec = ShardsSpec {
+        store: Arc::clone(store),
+        config: config.shards.to_raft(config.requests.max_produce_bytes),
+        count,
+        seed: &mut || random.random(),
+        transport: &mut || peers.transport(),
+        instruments,
+        clock,
+    };
+    Shards::start(spec).map_err(Error::Raft)
+}

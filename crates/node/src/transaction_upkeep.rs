@@ -1,0 +1,227 @@
+//! Brings the transactions of the coordinators that are led here to an end: delivers markers,
+//! aborts what has timed out, and settles parallel commits whose request is gone.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::select_all;
+use highwater_cluster::trusted_clock::TrustedClock;
+use highwater_cluster::{SentCommand, TransactionSteps};
+use highwater_controller::Feature;
+use highwater_coordinator::transaction::{Action, Answer, Command, Owner, Phase, Transaction};
+use highwater_machines::HostedCoordinator;
+use highwater_net::metrics;
+use highwater_proto::transaction::Outcome;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::tasks::every;
+
+/// Time between two checks of all unfinished transactions.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// How long a parallel commit is left to its request. A probe that overtakes a batch aborts it.
+const STAGING_GRACE: Duration = Duration::from_secs(2);
+
+/// See the module's documentation.
+pub(super) struct TransactionUpkeep {
+    pub(super) steps: TransactionSteps,
+    pub(super) clock: Arc<TrustedClock>,
+    pub(super) metrics: metrics::Transactions,
+}
+
+/// An unfinished transaction in one phase.
+struct Tracked {
+    transaction: Arc<Transaction>,
+    /// When this broker first saw it in this phase.
+    since: Instant,
+    /// The task that takes it to the next phase.
+    task: Option<AbortHandle>,
+}
+
+#[derive(Default)]
+struct Work {
+    tracked: HashMap<Owner, Tracked>,
+    tasks: JoinSet<()>,
+}
+
+impl TransactionUpkeep {
+    /// Runs until it is dropped.
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut checks, mut work) = (every(INTERVAL), Work::default());
+        loop {
+            let hosted = self.steps.partitions.hosted.load();
+            let coordinators: Vec<_> = hosted.coordinators().cloned().collect();
+            drop(hosted);
+            tokio::select! {
+                _ = checks.tick() => self.check_all(&coordinators, &mut work),
+                coordinator = next_decision(&coordinators) => self.deliver(coordinator, &mut work),
+            }
+            while work.tasks.try_join_next().is_some() {}
+        }
+    }
+
+    /// Whether the cluster can have transactions at all.
+    pub(super) fn is_needed(&self) -> bool {
+        let image = self.steps.partitions.cluster.image();
+        image.has_feature(Feature::Transactions)
+    }
+
+    /// Starts the delivery of markers for the decided transactions of a coordinator.
+    fn deliver(self: &Arc<Self>, coordinator: &HostedCoordinator, work: &mut Work) {
+        for (owner, transaction) in led(coordinator, |phase| matches!(phase, Phase::Prepare(_))) {
+            let tracked = Tracked::new(transaction, work.tracked.remove(&owner));
+            self.follow(coordinator, owner, tracked, work);
+        }
+    }
+
+    fn check_all(self: &Arc<Self>, coordinators: &[HostedCoordinator], work: &mut Work) {
+        if !self.is_needed() {
+            return;
+        }
+        let mut before = std::mem::take(&mut work.tracked);
+        for coordinator in coordinators {
+            // After a restart, no client may come to wake it.
+            coordinator.partition.elect_if_needed();
+            for (owner, transaction) in led(coordinator, Phase::is_unfinished) {
+                let tracked = Tracked::new(transaction, before.remove(&owner));
+                self.follow(coordinator, owner, tracked, work);
+            }
+        }
+        before.into_values().for_each(Tracked::give_up);
+        let oldest = work.tracked.values().map(|tracked| self.age(tracked)).max();
+        self.metrics
+            .oldest_seconds
+            .set(oldest.unwrap_or_default().as_secs_f64());
+        self.metrics
+            .open
+            .set(work.tracked.len().try_into().unwrap_or(i64::MAX));
+    }
+
+    /// Starts the task that a transaction needs, if it needs one and has none.
+    fn follow(
+        self: &Arc<Self>,
+        coordinator: &HostedCoordinator,
+        owner: Owner,
+        mut tracked: Tracked,
+        work: &mut Work,
+    ) {
+        let transaction = Arc::clone(&tracked.transaction);
+        let is_due = match transaction.phase {
+            Phase::Ongoing => self.age(&tracked).as_millis() >= u128::from(transaction.timeout_ms),
+            Phase::Staging => tracked.since.elapsed() >= STAGING_GRACE,
+            _ => true,
+        };
+        if is_due && tracked.task.as_ref().is_none_or(AbortHandle::is_finished) {
+            let advancing =
+                Arc::clone(self).advance(coordinator.clone(), owner.clone(), transaction);
+            tracked.task = Some(work.tasks.spawn(advancing));
+        }
+        work.tracked.insert(owner, tracked);
+    }
+
+    /// The time of day carries the age over leader changes. The monotonic clock ends a transaction
+    /// even if the time of day is in doubt.
+    fn age(&self, tracked: &Tracked) -> Duration {
+        let ms = self
+            .clock
+            .now()
+            .map_or(0, |now| now.0.saturating_sub(tracked.transaction.since_ms));
+        tracked
+            .since
+            .elapsed()
+            .max(Duration::from_millis(ms.try_into().unwrap_or(0)))
+    }
+
+    async fn advance(
+        self: Arc<Self>,
+        coordinator: HostedCoordinator,
+        owner: Owner,
+        transaction: Arc<Transaction>,
+    ) {
+        let Transaction {
+            number,
+            timeout_ms,
+            phase,
+            ..
+        } = *transaction;
+        let action = match phase {
+            Phase::Prepare(outcome) => {
+                self.steps.deliver_markers(&transaction, outcome).await;
+                match outcome {
+                    Outcome::Commit => self.metrics.committed.inc(),
+                    Outcome::Abort => self.metrics.aborted.inc(),
+                }
+                Action::Complete(number)
+            }
+            Phase::Staging => Action::Settle(number, self.steps.probe(&transaction).await),
+            _ => Action::Abort(number),
+        };
+        let sent = SentCommand::new(&coordinator, Command::Act(owner.clone(), action), 0, None);
+        if matches!(phase, Phase::Prepare(_)) {
+            // The commit can be answered: the client's next request queues after the completion.
+            coordinator.view.wake(&[owner.delivery_key(number)]);
+        }
+        match sent.answer(&coordinator).await {
+            Ok(Answer::Done) if phase == Phase::Ongoing => {
+                self.metrics.timed_out.inc();
+                info!(%owner, timeout_ms, "aborted a transaction that timed out");
+            }
+            Ok(_) => {}
+            Err(error) => debug!(%owner, %error, "a transaction cannot be advanced now"),
+        }
+    }
+}
+
+impl Tracked {
+    /// Continues `before` if that is about the same phase of the same transaction.
+    fn new(transaction: Arc<Transaction>, before: Option<Self>) -> Self {
+        let key = |of: &Transaction| (of.number, of.phase);
+        if let Some(before) = before {
+            if key(&before.transaction) == key(&transaction) {
+                return Self {
+                    transaction,
+                    ..before
+                };
+            }
+            before.give_up();
+        }
+        Self {
+            transaction,
+            since: Instant::now(),
+            task: None,
+        }
+    }
+
+    /// Stops a task that would otherwise keep trying.
+    fn give_up(self) {
+        if let Some(task) = self.task.filter(|_| self.transaction.phase.is_ending()) {
+            task.abort();
+        }
+    }
+}
+
+/// The unfinished transactions of a coordinator, if it is led here.
+fn led(
+    coordinator: &HostedCoordinator,
+    is_wanted: fn(Phase) -> bool,
+) -> Vec<(Owner, Arc<Transaction>)> {
+    if !coordinator.partition.shared.role().is_serving() {
+        return Vec::new();
+    }
+    coordinator.view.transactions.unfinished(is_wanted)
+}
+
+/// The next coordinator that decides a transaction.
+async fn next_decision(coordinators: &[HostedCoordinator]) -> &HostedCoordinator {
+    if coordinators.is_empty() {
+        return std::future::pending().await;
+    }
+    let decisions = select_all(
+        coordinators
+            .iter()
+            .map(|one| Box::pin(one.view.transactions.decided())),
+    );
+    &coordinators[decisions.await.1]
+}

@@ -1,0 +1,198 @@
+//! Periodic work: retention, rolling active segments, expiring idempotent producers, and releasing
+//! the resources of idle partitions. While the clock is not trusted, nothing is deleted because of
+//! its age.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cluster::trusted_clock::TrustedClock;
+use highwater_config::Config;
+use highwater_consensus::machine::Timestamp;
+use highwater_consensus::{Acks, GroupId, Reply, ShardOperation, Shards};
+use highwater_machines::{self as replica, GroupMachine, Hosted, HostedPartition};
+use highwater_net::health::Health;
+use highwater_partition::retention::{
+    Appended, SegmentAges, new_log_start, should_roll, wants_note,
+};
+use highwater_partition::{Command, PartitionRole, Response, TrimTo};
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::tasks::every;
+
+/// How long a partition is idle before its files are closed, at most twice that. What was written
+/// by then is checkpointed first, so that a start of many idle partitions has nothing to do for
+/// them.
+const IDLE_MS: u32 = 60_000;
+/// Interval between checks of size-limited partitions while there are writes: records arrive faster
+/// than they age.
+const SIZE_CHECK_MS: u32 = 1_000;
+/// Memory of a command, for the mailbox.
+const COMMAND_BYTES: usize = 64;
+/// How long a partition may take to answer. Unfinished work is retried at the next check.
+const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+/// Maximum partitions per check that record the time in their log. Leaves mailbox capacity for
+/// produce requests.
+const NOTES_AT_ONCE: usize = 1_000;
+
+/// Runs until it is dropped.
+pub(super) async fn run(
+    config: Arc<Config>,
+    hosted: Arc<Hosted>,
+    health: Arc<Health>,
+    shards: Shards<GroupMachine>,
+    clock: Arc<TrustedClock>,
+) {
+    let store = health.store();
+    let timer = |period_ms: u32| every(Duration::from_millis(u64::from(period_ms)));
+    let mut retention = timer(config.upkeep.retention_check_ms);
+    let mut size = timer(config.upkeep.retention_check_ms.min(SIZE_CHECK_MS));
+    let mut written_bytes = store.written_bytes();
+    let mut producers = timer(config.upkeep.producer_check_ms);
+    let mut idle = timer(IDLE_MS);
+    let mut ages = HashMap::new();
+    loop {
+        tokio::select! {
+            _ = retention.tick() => retain(&hosted, &mut ages, &clock).await,
+            _ = size.tick() => {
+                let written_before = std::mem::replace(&mut written_bytes, store.written_bytes());
+                if written_before != written_bytes {
+                    retain_by_size(&hosted, &mut ages, &clock).await;
+                }
+            }
+            _ = producers.tick() => expire_producers(&hosted, &clock).await,
+            _ = idle.tick() => rest(&health, &shards).await,
+        }
+    }
+}
+
+/// Closes idle files, and requests a checkpoint of everything changed since the last call.
+async fn rest(health: &Arc<Health>, shards: &Shards<GroupMachine>) {
+    let closing = Arc::clone(health);
+    // Only a panic, which has been logged, makes it fail.
+    drop(spawn_blocking(move || closing.store().close_unused_segments()).await);
+    if health.store().is_behind() {
+        shards.request_checkpoint();
+    }
+}
+
+/// Rolls the segments that are due, and removes those beyond the retention time or size. Records
+/// the time in the logs that are due for it.
+async fn retain(hosted: &Hosted, ages: &mut HashMap<GroupId, SegmentAges>, clock: &TrustedClock) {
+    let partitions = hosted.load();
+    let mut kept = HashMap::new();
+    let mut notes = 0;
+    for partition in partitions.iter() {
+        let mut seen = ages.remove(&partition.group).unwrap_or_default();
+        // Each removal waits for its answer: the clock may have been set since the one before.
+        let now = clock.now();
+        if let Some(now) = now.filter(|_| notes < NOTES_AT_ONCE) {
+            notes += usize::from(note_time(partition, now));
+        }
+        retain_one(partition, &mut seen, now).await;
+        kept.insert(partition.group, seen);
+    }
+    *ages = kept;
+}
+
+/// Records the time in a partition's log, if that is due.
+fn note_time(partition: &HostedPartition, now: Timestamp) -> bool {
+    let shared = &partition.shared;
+    let high_watermark = shared.high_watermark();
+    let is_due =
+        may_lead(partition) && wants_note(&shared.marks(), &shared.config(), now, high_watermark);
+    if is_due {
+        // The reply is ignored: a lost command is repeated after the next check.
+        let (reply, _) = Reply::once();
+        let note = Command::NoteTime { trusted: now };
+        partition.send(note, COMMAND_BYTES, Acks::default(), reply);
+    }
+    is_due
+}
+
+/// Applies retention to the partitions that have a size limit.
+async fn retain_by_size(
+    hosted: &Hosted,
+    ages: &mut HashMap<GroupId, SegmentAges>,
+    clock: &TrustedClock,
+) {
+    let partitions = hosted.load();
+    let limited =
+        |partition: &&Arc<HostedPartition>| partition.shared.config().size_limit_bytes().is_some();
+    for partition in partitions.iter().filter(limited) {
+        let seen = ages.entry(partition.group).or_default();
+        retain_one(partition, seen, clock.now()).await;
+    }
+}
+
+/// Without a trusted clock, only retention by size applies.
+async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Option<Timestamp>) {
+    // Most partitions need no answer, and thousands in a row would hold up the thread.
+    tokio::task::coop::consume_budget().await;
+    let shared = &partition.shared;
+    let config = shared.config();
+    let segments = partition.reader.segments();
+    if let Some(now) = now {
+        ages.observe(&segments, now);
+    }
+    let marks = &shared.marks();
+    let appended = Appended { ages, marks };
+    if now.is_some_and(|now| should_roll(&segments, appended, &config, now)) {
+        let roll = ShardOperation::Roll {
+            group: partition.group,
+        };
+        if let Err(error) = partition.shards.operate(partition.group, roll) {
+            debug!(?partition, %error, "a segment could not be rolled now");
+        }
+    }
+    let log_start = shared.log_start();
+    let offset = new_log_start(
+        &segments,
+        appended,
+        &config,
+        now,
+        log_start,
+        shared.last_stable_offset(),
+    );
+    let Some(offset) = offset.filter(|_| may_lead(partition)) else {
+        return;
+    };
+    let to = TrimTo::Offset(offset);
+    match tell(partition, Command::Trim { to }).await {
+        Ok(_) => info!(?partition, %log_start, to = %offset, "retention removed records"),
+        Err(error) => debug!(?partition, ?error, "retention was refused for now"),
+    }
+}
+
+async fn expire_producers(hosted: &Hosted, clock: &TrustedClock) {
+    let partitions = hosted.load();
+    for partition in partitions.iter() {
+        // An unstarted partition has met no producer since the start: it need not be woken.
+        if !partition.shared.role().is_serving() {
+            continue;
+        }
+        let Some(trusted) = clock.now() else {
+            return;
+        };
+        if let Err(error) = tell(partition, Command::ExpireProducers { trusted }).await {
+            debug!(?partition, ?error, "producers could not be expired now");
+        }
+    }
+}
+
+async fn tell(partition: &HostedPartition, command: Command) -> Result<Response, replica::Error> {
+    let by = Instant::now() + ANSWER_LIMIT;
+    partition.execute(command, COMMAND_BYTES, by).await
+}
+
+/// Whether a command makes sense: this broker leads the partition, or will when it is asked.
+fn may_lead(partition: &HostedPartition) -> bool {
+    matches!(
+        partition.shared.role(),
+        PartitionRole::Serving { .. }
+            | PartitionRole::Opening { .. }
+            | PartitionRole::Following { leader: None, .. }
+    )
+}

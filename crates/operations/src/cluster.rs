@@ -1,0 +1,292 @@
+//! The cluster as clients see it: topic placement and broker health.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cluster::api_error;
+use highwater_cluster::peer::{Missing, Peers};
+use highwater_cluster::{ControllerClient, Partitions};
+use highwater_config::Config;
+use highwater_consensus::Shards;
+use highwater_controller::ClusterImage;
+use highwater_machines::GroupMachine;
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_net::budget::Budget;
+use highwater_net::clients::Clients;
+use highwater_net::health::{Health, HealthFinding, HealthState, finding};
+use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_storage::SlowLog;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+use uuid::Uuid;
+
+use super::limits::within;
+use super::metadata::{BrokerMetadata, ClusterMetadata, with_sources};
+use super::{disk_stalled, partition_findings};
+
+/// Leader changes within this time of the last look are sent together: after a start or a failure
+/// thousands of partitions hold elections at once, and each answer lists all of them.
+const GATHER: Duration = Duration::from_millis(50);
+
+/// Describes the cluster.
+#[derive(Clone)]
+pub struct Cluster {
+    pub config: Arc<Config>,
+    pub budget: Budget,
+    pub clients: Clients,
+    pub controller: ControllerClient,
+    pub health: Arc<Health>,
+    pub partitions: Partitions,
+    pub peers: Peers,
+    pub shards: Shards<GroupMachine>,
+    pub reconciled: watch::Receiver<Arc<ClusterImage>>,
+    pub watches: Arc<Semaphore>,
+    pub stop: CancellationToken,
+}
+
+/// The cluster, and this broker in particular.
+pub struct ClusterDescription {
+    pub cluster_id: Option<Uuid>,
+    pub feature_level: u32,
+    pub brokers: Vec<BrokerMetadata>,
+    pub controller: Option<BrokerId>,
+    pub topic_count: usize,
+    pub partition_count: usize,
+    /// This broker's health findings.
+    pub findings: Vec<HealthFinding>,
+    /// This broker.
+    pub broker: BrokerId,
+    /// Bytes of the partitions here.
+    pub log_bytes: u64,
+    pub free_bytes: u64,
+    pub request_memory_bytes: u64,
+    pub request_memory_limit_bytes: u64,
+    /// Brokers that this one does not hear.
+    pub missing: Vec<Missing>,
+}
+
+impl Cluster {
+    /// The cluster with the named topics, or with all. A `linearizable` read includes every change
+    /// acknowledged before the call.
+    ///
+    /// # Errors `LIMIT_EXCEEDED`; those of the controller if it is asked.
+    pub async fn metadata(
+        &self,
+        caller: &Caller,
+        names: &[String],
+        linearizable: bool,
+    ) -> Result<ClusterMetadata, ApiError> {
+        self.check_names(names)?;
+        if linearizable {
+            self.controller.newest_image(caller.deadline()).await?;
+        }
+        Ok(with_sources(&self.partitions, |sources| {
+            sources.metadata(caller, names)
+        }))
+    }
+
+    /// Watches the same metadata for changes.
+    ///
+    /// # Errors `LIMIT_EXCEEDED`, `THROTTLED` if the limit of watches is reached.
+    pub fn watch(&self, caller: Caller, names: Vec<String>) -> Result<MetadataWatch, ApiError> {
+        self.check_names(&names)?;
+        let place = Arc::clone(&self.watches).try_acquire_owned().map_err(|_| {
+            ApiError::new(
+                Reason::Throttled,
+                "the broker has reached its limit of metadata watches (admin.max_watches): try \
+                 again later",
+            )
+            .with("limit", "admin.max_watches")
+        })?;
+        Ok(MetadataWatch {
+            partitions: self.partitions.clone(),
+            reconciled: self.reconciled.clone(),
+            stop: self.stop.clone(),
+            caller,
+            names,
+            sent: None,
+            _place: place,
+        })
+    }
+
+    /// The state of the cluster and of this broker.
+    ///
+    /// # Errors
+    /// The caller lacks permission.
+    pub fn describe(&self, caller: &Caller) -> Result<ClusterDescription, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        let mut findings = self.health.findings();
+        let patience = Duration::from_millis(self.config.cluster.stall_timeout_ms.into());
+        findings.extend(disk_stalled(self.shards.sync_age(), patience));
+        findings.extend(partition_findings(&self.partitions));
+        if let Err(error) = caller.authorizer().check_rule_age() {
+            findings.push(finding(HealthState::Critical, "RULES_OLD", error.message));
+        }
+        let hosted = self.partitions.hosted.load();
+        let segments = hosted
+            .iter()
+            .flat_map(|partition| partition.reader.segments());
+        let log_bytes = segments.map(|segment| segment.bytes).sum();
+        let budget = &self.budget;
+        Ok(with_sources(&self.partitions, |sources| {
+            let image = sources.image;
+            ClusterDescription {
+                cluster_id: image.cluster_id(),
+                feature_level: image.feature_level(),
+                brokers: sources.brokers(caller.listener()),
+                controller: sources.controller(),
+                topic_count: image.client_topics().count(),
+                partition_count: image.client_partition_count(),
+                findings,
+                broker: self.partitions.me(),
+                log_bytes,
+                free_bytes: self.health.free_bytes(),
+                request_memory_bytes: budget.total_bytes().saturating_sub(budget.free_bytes()),
+                request_memory_limit_bytes: budget.total_bytes(),
+                missing: self.peers.missing(),
+            }
+        }))
+    }
+
+    /// The clients that are connected to this broker.
+    ///
+    /// # Errors
+    /// The caller lacks permission.
+    pub fn clients(&self, caller: &Caller) -> Result<&Clients, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        Ok(&self.clients)
+    }
+
+    /// The operations of this broker that were slow.
+    ///
+    /// # Errors
+    /// The caller lacks permission.
+    pub fn slow_log(&self, caller: &Caller) -> Result<&SlowLog, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        Ok(self.health.store().slow_log())
+    }
+
+    /// Trusts the clock of this broker although it was in doubt. Returns its time in milliseconds
+    /// since the Unix epoch.
+    ///
+    /// # Errors `POLICY_VIOLATION` if the other brokers' clocks disagree.
+    pub fn trust_clock(&self, caller: &Caller) -> Result<i64, ApiError> {
+        caller.may(Permission::Alter, Resource::Cluster)?;
+        let now = self.peers.clock().trust().ok_or_else(|| {
+            let message = "the other brokers' clocks disagree with this one: correct the wrong \
+                           clock, and this one is trusted automatically";
+            ApiError::new(Reason::PolicyViolation, message)
+        })?;
+        caller.change("clock_trusted", |event| event).end(None);
+        info!(time_ms = now.0, "an operator declared the clock trusted");
+        Ok(now.0)
+    }
+
+    fn check_names(&self, names: &[String]) -> Result<(), ApiError> {
+        let most = self.config.admin.max_names;
+        within(names.len(), "topics", "admin.max_names", most)
+    }
+}
+
+/// A client's watch of the metadata.
+pub struct MetadataWatch {
+    partitions: Partitions,
+    reconciled: watch::Receiver<Arc<ClusterImage>>,
+    stop: CancellationToken,
+    caller: Caller,
+    names: Vec<String>,
+    sent: Option<ClusterMetadata>,
+    _place: OwnedSemaphorePermit,
+}
+
+impl MetadataWatch {
+    /// The metadata, once it differs from the last response.
+    ///
+    /// # Errors
+    /// `SHUTTING_DOWN` when the broker stops.
+    pub async fn next(&mut self) -> Result<ClusterMetadata, ApiError> {
+        // Subscribe before reading, so that no change is missed.
+        let mut reconciled = self.reconciled.clone();
+        let mut role = self.partitions.cluster.watch_role();
+        let mut leaderships = self.partitions.hosted.leaderships().watch();
+        let mut up = self.partitions.leaders.up.clone();
+        loop {
+            reconciled.mark_unchanged();
+            role.mark_unchanged();
+            leaderships.mark_unchanged();
+            up.mark_unchanged();
+            let now = with_sources(&self.partitions, |sources| {
+                sources.metadata(&self.caller, &self.names)
+            });
+            if self.sent.as_ref().is_none_or(|sent| concerns(sent, &now)) {
+                self.sent = Some(now.clone());
+                return Ok(now);
+            }
+            let stop = self.stop.clone();
+            // Changes by operators are looked at at once, and so is the first leader change.
+            // Further leader changes are batched, also those of topics that are not watched.
+            let gathered_at = Instant::now() + GATHER;
+            let changed = async {
+                tokio::select! {
+                    changed = reconciled.changed() => changed.is_ok(),
+                    changed = role.changed() => changed.is_ok(),
+                    changed = leaderships.changed() => {
+                        tokio::time::sleep_until(gathered_at).await;
+                        changed.is_ok()
+                    }
+                    changed = up.changed() => changed.is_ok(),
+                }
+            };
+            let alive = tokio::select! {
+                alive = changed => alive,
+                () = stop.cancelled() => false,
+            };
+            if !alive {
+                return Err(api_error::shutting_down());
+            }
+        }
+    }
+}
+
+/// Whether a watcher that was sent `sent` needs `now`. A new version alone, caused by topics that
+/// it does not watch, does not count.
+fn concerns(sent: &ClusterMetadata, now: &ClusterMetadata) -> bool {
+    (&sent.cluster_id, &sent.brokers, &sent.topics) != (&now.cluster_id, &now.brokers, &now.topics)
+        || sent.controller != now.controller
+        || sent.unauthorized_topics != now.unauthorized_topics
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::TopicId;
+
+    use super::*;
+    use crate::metadata::TopicMetadata;
+
+    #[test]
+    fn a_change_of_other_topics_does_not_concern() {
+        let sent = ClusterMetadata {
+            cluster_id: None,
+            brokers: Vec::new(),
+            controller: None,
+            topics: Vec::new(),
+            unauthorized_topics: Vec::new(),
+            version: 1,
+            image_version: 1,
+        };
+        let mut now = ClusterMetadata {
+            version: 2,
+            ..sent.clone()
+        };
+        assert!(!concerns(&sent, &now));
+        now.topics.push(TopicMetadata {
+            name: "t".to_owned(),
+            id: TopicId(Uuid::nil()),
+            partitions: Vec::new(),
+            max_message_bytes: 1,
+        });
+        assert!(concerns(&sent, &now));
+    }
+}

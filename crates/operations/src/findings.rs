@@ -1,0 +1,124 @@
+//! Health findings about the partitions that this broker leads or hosts, and their shards.
+
+use std::time::Duration;
+
+use highwater_cluster::{Partitions, UnderReplicated};
+use highwater_net::health::{HealthFinding, HealthState, finding};
+use highwater_proto::election::PATIENCE;
+
+/// The health findings about partitions, other than those about their logs.
+pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> {
+    let found = partitions.under_replicated();
+    let findings = [
+        not_enough_in_sync(&found),
+        without_coordinator(partitions),
+        under_replicated(&found),
+        compaction_stuck(partitions),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+/// The finding that the running sync of the journal has reached the age of `limit`, if it has.
+pub(crate) fn disk_stalled(sync_age: Option<Duration>, limit: Duration) -> Option<HealthFinding> {
+    let seconds = sync_age.filter(|age| *age >= limit)?.as_secs_f64();
+    let message = format!(
+        "a sync of the journal has been running for {seconds:.1} s, and every acknowledgement \
+         waits for it. Check the disk, and what else uses it"
+    );
+    Some(finding(HealthState::Critical, "DISK_STALLED", message))
+}
+
+/// The finding that groups have no coordinator, if it applies.
+fn without_coordinator(partitions: &Partitions) -> Option<HealthFinding> {
+    let image = partitions.cluster.image();
+    let topic = image.coordinators()?;
+    let mut stuck = topic.numbered().filter_map(|(index, partition)| {
+        let election = partitions.election(topic.id, index, partition);
+        // At its start this broker has yet to hear of the others.
+        let election = election.filter(|election| election.leaderless_for >= PATIENCE);
+        election?.why_stuck(&topic.name)
+    });
+    let why = stuck.next()?;
+    let message = format!(
+        "{} of {} coordinators of consumer groups have no leader: members of their groups can \
+         neither join nor commit. Of the first: {why}",
+        1 + stuck.count(),
+        topic.partitions.len()
+    );
+    Some(finding(HealthState::Critical, "NO_COORDINATOR", message))
+}
+
+/// The finding that partitions led here refuse records because too few replicas are in sync.
+fn not_enough_in_sync(found: &[UnderReplicated]) -> Option<HealthFinding> {
+    let wanted = |one: &UnderReplicated| one.partition.shared.config().min_insync_replicas as usize;
+    // If not even the leader is in sync, it was just elected and has not published its in-sync set.
+    let is_refusing = |one: &&UnderReplicated| one.in_sync > 0 && one.in_sync < wanted(one);
+    let mut refusing = found.iter().filter(is_refusing);
+    let first = refusing.next()?;
+    let message = format!(
+        "{} of the partitions that this broker leads refuse records as NOT_ENOUGH_REPLICAS, such \
+         as {}-{}: {} of its replicas are in sync and min.insync.replicas requires {}. Start the \
+         brokers that are down",
+        1 + refusing.count(),
+        first.partition.topic.name,
+        first.partition.index,
+        first.in_sync,
+        wanted(first),
+    );
+    let state = HealthState::Critical;
+    Some(finding(state, "NOT_ENOUGH_REPLICAS", message))
+}
+
+/// The finding that partitions led here have replicas that are not in sync, if it applies.
+fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
+    let first = found.first()?;
+    let behind: Vec<_> = first.behind.iter().map(ToString::to_string).collect();
+    Some(finding(
+        HealthState::Warning,
+        "UNDER_REPLICATED",
+        format!(
+            "{} of the partitions that this broker leads have replicas that are not in sync, such \
+             as {}-{} on broker {}. Those on brokers that are up catch up by themselves",
+            found.len(),
+            first.partition.topic.name,
+            first.partition.index,
+            behind.join(", "),
+        ),
+    ))
+}
+
+/// The finding that local logs are due for compaction and are not being compacted.
+fn compaction_stuck(partitions: &Partitions) -> Option<HealthFinding> {
+    let hosted = partitions.hosted.load();
+    let statuses = hosted
+        .iter()
+        .filter_map(|one| Some((one, one.shared.compaction()?)));
+    let stuck: Vec<_> = statuses
+        .filter(|(_, status)| status.activity.is_stuck())
+        .collect();
+    let (worst, status) = stuck.iter().max_by_key(|(_, status)| status.dirty_bytes)?;
+    let message = format!(
+        "{} of the logs here are due for compaction and keep growing, such as {}-{} with {} dirty \
+         bytes: {status}",
+        stuck.len(),
+        worst.topic.name,
+        worst.index,
+        status.dirty_bytes
+    );
+    Some(finding(HealthState::Warning, "COMPACTION_STUCK", message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sync_is_a_finding_from_the_limit_on() {
+        let after = |seconds: Option<u64>| {
+            let found = disk_stalled(seconds.map(Duration::from_secs), Duration::from_secs(5));
+            found.map(|finding| finding.message)
+        };
+        assert_eq!((after(None), after(Some(4))), (None, None));
+        assert!(after(Some(7)).unwrap().contains("running for 7.0 s"));
+    }
+}

@@ -1,0 +1,455 @@
+//! Consumer groups: joining, leaving, committed offsets.
+//!
+//! Clients may ask any broker. The leader of the group's coordinator answers; other brokers
+//! redirect to it. A coordinator only returns decisions that it made as leader. Offsets are read
+//! only after a majority has confirmed its leadership, so clients never see a stale offset.
+
+mod administration;
+mod classic;
+mod connections;
+mod identity;
+mod intake;
+mod stable_offsets;
+mod tasks;
+mod unchecked_commit;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connections::MemberConnections;
+use highwater_cluster::api_error;
+use highwater_cluster::{Coordination, MemberOwners};
+use highwater_config::GroupsConfig;
+use highwater_coordinator::{
+    self as coordinator, Command, CommittedOffset, Dialect, FetchOffsets, GroupSummary,
+    HeartbeatKind, Subscription,
+};
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_net::audit::{Change, audited};
+use highwater_proto::{ApiError, PartitionIndex, TopicId, TopicIdPartition};
+pub(crate) use intake::member_id;
+pub use intake::{client_host, is_about_regex};
+pub use stable_offsets::Stability;
+pub use tasks::{Stage, TaskReport};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+pub use unchecked_commit::OffsetChange;
+
+use super::coordinators::{
+    Coordinators, Items, LocalCoordinator, hint_of, not_available, unexpected,
+};
+use super::metadata::{BrokerMetadata, with_sources};
+use super::named::{self, Named};
+
+/// Time reserved before a call's deadline for sending the response.
+const ANSWER_TIME: Duration = Duration::from_millis(100);
+
+/// Consumer group operations for members and administrators.
+#[derive(Clone)]
+pub struct Groups {
+    pub coordinators: Coordinators,
+    pub coordination: Arc<Coordination>,
+    pub owners: Arc<MemberOwners>,
+    pub connections: MemberConnections,
+    pub stop: CancellationToken,
+}
+
+/// A member's heartbeat request.
+#[derive(Clone, Debug)]
+pub struct Heartbeat<'a> {
+    pub group: &'a str,
+    pub member: &'a str,
+    /// The last epoch it received; 0 to join, -1 to leave, -2 to leave temporarily.
+    pub epoch: i64,
+    /// The instance id of a static member. May be empty, like the fields below.
+    pub instance: &'a str,
+    pub client_id: &'a str,
+    pub dialect: Dialect,
+    pub rack: &'a str,
+    /// 0: the broker's default.
+    pub session_timeout_ms: u32,
+    /// 0: the broker's default.
+    pub rebalance_timeout_ms: u32,
+    /// `None`: the same as before.
+    pub subscription: Option<Subscription>,
+    pub assignor: &'a str,
+    pub tasks: TaskReport,
+    pub owned: Vec<TopicIdPartition>,
+    pub paused: Vec<TopicIdPartition>,
+    /// How long the request may wait for a change.
+    pub max_wait_ms: u32,
+    /// Memory that the request takes.
+    pub bytes: usize,
+}
+
+/// The response to a heartbeat.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    /// The member's new epoch, or the request's epoch if it left.
+    pub epoch: i64,
+    /// When to send the next heartbeat; 0 if it left.
+    pub heartbeat_interval_ms: u32,
+    /// The partitions it should own; `None`: unchanged.
+    pub assignment: Option<Vec<TopicIdPartition>>,
+    /// How long the coordinator waits for the next heartbeat; 0 if it left.
+    pub session_timeout_ms: u32,
+    /// Whether its assignment equals its target assignment.
+    pub is_settled: bool,
+    /// The tasks for which it is a standby.
+    pub standbys: Vec<coordinator::TaskId>,
+}
+
+/// The sender of a request about a group's offsets.
+#[derive(Clone, Copy, Debug)]
+pub struct Asker<'a> {
+    pub group: &'a str,
+    /// Empty if the sender is not a member.
+    pub member: &'a str,
+    pub epoch: i64,
+    /// Memory that the request takes.
+    pub bytes: usize,
+}
+
+/// An offset to commit.
+#[derive(Debug)]
+pub struct OffsetToCommit<'a> {
+    pub partition: Named<'a>,
+    pub offset: u64,
+    pub leader_epoch: Option<u64>,
+    pub metadata: &'a str,
+}
+
+/// A partition and its committed offset.
+pub(crate) type Committed = (TopicIdPartition, Option<CommittedOffset>);
+
+/// A group's committed offsets.
+pub struct FetchedOffsets {
+    pub offsets: Vec<Result<Committed, ApiError>>,
+    /// Partitions whose offsets an unfinished transaction may replace. A consumer that starts there
+    /// might process records twice.
+    pub unstable: BTreeSet<TopicIdPartition>,
+}
+
+/// The groups that this broker coordinates, and the coordinators of the others.
+#[derive(Debug, Default)]
+pub struct GroupList {
+    /// By id.
+    pub groups: Vec<GroupSummary>,
+    /// Coordinators that are led elsewhere, each with its broker if known.
+    pub elsewhere: Vec<(PartitionIndex, Option<u32>)>,
+}
+
+impl Groups {
+    pub fn config(&self) -> &GroupsConfig {
+        &self.coordinators.config.groups
+    }
+
+    /// Refuses a request about more partitions than `groups.max_items`.
+    pub fn check_partition_count(&self, count: usize) -> Result<(), ApiError> {
+        intake::check_items(count, self.config())
+    }
+
+    /// The broker that coordinates a group, whether or not the group exists.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` while the caller can reach no coordinator.
+    pub async fn coordinator(
+        &self,
+        caller: &Caller,
+        group: &str,
+    ) -> Result<BrokerMetadata, ApiError> {
+        caller.may(Permission::Describe, Resource::Group(group))?;
+        self.coordinating_broker(caller, group).await
+    }
+
+    /// The broker that coordinates a group or transactional id.
+    pub(super) async fn coordinating_broker(
+        &self,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<BrokerMetadata, ApiError> {
+        let partitions = &self.coordinators.partitions;
+        let id = match self.coordinators.place_of(name).await {
+            Ok(_) => partitions.me().0,
+            Err(error) => hint_of(&error).ok_or(error)?,
+        };
+        let brokers = with_sources(partitions, |sources| sources.brokers(caller.listener()));
+        let mut reachable = brokers.into_iter().filter(|broker| broker.port != 0);
+        let found = reachable.find(|broker| broker.id.0 == id);
+        found.ok_or_else(|| not_available(&format!("broker {id} lacks this client's listener")))
+    }
+
+    /// Handles a heartbeat. Returns when the member's state changes or its wait expires.
+    ///
+    /// # Errors
+    /// The request is invalid, or the coordinator rejects it.
+    pub async fn heartbeat(
+        &self,
+        caller: &Caller,
+        beat: Heartbeat<'_>,
+    ) -> Result<Membership, ApiError> {
+        let coordinators = &self.coordinators;
+        let group = allowed(caller, beat.group, Permission::Read)?;
+        let config = &coordinators.config.groups;
+        let mut heartbeat = intake::heartbeat(caller, &beat, &group, config)?;
+        self.owners.check(caller, &group, beat.member)?;
+        let topics = heartbeat
+            .subscription
+            .iter()
+            .flat_map(|wanted| &wanted.names);
+        for topic in topics {
+            caller.may(Permission::Read, Resource::Topic(topic))?;
+        }
+        self.require_assignor(&heartbeat).await?;
+        let heartbeat_interval_ms = self.heartbeat_interval_ms(heartbeat.session_timeout_ms);
+        let wait = beat.max_wait_ms.min(heartbeat_interval_ms);
+        let mut answer_by = Instant::now() + Duration::from_millis(u64::from(wait));
+        if let Some(deadline) = caller.deadline() {
+            answer_by = answer_by.min(deadline.checked_sub(ANSWER_TIME).unwrap_or(deadline));
+        }
+        let place = coordinators.place_of(&group).await?;
+        let watch = place.coordinator.view.watch(&group);
+        let mut response = self.admit(caller, &place, &heartbeat, beat.bytes).await?;
+        loop {
+            let coordinator::Response::Member {
+                epoch,
+                assignment,
+                session_timeout_ms,
+                is_settled,
+                standbys,
+                ..
+            } = response
+            else {
+                return Ok(Membership {
+                    epoch: beat.epoch,
+                    heartbeat_interval_ms: 0,
+                    assignment: None,
+                    session_timeout_ms: 0,
+                    is_settled: true,
+                    standbys: Vec::new(),
+                });
+            };
+            self.owners.heard(caller, &group, beat.member);
+            let is_news =
+                assignment.is_some() || !matches!(heartbeat.presence, HeartbeatKind::Stay(_));
+            // The coordinator already has the subscription.
+            heartbeat.subscription = None;
+            let is_over = is_news
+                || wait == 0
+                || tokio::select! {
+                    () = watch.changed() => false,
+                    () = tokio::time::sleep_until(answer_by) => true,
+                    () = self.stop.cancelled() => true,
+                };
+            if is_over {
+                return Ok(Membership {
+                    epoch: i64::try_from(epoch.0).unwrap_or(i64::MAX),
+                    heartbeat_interval_ms,
+                    assignment,
+                    session_timeout_ms,
+                    is_settled,
+                    standbys,
+                });
+            }
+            response = self.pass_on(&place, heartbeat.clone(), beat.bytes).await?;
+        }
+    }
+
+    fn heartbeat_interval_ms(&self, session_timeout_ms: u32) -> u32 {
+        let configured = self.config().heartbeat_interval_ms;
+        configured.min(session_timeout_ms / 3).max(1)
+    }
+
+    /// Hands a heartbeat to the coordinator, with the present time and topics.
+    async fn pass_on(
+        &self,
+        place: &LocalCoordinator,
+        mut heartbeat: coordinator::Heartbeat,
+        bytes: usize,
+    ) -> Result<coordinator::Response, ApiError> {
+        heartbeat.catalog = self.coordination.catalog();
+        heartbeat.at = self.coordination.now();
+        let command = Command::Heartbeat(Box::new(heartbeat));
+        self.coordinators.ask(place, command, bytes).await
+    }
+
+    /// Commits offsets. Returns one result per offset, in order.
+    ///
+    /// # Errors
+    /// For the request as a whole: a partition that it names twice, and what the coordinator
+    /// refuses.
+    pub async fn commit(
+        &self,
+        caller: &Caller,
+        asker: Asker<'_>,
+        offsets: Vec<OffsetToCommit<'_>>,
+    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+        let coordinators = &self.coordinators;
+        let (commit, mut items) = self.native_commit(caller, asker, offsets)?;
+        let place = coordinators.place_of(&commit.group).await?;
+        coordinators.check_watermarks(&mut items).await;
+        let (positions, valid) = items.valid();
+        let is_outside = asker.member.is_empty() && !valid.is_empty();
+        let audit = is_outside.then(|| audit_commit(caller, asker.group));
+        let command = Command::Commit(coordinator::Commit {
+            items: valid,
+            ..commit
+        });
+        let response = audited(audit, coordinators.ask(&place, command, asker.bytes)).await?;
+        let coordinator::Response::Items(refusals) = response else {
+            return Err(unexpected());
+        };
+        for (at, refusal) in positions.into_iter().zip(refusals) {
+            if let Some(refusal) = refusal {
+                items.set(at, Err(api_error::of_coordinator(&refusal)));
+            }
+        }
+        Ok(items.into_results().collect())
+    }
+
+    /// Checks a request. Returns its commit without offsets, and the offsets.
+    pub(super) fn native_commit(
+        &self,
+        caller: &Caller,
+        asker: Asker<'_>,
+        offsets: Vec<OffsetToCommit<'_>>,
+    ) -> Result<(coordinator::Commit, Items), ApiError> {
+        let group = allowed(caller, asker.group, Permission::Read)?;
+        let member = intake::member(asker.member, asker.epoch)?;
+        self.owners.check(caller, &group, asker.member)?;
+        let config = self.config();
+        intake::check_items(offsets.len(), config)?;
+        let item = |offset: OffsetToCommit<'_>| {
+            let partition = self.identity(caller, Permission::Read, &offset.partition)?;
+            intake::offset_to_commit(partition, &offset, config)
+        };
+        let items = Items::new(offsets.into_iter().map(item));
+        items.refuse_repeated()?;
+        Ok((
+            coordinator::Commit {
+                group,
+                member,
+                items: Vec::new(),
+            },
+            items,
+        ))
+    }
+
+    /// Returns a group's committed offsets for `partitions`, in order, or all of them for `None`.
+    ///
+    /// # Errors
+    /// For the request as a whole: what the coordinator refuses.
+    pub async fn committed(
+        &self,
+        caller: &Caller,
+        asker: Asker<'_>,
+        partitions: Option<&[Named<'_>]>,
+        stability: Stability,
+    ) -> Result<FetchedOffsets, ApiError> {
+        let coordinators = &self.coordinators;
+        let count = partitions.map_or(0, <[_]>::len);
+        intake::check_items(count, &coordinators.config.groups)?;
+        let member = intake::member(asker.member, asker.epoch)?;
+        let group = allowed(caller, asker.group, Permission::Describe)?;
+        let place = coordinators.place_of(&group).await?;
+        let identified =
+            partitions.map(|named| self.identities(caller, Permission::Describe, named));
+        let wanted: Option<Vec<_>> = identified
+            .as_ref()
+            .map(|identified| identified.iter().flatten().copied().collect());
+        // The read must include every commit acknowledged before this call.
+        coordinators.confirm_leadership(&place).await?;
+        let mut unstable = stability
+            .wait(&place.coordinator, &group, wanted.as_deref())
+            .await;
+        let command = Command::FetchOffsets(FetchOffsets {
+            group,
+            member,
+            partitions: wanted,
+        });
+        let response = coordinators.ask(&place, command, asker.bytes).await?;
+        let coordinator::Response::Offsets(found) = response else {
+            return Err(unexpected());
+        };
+        let mut found = found.into_iter();
+        let Some(identified) = identified else {
+            let may_see = |partition: &TopicIdPartition| {
+                let topic = self.topic_name(partition.topic);
+                let topic = Resource::Topic(&topic);
+                caller.can(Permission::Describe, topic)
+            };
+            unstable.retain(may_see);
+            let offsets = found.filter(|one| may_see(&one.0)).map(Ok).collect();
+            return Ok(FetchedOffsets { offsets, unstable });
+        };
+        let answer = |partition: Result<TopicIdPartition, ApiError>| {
+            let partition = partition?;
+            Ok((partition, found.next().and_then(|(_, offset)| offset)))
+        };
+        let offsets = identified.into_iter().map(answer).collect();
+        Ok(FetchedOffsets { offsets, unstable })
+    }
+
+    /// The name of a topic; empty if it was deleted.
+    pub fn topic_name(&self, id: TopicId) -> String {
+        let image = self.coordinators.partitions.cluster.image();
+        image
+            .topic(id)
+            .map_or_else(String::new, |topic| topic.name.clone())
+    }
+
+    fn identity(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        named: &Named<'_>,
+    ) -> Result<TopicIdPartition, ApiError> {
+        let named = named.as_ref().map_err(Clone::clone)?;
+        named::identity(&self.coordinators.partitions, caller, permission, *named)
+    }
+
+    fn identities(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        named: &[Named<'_>],
+    ) -> Vec<Result<TopicIdPartition, ApiError>> {
+        let named = named.iter();
+        named
+            .map(|named| self.identity(caller, permission, named))
+            .collect()
+    }
+}
+
+/// Validates a group id and checks that the caller has `permission` on the group.
+pub(super) fn allowed(
+    caller: &Caller,
+    group: &str,
+    permission: Permission,
+) -> Result<Arc<str>, ApiError> {
+    let group = intake::group_id(group)?;
+    caller.may(permission, Resource::Group(&group))?;
+    Ok(group)
+}
+
+/// Begins the audit of a commit from outside the group, which is how offsets are reset. Consumers
+/// that assign partitions themselves commit that way too.
+pub(super) fn audit_commit(caller: &Caller, group: &str) -> Change {
+    caller
+        .change("offsets_set", |event| event.with("group", group))
+        .routine()
+}
+
+/// The coordinator's verdicts on the items of a request.
+fn results_of(refusals: &[Option<coordinator::Error>]) -> Vec<Result<(), ApiError>> {
+    let errors = refusals
+        .iter()
+        .map(|one| one.as_ref().map(api_error::of_coordinator));
+    errors.map(|error| error.map_or(Ok(()), Err)).collect()
+}
+
+/// The memory that offsets take in a command.
+pub(super) fn memory_of(items: &[coordinator::CommitItem]) -> usize {
+    size_of_val(items) + items.iter().map(|item| item.metadata.len()).sum::<usize>()
+}

@@ -1,0 +1,85 @@
+//! Client operations, independent of the protocol.
+//!
+//! Each operation takes the caller, checks what it may do before it looks anything up, and answers
+//! in types of its own. Records are appended by a partition's shard; everything that is read comes
+//! from what shards publish and from the log, without asking a shard. Group requests go to the
+//! group's coordinator.
+
+#![expect(missing_docs, reason = "only the broker's own crates use it")]
+
+mod access_control;
+mod batch_intake;
+mod cluster;
+mod coordinators;
+mod findings;
+mod gaps;
+mod groups;
+mod isolation;
+mod limits;
+mod long_poll;
+mod lookup;
+mod metadata;
+mod named;
+mod offsets;
+mod operations;
+mod ownership;
+mod placement;
+mod position;
+mod produce;
+mod quorum;
+mod read_pool;
+mod reader;
+mod records;
+mod recovery;
+mod screening;
+mod scrub;
+#[cfg(target_os = "linux")]
+mod sendfile;
+mod timestamps;
+mod topics;
+mod transactions;
+
+pub use access_control::AccessControl;
+pub use batch_intake::CheckedBatch;
+pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
+pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
+pub(crate) use findings::{disk_stalled, partition_findings};
+pub use groups::{
+    Asker, FetchedOffsets, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stability, Stage,
+    TaskReport, client_host, is_about_regex,
+};
+pub use highwater_controller::{
+    AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,
+    RecoverPartition, SetReplicationFactor, default_replication_factor,
+};
+pub use highwater_coordinator::{
+    ClassicBytes, CommittedOffset, Dialect, Expiry, GroupKind, GroupState, GroupSummary, GroupView,
+    MemberClock, MemberState, MemberView, Omitted, PausedPartition, RemovedMember, Subscription,
+    classic, transaction,
+};
+pub use highwater_machines::PartitionName;
+pub use highwater_partition::{FirstSequence, Watch, Watcher};
+pub use isolation::{FilteredBy, Isolation};
+pub use limits::within;
+pub use long_poll::{Leaderless, PollLimits, Polled};
+pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
+pub use named::Named;
+pub use offsets::{ElectionWait, FoundOffset, OffsetAt};
+pub use operations::Operations;
+pub use ownership::Ownership;
+pub use placement::{CopyProgress, Election, Move, Placement};
+pub use produce::{
+    Acks, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written, not_in_time,
+};
+pub use quorum::{Quorum, QuorumMember};
+pub use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};
+pub use recovery::{Fate, InterruptedTransaction, LeaderlessPartition, Recovery, RemainingReplica};
+pub use screening::{Lanes, Screening, Sending};
+pub use scrub::Scrubbing;
+pub use topics::{
+    ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, ReplicaStanding,
+    TopicDescription, Topics,
+};
+pub use transactions::{
+    LastBatches, NewProducer, OffsetsToCommit, OwnerName, TransactionName, Transactions,
+};

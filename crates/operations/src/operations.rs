@@ -1,0 +1,28 @@
+//! All operations in one value, for the front ends.
+
+use std::sync::Arc;
+
+use highwater_config::Config;
+use highwater_net::access::Authorizer;
+use highwater_net::budget::Budget;
+use highwater_net::login::Authenticator;
+use highwater_net::metrics::Metrics;
+
+use crate::{AccessControl, Appender, Cluster, Groups, Placement, Reader, Topics, Transactions};
+
+/// What the handlers of requests work with.
+pub struct Operations {
+    pub config: Arc<Config>,
+    pub authenticator: Arc<Authenticator>,
+    pub budget: Budget,
+    pub metrics: Arc<Metrics>,
+    pub authorizer: Arc<Authorizer>,
+    pub access: AccessControl,
+    pub appender: Arc<Appender>,
+    pub reader: Arc<Reader>,
+    pub groups: Groups,
+    pub transactions: Transactions,
+    pub topics: Topics,
+    pub cluster: Cluster,
+    pub placement: Placement,
+}

@@ -1,0 +1,168 @@
+//! The transactions that a recovery interrupts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cluster::{Traces, remnants_in};
+use highwater_controller::{Feature, RecoverPartition};
+use highwater_coordinator::transaction::{Owner, Phase, Remnant, Traced};
+use highwater_machines::{HostedCoordinator, HostedPartition};
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_proto::transaction::{Outcome, Producer};
+use highwater_proto::{PartitionIndex, TopicId};
+use highwater_storage::Offset;
+use tokio::time::Instant;
+
+use super::{LeaderlessPartition, Recovery};
+
+/// How long a recovery waits for the partition's leader, to commit orphans. After that they are
+/// left to the periodic check.
+const LEADER_WAIT: Duration = Duration::from_secs(3);
+/// Interval between looks at whether the partition has it.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A transaction that is open in a replica from which a partition could be recovered.
+pub struct InterruptedTransaction {
+    /// `None` if it is not known, or the caller may not describe it.
+    pub owner: Option<Owner>,
+    /// With epoch 0 if the replica holds only its staged offsets.
+    pub producer: Producer,
+    /// `None` if the replica is a coordinator: its own, or that of a group with its offsets.
+    pub first_offset: Option<Offset>,
+    /// `None` if a coordinator does not answer.
+    pub fate: Option<Fate>,
+}
+
+/// How an interrupted transaction ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// Its coordinator has yet to decide.
+    Open,
+    /// As its coordinator has decided.
+    Decided(Outcome),
+    /// Its outcome is lost, so it is aborted.
+    Forgotten,
+}
+
+impl Recovery {
+    /// Adds the transactions that are open in the local replicas of these partitions.
+    pub async fn add_transactions(&self, caller: &Caller, partitions: &mut [LeaderlessPartition]) {
+        let (mut places, mut remnants) = (Vec::new(), Vec::new());
+        let hosted = self.partitions.hosted.load();
+        for (at, partition) in partitions.iter_mut().enumerate() {
+            let (topic, index) = (partition.topic_id, partition.index);
+            if let Some(here) = self.transactional(topic, index) {
+                for (open, remnant) in remnants_in(&here, true).await.unwrap_or_default() {
+                    places.push((at, Some(open.first_offset)));
+                    remnants.push(remnant);
+                }
+            } else if let Some(coordinator) = hosted.coordinator(index)
+                && coordinator.partition.topic.id == topic
+            {
+                partition.transactions = unfinished(caller, coordinator);
+                for remnant in staged_by_others(coordinator, &partition.transactions) {
+                    places.push((at, None));
+                    remnants.push(remnant);
+                }
+            }
+        }
+        let Traces { found, failures } = self.steps.trace(&remnants).await;
+        for (((at, first_offset), remnant), traced) in places.into_iter().zip(remnants).zip(found) {
+            let unowned = failures.is_empty().then_some(Fate::Forgotten);
+            partitions[at].transactions.push(InterruptedTransaction {
+                fate: traced.as_ref().map(fate).or(unowned),
+                owner: traced.and_then(|traced| shown(caller, traced.owner)),
+                producer: remnant.producer,
+                first_offset,
+            });
+        }
+    }
+
+    /// Whether transactions are open in the replica that is to be kept.
+    pub(super) async fn has_open_transactions(&self, recover: &RecoverPartition) -> bool {
+        let Some(here) = self.kept(recover) else {
+            return false;
+        };
+        let open = remnants_in(&here, true).await;
+        open.is_some_and(|open| !open.is_empty())
+    }
+
+    /// Commits the orphans of a recovered partition at once: their coordinators forget the outcome
+    /// as soon as the producers go on.
+    pub(super) async fn commit_orphans(&self, recover: &RecoverPartition) {
+        let by = Instant::now() + LEADER_WAIT;
+        while Instant::now() < by {
+            if let Some(here) = self.kept(recover)
+                && here.shared.role().is_serving()
+            {
+                self.steps.commit_orphans(&here).await;
+                return;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    fn kept(&self, recover: &RecoverPartition) -> Option<Arc<HostedPartition>> {
+        let image = self.partitions.cluster.image();
+        self.transactional(image.topic_named(&recover.topic)?.id, recover.partition)
+    }
+
+    /// The local replica of a partition, if it can hold transactions.
+    fn transactional(&self, topic: TopicId, index: PartitionIndex) -> Option<Arc<HostedPartition>> {
+        let (image, hosted) = (
+            self.partitions.cluster.image(),
+            self.partitions.hosted.load(),
+        );
+        let here = hosted.get(topic, index).cloned();
+        here.filter(|_| image.has_feature(Feature::Transactions))
+    }
+}
+
+fn fate(traced: &Traced) -> Fate {
+    match traced.marker {
+        Some(marker) => Fate::Decided(marker.outcome),
+        None if traced.is_unfinished => Fate::Open,
+        None => Fate::Forgotten,
+    }
+}
+
+/// The unfinished transactions of a coordinator. The decision of an open one may be among what is
+/// lost.
+fn unfinished(caller: &Caller, coordinator: &HostedCoordinator) -> Vec<InterruptedTransaction> {
+    let all = coordinator.view.transactions.unfinished(|_| true);
+    let interrupted = all.into_iter().map(|(owner, one)| InterruptedTransaction {
+        owner: shown(caller, owner),
+        producer: one.producer,
+        first_offset: None,
+        fate: Some(match one.phase {
+            Phase::Prepare(outcome) => Fate::Decided(outcome),
+            Phase::Staging => Fate::Open,
+            _ => Fate::Forgotten,
+        }),
+    });
+    interrupted.collect()
+}
+
+/// The offsets that transactions other than `own` have staged in the groups of a coordinator.
+fn staged_by_others(
+    coordinator: &HostedCoordinator,
+    own: &[InterruptedTransaction],
+) -> Vec<Remnant> {
+    let own = BTreeSet::from_iter(own.iter().map(|one| one.producer.id));
+    let stagers = coordinator.view.transactions.stagers().into_iter();
+    // A transaction may have staged offsets in several groups.
+    let stagers = BTreeSet::from_iter(stagers.map(|(_, id, number)| (id, number)));
+    let others = stagers.into_iter().filter(|(id, _)| !own.contains(id));
+    others
+        .map(|(id, number)| Remnant::staged(id, number))
+        .collect()
+}
+
+fn shown(caller: &Caller, owner: Owner) -> Option<Owner> {
+    let resource = match &owner {
+        Owner::Id(id) => Resource::TransactionalId(id),
+        Owner::Member { group, .. } => Resource::Group(group),
+    };
+    caller.can(Permission::Describe, resource).then_some(owner)
+}

@@ -1,0 +1,316 @@
+//! Screens compressed batches before they are appended: one unreadable batch would stop every
+//! consumer.
+//!
+//! Small batches are checked inline, in microseconds ([`batch_intake`](super::batch_intake)). This
+//! module handles the others: blocking threads decompress a few at a time. Later batches from the
+//! same client to the same partition queue behind them to preserve order. Other traffic does not
+//! wait.
+//!
+//! The first batches of a transaction in a partition wait in the same way, until the transaction's
+//! coordinator has enlisted the partition.
+//!
+//! Screening 1 MB of JSON-like records takes about 0.5 to 1 ms of CPU with lz4, and 1.5 to 2 ms
+//! with zstd.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use highwater_cluster::TransactionSteps;
+use highwater_cluster::api_error;
+use highwater_config::Config;
+use highwater_consensus::{Acks, GroupId, Reply, Request, SenderId};
+use highwater_coordinator::transaction::Participants;
+use highwater_machines::{self as replica, GroupMachine, HostedPartition};
+use highwater_net::budget::Charge;
+use highwater_net::metrics::Metrics;
+use highwater_partition as partition;
+use highwater_proto::batch::{self, Records};
+use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
+use highwater_storage::mutex::lock;
+use highwater_topic::TopicConfig;
+use tokio::sync::Semaphore;
+use tokio_util::task::TaskTracker;
+
+use super::batch_intake::{self, CheckedBatch};
+use super::timestamps;
+
+/// Pairs of partition and producer whose enlistment one stream remembers.
+const MAX_ENLISTED: usize = 16_384;
+/// Maximum invalid records listed in the error for a batch.
+const MAX_LISTED_RECORDS: usize = 64;
+
+/// A batch on its way to its partition.
+#[derive(Debug)]
+pub struct Sending {
+    pub partition: Arc<HostedPartition>,
+    pub topic: Arc<TopicConfig>,
+    pub checked: CheckedBatch,
+    pub acks: Acks,
+    pub reply: Reply<GroupMachine>,
+    /// The memory of its message, held even if its client has stopped waiting.
+    pub charge: Option<Arc<Charge>>,
+}
+
+/// Screens batches.
+pub struct Screening {
+    steps: TransactionSteps,
+    /// Permits for the threads that decompress.
+    pub threads: Arc<Semaphore>,
+    limits: batch::Limits,
+    max_decompressed_bytes: usize,
+    metrics: Arc<Metrics>,
+    lanes: TaskTracker,
+}
+
+/// The batches of one stream or request that wait behind batches being screened, by partition.
+#[derive(Clone, Debug, Default)]
+pub struct Lanes {
+    held: Arc<Mutex<Held>>,
+    sender: SenderId,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    waiting: HashMap<GroupId, VecDeque<Sending>>,
+    /// The last epoch for which a coordinator has enlisted the partition.
+    enlisted: HashMap<(GroupId, ProducerId), ProducerEpoch>,
+}
+
+impl Screening {
+    pub fn new(config: &Config, steps: TransactionSteps, metrics: Arc<Metrics>) -> Arc<Self> {
+        Arc::new(Self {
+            threads: Arc::new(Semaphore::new(config.produce.check_threads)),
+            limits: batch_intake::limits(&config.requests, &config.produce),
+            max_decompressed_bytes: batch_intake::max_decompressed_bytes(config),
+            metrics,
+            steps,
+            lanes: TaskTracker::new(),
+        })
+    }
+
+    /// Hands a batch to its partition, after those that were sent to it before by the same `lanes`.
+    /// It is refused if no consumer could read it.
+    pub fn send(self: &Arc<Self>, lanes: &Lanes, mut sending: Sending) {
+        if sending.checked.is_readable
+            && let Err(error) = sending.check_for_topic(self.max_decompressed_bytes)
+        {
+            return sending.reply.answer(Err(error));
+        }
+        let group = sending.partition.group;
+        let mut held = lanes.held();
+        if let Some(waiting) = held.waiting.get_mut(&group) {
+            waiting.push_back(sending);
+        } else if sending.checked.is_readable && !held.must_enlist(&sending) {
+            drop(held);
+            self.deliver(lanes, sending);
+        } else {
+            held.waiting.insert(group, VecDeque::from([sending]));
+            drop(held);
+            // The task answers each waiting batch, and ends after the last.
+            let (screening, lanes) = (Arc::clone(self), lanes.clone());
+            self.lanes
+                .spawn(async move { screening.empty(&lanes, group).await });
+        }
+    }
+
+    /// Adds the records at fault to the refusal of a batch for its timestamps.
+    pub(super) async fn name_mistimed(
+        &self,
+        error: ApiError,
+        topic: Arc<TopicConfig>,
+        batch: Bytes,
+        now_ms: i64,
+    ) -> ApiError {
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
+        let most = self.max_decompressed_bytes;
+        let listing = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let all = timestamps::out_of_bounds(&topic, batch, now_ms, most);
+            all.take(MAX_LISTED_RECORDS + 1).collect::<Vec<_>>()
+        });
+        match listing.await {
+            Ok(all) if all.len() <= MAX_LISTED_RECORDS => api_error::with_records(error, &all),
+            _ => error,
+        }
+    }
+
+    /// Sends a partition's waiting batches, and releases the lane when it is empty.
+    async fn empty(&self, lanes: &Lanes, group: GroupId) {
+        while let Some(mut sending) = lanes.next(group) {
+            if let Err(error) = self.enlist(lanes, &mut sending).await {
+                sending
+                    .reply
+                    .answer(Err(replica::Error::Enlistment(Box::new(error))));
+                continue;
+            }
+            if sending.checked.is_readable {
+                self.deliver(lanes, sending);
+                continue;
+            }
+            // The semaphore is never closed.
+            let permit = Arc::clone(&self.threads).acquire_owned().await;
+            let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
+            let checking = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                let read = sending.checked.read(&limits, most);
+                let read = read.map_err(replica::Error::Batch);
+                let checked = read.and_then(|()| sending.check_for_topic(most));
+                (sending, checked)
+            });
+            match checking.await {
+                Ok((sending, Ok(()))) => self.deliver(lanes, sending),
+                Ok((sending, Err(error))) => sending.reply.answer(Err(error)),
+                // Only a panic, which has been logged: the reply was dropped, and so answered.
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Asks the coordinator of the batch's transaction, if that is needed.
+    async fn enlist(&self, lanes: &Lanes, sending: &mut Sending) -> Result<(), ApiError> {
+        let is_needed = lanes.held().must_enlist(sending);
+        let Some(of) = sending.checked.transaction.as_mut().filter(|_| is_needed) else {
+            return Ok(());
+        };
+        let added = Participants::partition(sending.partition.id());
+        of.number = Some(
+            self.steps
+                .enlist(
+                    &of.owner,
+                    of.producer,
+                    &added,
+                    of.protocol,
+                    of.client.as_ref(),
+                )
+                .await?,
+        );
+        let enlisted = &mut lanes.held().enlisted;
+        if enlisted.len() >= MAX_ENLISTED {
+            enlisted.clear();
+        }
+        enlisted.insert((sending.partition.group, of.producer.id), of.producer.epoch);
+        Ok(())
+    }
+
+    fn deliver(&self, lanes: &Lanes, sending: Sending) {
+        let Sending {
+            partition,
+            checked:
+                CheckedBatch {
+                    batch,
+                    header,
+                    first_sequence,
+                    transaction,
+                    ..
+                },
+            acks,
+            reply,
+            charge,
+            ..
+        } = sending;
+        let bytes = batch.len();
+        self.metrics.records.produced(header.record_count, bytes);
+        let command = partition::Command::Produce {
+            batch,
+            header,
+            first_sequence,
+            transaction: transaction.and_then(|enlistment| enlistment.number),
+        };
+        partition.shards.send(Request {
+            group: partition.group,
+            command: replica::Command::Partition(command),
+            bytes,
+            sender: Some(lanes.sender),
+            acks,
+            reply,
+        });
+        // From here on the shard's mailbox counts the batch.
+        drop(charge);
+    }
+}
+
+impl Held {
+    /// An open transaction alone proves nothing: it may be the orphan of a parallel commit.
+    fn must_enlist(
+        &self,
+        Sending {
+            partition, checked, ..
+        }: &Sending,
+    ) -> bool {
+        let Some(enlistment) = checked
+            .transaction
+            .as_ref()
+            .filter(|one| one.number.is_none())
+        else {
+            return false;
+        };
+        let producer = enlistment.producer;
+        let open = partition.shared.transactions().open_of(producer.id);
+        open.is_none_or(|open| open.producer != producer)
+            || self.enlisted.get(&(partition.group, producer.id)) != Some(&producer.epoch)
+    }
+}
+
+impl Sending {
+    /// Checks the records against the configs of their topic, and finds the timestamp that the
+    /// partition needs for its own check. The batch must be readable.
+    fn check_for_topic(&mut self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {
+        let headers = self.checked.check_headers(self.topic.max_message_bytes);
+        headers.map_err(replica::Error::Batch)?;
+        let CheckedBatch { batch, header, .. } = &mut self.checked;
+        if let Some(least) =
+            timestamps::least_if_bounded(&self.topic, batch, max_decompressed_bytes)
+        {
+            header.base_timestamp_ms = least;
+        }
+        self.check_keys(max_decompressed_bytes)
+    }
+
+    /// Refuses records without a key if the topic is compacted.
+    fn check_keys(&self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {
+        if !self.topic.cleanup.compact {
+            return Ok(());
+        }
+        let batch = &self.checked.batch;
+        let opened = Records::open(batch.clone(), max_decompressed_bytes.max(batch.len()));
+        let mut records = opened.map_err(|bad| replica::Error::Batch(bad.source))?;
+        let mut all = Vec::new();
+        while all.len() <= MAX_LISTED_RECORDS
+            && let Some(record) = records.next_keyed().map_err(replica::Error::Batch)?
+        {
+            if record.key.is_none() {
+                all.push(record.offset.0);
+            }
+        }
+        let Some(&record) = all.first() else {
+            return Ok(());
+        };
+        // Clients treat a record that the list omits as valid.
+        if all.len() > MAX_LISTED_RECORDS {
+            all.clear();
+        }
+        Err(replica::Error::Partition(partition::Error::MissingKey {
+            record,
+            all,
+        }))
+    }
+}
+
+impl Lanes {
+    /// A panic while the lock was held leaves the queues whole.
+    fn held(&self) -> MutexGuard<'_, Held> {
+        lock(&self.held)
+    }
+
+    /// The next batch that waits for a partition. If there is none, later ones need not wait any
+    /// more.
+    fn next(&self, group: GroupId) -> Option<Sending> {
+        let held = &mut self.held().waiting;
+        let next = held.get_mut(&group).and_then(VecDeque::pop_front);
+        if next.is_none() {
+            held.remove(&group);
+        }
+        next
+    }
+}

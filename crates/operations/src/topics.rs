@@ -1,0 +1,471 @@
+//! Topic operations. The controller decides, and this broker responds once it has applied the
+//! decision.
+
+mod configs;
+mod describe;
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use configs::{ConfigEdit, ConfigEdits};
+pub use describe::{LocalReplica, PartitionDescription, ReplicaStanding, TopicDescription};
+use futures::future::join_all;
+use highwater_cluster::api_error;
+use highwater_cluster::{ControllerClient, Partitions, unexpected};
+use highwater_config::Config;
+use highwater_controller::{
+    self as controller, AddPartitions, AlterTopic, ClusterImage, Command, CreateTopic, DeleteTopic,
+    Feature,
+};
+use highwater_machines::{HostedPartition, unknown_topic, unknown_topic_id};
+use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
+use highwater_net::audit::{Change, Event, audited};
+use highwater_net::health::Health;
+use highwater_partition::{self as partition, TrimTo};
+use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
+use highwater_storage::Offset;
+use highwater_topic::config_keys::{self, Overrides};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::{info, warn};
+use uuid::Uuid;
+
+use super::limits::within;
+use super::named::{self, Named};
+use super::ownership::Ownership;
+
+/// Memory of a trim command, for the mailbox.
+const TRIM_BYTES: usize = 64;
+
+/// Makes, changes, describes and deletes topics.
+#[derive(Clone)]
+pub struct Topics {
+    pub config: Arc<Config>,
+    pub controller: ControllerClient,
+    pub health: Arc<Health>,
+    pub partitions: Partitions,
+    pub reconciled: watch::Receiver<Arc<ClusterImage>>,
+}
+
+/// A request to create a topic.
+#[derive(Clone, Debug, Default)]
+pub struct NewTopic {
+    pub name: String,
+    /// `None`: the cluster's default.
+    pub partitions: Option<u32>,
+    /// `None`: the cluster's default.
+    pub replication_factor: Option<u32>,
+    /// The brokers of each partition. Empty: the controller places the replicas.
+    pub assignments: Vec<Vec<BrokerId>>,
+    pub configs: Overrides,
+    /// Check only.
+    pub validate_only: bool,
+}
+
+/// A topic that was created or only validated.
+#[derive(Clone, Copy, Debug)]
+pub struct CreatedTopic {
+    /// `None`: it was only checked.
+    pub id: Option<TopicId>,
+    pub partitions: u32,
+    pub replication_factor: u32,
+}
+
+impl Topics {
+    /// Creates a topic, and waits for its leaders on this broker.
+    ///
+    /// # Errors
+    /// What the controller refuses.
+    pub async fn create(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, ApiError> {
+        caller.may_for_whole_topic(Permission::Create, &topic.name)?;
+        self.check_configs(topic.configs.len())?;
+        self.check_assignments(&topic.assignments).await?;
+        let create = |validate_only| {
+            Command::CreateTopic(CreateTopic {
+                topic_id: TopicId(Uuid::new_v4()),
+                name: topic.name.clone(),
+                partitions: topic.partitions,
+                replication_factor: topic.replication_factor,
+                assignments: topic.assignments.clone(),
+                configs: topic.configs.clone(),
+                avoid: BTreeSet::new(),
+                validate_only,
+            })
+        };
+        let needed = Feature::needed_by_topic(&topic.name, &topic.configs);
+        // Only a valid request counts, and only the controller knows its number of partitions.
+        if !topic.validate_only && caller.has_quota(QuotaKind::Mutations) {
+            let planned = created_in(&self.change(create, needed, true).await?)?;
+            let partitions = planned.partitions.into();
+            caller.spend(QuotaKind::Mutations, partitions).await?;
+        }
+        let deadline = self.in_force_by(caller);
+        let audit = (!topic.validate_only).then(|| {
+            caller.change("topic_created", |event| {
+                let event = event.with("topic", &topic.name);
+                with_configs(
+                    event.with_some("partitions", topic.partitions),
+                    &topic.configs,
+                    &[],
+                )
+            })
+        });
+        let creating = self.change(create, needed, topic.validate_only);
+        let created = created_in(&audited(audit, creating).await?)?;
+        if let Some(id) = created.id {
+            let partitions = created.partitions;
+            self.wait_until(deadline, |image| image.topic(id).is_some())
+                .await;
+            self.wait_for_leaders(id, deadline).await;
+            info!(topic = topic.name, %id, partitions, "topic created");
+        }
+        Ok(created)
+    }
+
+    /// Changes configs of a topic.
+    ///
+    /// # Errors
+    /// What the controller refuses.
+    pub async fn alter(
+        &self,
+        caller: &Caller,
+        change: AlterTopic,
+        ownership: Ownership,
+    ) -> Result<(), ApiError> {
+        let deadline = self.in_force_by(caller);
+        caller.may(Permission::AlterConfigs, Resource::Topic(&change.name))?;
+        self.check_owner(&change.name, ownership)?;
+        self.check_configs(change.set.len())?;
+        self.check_configs(change.unset.len())?;
+        let alter = |validate_only| {
+            Command::AlterTopic(AlterTopic {
+                validate_only,
+                ..change.clone()
+            })
+        };
+        let needed = Feature::needed_by_topic(&change.name, &change.set);
+        let audit = (!change.validate_only).then(|| {
+            caller.change("topic_altered", |event| {
+                with_configs(
+                    event.with("topic", &change.name),
+                    &change.set,
+                    &change.unset,
+                )
+            })
+        });
+        audited(audit, self.change(alter, needed, change.validate_only)).await?;
+        if !change.validate_only {
+            let version = self.partitions.cluster.image().version();
+            self.wait_until(deadline, |image| image.version() >= version)
+                .await;
+            info!(topic = change.name, "topic altered");
+        }
+        Ok(())
+    }
+
+    /// Deletes a topic.
+    ///
+    /// # Errors
+    /// What the controller refuses.
+    pub async fn delete(
+        &self,
+        caller: &Caller,
+        topic: DeleteTopic,
+        ownership: Ownership,
+    ) -> Result<TopicId, ApiError> {
+        caller.may_for_whole_topic(Permission::Delete, &topic.name)?;
+        self.check_owner(&topic.name, ownership)?;
+        let name = topic.name.clone();
+        if caller.has_quota(QuotaKind::Mutations) {
+            self.catch_up().await;
+            let partitions = self.partition_count(&name);
+            caller.spend(QuotaKind::Mutations, partitions).await?;
+        }
+        let deadline = self.in_force_by(caller);
+        let audit = caller.change("topic_deleted", |event| event.with("topic", &name));
+        let deleting = audited([audit], self.controller.ask(Command::DeleteTopic(topic)));
+        let controller::Response::TopicDeleted { topic_id } = deleting.await? else {
+            return Err(unexpected());
+        };
+        self.wait_until(deadline, |image| image.topic(topic_id).is_none())
+            .await;
+        info!(topic = name, id = %topic_id, "topic deleted");
+        Ok(topic_id)
+    }
+
+    /// The name of a topic that is to be deleted by its id.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_ID`, also for a topic that the caller may neither see nor delete.
+    pub fn name_to_delete(&self, caller: &Caller, id: TopicId) -> Result<String, ApiError> {
+        let image = self.partitions.cluster.image();
+        let topic = image.topic(id).filter(|topic| {
+            let is_known = caller.can_through_cluster(Permission::Delete, &topic.name)
+                || caller.can(Permission::Describe, Resource::Topic(&topic.name));
+            is_known && !topic.is_internal()
+        });
+        Ok(topic.ok_or_else(|| unknown_topic_id(id))?.name.clone())
+    }
+
+    /// Adds partitions to a topic, and waits for its leaders on this broker.
+    ///
+    /// # Errors
+    /// What the controller refuses.
+    pub async fn add_partitions(
+        &self,
+        caller: &Caller,
+        add: AddPartitions,
+        ownership: Ownership,
+    ) -> Result<(), ApiError> {
+        caller.may(Permission::Alter, Resource::Topic(&add.name))?;
+        self.check_owner(&add.name, ownership)?;
+        self.check_assignments(&add.assignments).await?;
+        let (name, total) = (add.name.clone(), add.total);
+        if add.validate_only || caller.has_quota(QuotaKind::Mutations) {
+            let planned = AddPartitions {
+                validate_only: true,
+                ..add.clone()
+            };
+            self.controller.ask(Command::AddPartitions(planned)).await?;
+        }
+        if add.validate_only {
+            return Ok(());
+        }
+        let added = u64::from(total).saturating_sub(self.partition_count(&name));
+        caller.spend(QuotaKind::Mutations, added).await?;
+        let deadline = self.in_force_by(caller);
+        let audit = caller.change("partitions_added", |event| {
+            event.with("topic", &name).with("partitions", total)
+        });
+        audited([audit], self.controller.ask(Command::AddPartitions(add))).await?;
+        let id = {
+            let image = self.partitions.cluster.image();
+            let topic = image.topic_named(&name);
+            topic.ok_or_else(|| unknown_topic(&name))?.id
+        };
+        self.wait_until(deadline, |image| {
+            image
+                .topic(id)
+                .is_none_or(|topic| topic.partitions.len() >= total as usize)
+        })
+        .await;
+        self.wait_for_leaders(id, deadline).await;
+        info!(topic = name, partitions = total, "partitions added");
+        Ok(())
+    }
+
+    /// Removes the records of partitions before an offset; `None`: all that are committed. Returns
+    /// the new log start offsets, in order.
+    ///
+    /// # Errors
+    /// For the request as a whole: `LIMIT_EXCEEDED`, and a partition that it names twice.
+    pub async fn trim(
+        &self,
+        caller: &Caller,
+        items: &[(Named<'_>, Option<Offset>)],
+        ownership: Ownership,
+    ) -> Result<Vec<Result<Offset, ApiError>>, ApiError> {
+        let most = self.config.admin.max_items;
+        within(items.len(), "partitions", "admin.max_items", most)?;
+        let mut seen = HashSet::new();
+        let mut found = Vec::with_capacity(items.len());
+        for (named, before) in items {
+            let partition = match named {
+                Ok(named) => named::partition(&self.partitions, caller, Permission::Delete, *named),
+                Err(error) => Err(error.clone()),
+            };
+            if let Ok(partition) = &partition
+                && !seen.insert(partition.group)
+            {
+                let (index, topic) = (partition.index, &partition.topic.name);
+                let message =
+                    format!("partition {index} of topic {topic} appears twice in the request");
+                return Err(ApiError::new(Reason::InvalidRequest, message));
+            }
+            found.push((partition, *before));
+        }
+        let mut outcomes = Vec::with_capacity(found.len());
+        for (partition, before) in found {
+            outcomes.push(match partition {
+                Ok(partition) => self.trim_one(caller, &partition, before, ownership).await,
+                Err(error) => Err(error),
+            });
+        }
+        Ok(outcomes)
+    }
+
+    /// The number of a topic's partitions; 0 if it does not exist.
+    pub fn partition_count(&self, name: &str) -> u64 {
+        let image = self.partitions.cluster.image();
+        image
+            .topic_named(name)
+            .map_or(0, |topic| topic.partitions.len() as u64)
+    }
+
+    async fn trim_one(
+        &self,
+        caller: &Caller,
+        partition: &HostedPartition,
+        before: Option<Offset>,
+        ownership: Ownership,
+    ) -> Result<Offset, ApiError> {
+        self.check_owner(&partition.topic.name, ownership)?;
+        let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
+        let by = Instant::now() + self.config.requests.timeout();
+        let old_start = partition.shared.log_start();
+        let trimming = partition.execute(partition::Command::Trim { to }, TRIM_BYTES, by);
+        let audit = self.audit_trim(caller, partition, before);
+        let outcome = trimming.await.map_err(api_error::of_replica);
+        match &outcome {
+            Ok(partition::Response::Trimmed { log_start }) if *log_start <= old_start => {
+                audit.cancel();
+            }
+            _ => audit.end(outcome.as_ref().err()),
+        }
+        match outcome {
+            Ok(partition::Response::Trimmed { log_start }) => Ok(log_start),
+            Ok(_) => Err(unexpected()),
+            Err(error) => Err(self.partitions.with_leader_of(partition, error)),
+        }
+    }
+
+    /// Apps trim their own topics all the time, so those get one line for many.
+    fn audit_trim(
+        &self,
+        caller: &Caller,
+        partition: &HostedPartition,
+        before: Option<Offset>,
+    ) -> Change {
+        let (name, image) = (&partition.topic.name, self.partitions.cluster.image());
+        let topic = image.topic(partition.topic.id);
+        if topic.is_some_and(|topic| topic.config.owner.is_some()) {
+            return caller
+                .change("records_deleted", |event| event.with("topic", name))
+                .routine();
+        }
+        caller.change("records_deleted", |event| {
+            let event = event.with("topic", name).with("partition", partition.index);
+            event.with_some("before", before.map(|offset| offset.0))
+        })
+    }
+
+    /// Has the controller carry out `command(validate_only)`. A change that needs a higher feature
+    /// level is validated first, so that a refused change does not prevent a downgrade.
+    async fn change(
+        &self,
+        command: impl Fn(bool) -> Command,
+        needed: Option<Feature>,
+        validate_only: bool,
+    ) -> Result<controller::Response, ApiError> {
+        let is_missing = |feature: &Feature| !self.partitions.cluster.image().has_feature(*feature);
+        if let Some(feature) = needed.filter(is_missing) {
+            self.controller.check_support(feature).await?;
+            if !validate_only {
+                self.controller.ask(command(true)).await?;
+                self.controller.require(feature).await?;
+            }
+        }
+        self.controller.ask(command(validate_only)).await
+    }
+
+    /// An older controller would ignore assignments. It reads the partitions that they result in,
+    /// so the feature level can stay.
+    async fn check_assignments(&self, assignments: &[Vec<BrokerId>]) -> Result<(), ApiError> {
+        if assignments.is_empty() {
+            return Ok(());
+        }
+        self.controller.check_support(Feature::KafkaTopics).await
+    }
+
+    fn check_owner(&self, name: &str, ownership: Ownership) -> Result<(), ApiError> {
+        let image = self.partitions.cluster.image();
+        image
+            .topic_named(name)
+            .map_or(Ok(()), |topic| ownership.check(name, &topic.config, None))
+    }
+
+    fn check_configs(&self, count: usize) -> Result<(), ApiError> {
+        let most = self.config.admin.max_configs;
+        within(count, "configs", "admin.max_configs", most)
+    }
+
+    /// The deadline for this broker to apply a caller's change.
+    fn in_force_by(&self, caller: &Caller) -> Instant {
+        let wait = Duration::from_millis(self.config.admin.leader_wait_ms.into());
+        wait_deadline(Instant::now(), wait, caller.deadline())
+    }
+
+    /// Waits until this broker has applied the image, as judged by `is_in`.
+    async fn wait_until(&self, deadline: Instant, is_in: impl FnMut(&Arc<ClusterImage>) -> bool) {
+        let mut reconciled = self.reconciled.clone();
+        let waited = tokio::time::timeout_at(deadline, reconciled.wait_for(is_in)).await;
+        if waited.is_err() {
+            warn!("a change of topics is durable but not in force on this broker yet");
+        }
+    }
+
+    /// Waits until this broker leads each partition of a topic that it should lead.
+    async fn wait_for_leaders(&self, topic: TopicId, deadline: Instant) {
+        let partitions = self.partitions.hosted.load().of_topic(topic);
+        let waiting = partitions
+            .iter()
+            .map(|partition| partition.await_leader(deadline));
+        if join_all(waiting).await.contains(&None) {
+            warn!(%topic, "the topic is durable but not all of its partitions have leaders yet");
+        }
+    }
+}
+
+fn created_in(response: &controller::Response) -> Result<CreatedTopic, ApiError> {
+    match *response {
+        controller::Response::TopicCreated {
+            topic_id,
+            partitions,
+            replication_factor,
+        } => Ok(CreatedTopic {
+            id: topic_id,
+            partitions,
+            replication_factor,
+        }),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Adds each config as a field of its own, so that a long value cannot hide another config.
+fn with_configs(mut event: Event, set: &Overrides, unset: &[String]) -> Event {
+    let unset = unset.iter().map(|name| (name, "default"));
+    for (name, value) in set
+        .iter()
+        .map(|(name, value)| (name, &**value))
+        .chain(unset)
+    {
+        if let Ok(key) = config_keys::key(name) {
+            event = event.with(key.name, value);
+        }
+    }
+    event
+}
+
+/// The deadline for waiting until a durable change is applied. It is well before the call's
+/// deadline, because the caller must learn that the change was made.
+fn wait_deadline(now: Instant, wait: Duration, call: Option<Instant>) -> Instant {
+    let left = call.map_or(wait, |call| call.saturating_duration_since(now) / 4 * 3);
+    now + wait.min(left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_answered_before_its_caller_gives_up() {
+        let now = Instant::now();
+        let wait = Duration::from_secs(30);
+        let in_seconds = |seconds| Some(now + Duration::from_secs(seconds));
+        assert_eq!(wait_deadline(now, wait, None), now + wait);
+        assert_eq!(wait_deadline(now, wait, in_seconds(60)), now + wait);
+        let soon = wait_deadline(now, wait, in_seconds(4));
+        assert_eq!(soon, now + Duration::from_secs(3));
+    }
+}

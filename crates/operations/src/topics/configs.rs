@@ -1,0 +1,111 @@
+//! Changes of a topic's configs that depend on what is set now.
+//!
+//! The current configs are read before the controller is asked. If two clients edit one list at
+//! the same moment, the later edit wins.
+
+use std::collections::HashSet;
+
+use highwater_cluster::api_error;
+use highwater_controller::AlterTopic;
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_proto::{ApiError, Reason};
+use highwater_topic::config_keys::{self, Key, Overrides, ValueType, list_items};
+
+use super::Topics;
+use crate::Ownership;
+
+/// Changes of the configs of one topic.
+#[derive(Clone, Debug)]
+pub struct ConfigEdits {
+    /// Each with the name of its config.
+    pub edits: Vec<(String, ConfigEdit)>,
+    /// Whether configs without an edit return to their defaults.
+    pub reset_others: bool,
+    pub validate_only: bool,
+}
+
+/// A change of one config.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConfigEdit {
+    Set(String),
+    Unset,
+    /// Adds to a list those of these items that it lacks.
+    Append(String),
+    /// Removes these items from a list.
+    Subtract(String),
+}
+
+impl Topics {
+    /// Applies all edits or none.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` for a config that is named twice, `INVALID_CONFIG` for a list edit of a
+    /// config that is not a list; those of [`alter`](Self::alter).
+    pub async fn edit_configs(
+        &self,
+        caller: &Caller,
+        name: &str,
+        change: ConfigEdits,
+    ) -> Result<(), ApiError> {
+        caller.may(Permission::AlterConfigs, Resource::Topic(name))?;
+        self.check_configs(change.edits.len())?;
+        self.controller.newest_image(caller.deadline()).await?;
+        let topic = self.find(caller, Permission::AlterConfigs, name)?;
+        let (mut set, mut unset) = (Overrides::new(), Vec::new());
+        for (name, edit) in change.edits {
+            let key =
+                config_keys::key(&name).map_err(|error| api_error::of_controller(&error.into()))?;
+            if set.contains_key(&name) || unset.contains(&name) {
+                let problem = format!("the request names topic config `{name}` more than once");
+                return Err(ApiError::new(Reason::InvalidRequest, problem));
+            }
+            match edited_value(key, &topic.overrides, edit)? {
+                Some(value) => drop(set.insert(name, value)),
+                None => unset.push(name),
+            }
+        }
+        if change.reset_others {
+            unset.extend(
+                topic
+                    .overrides
+                    .keys()
+                    .filter(|name| !set.contains_key(*name))
+                    .cloned(),
+            );
+        }
+        let change = AlterTopic {
+            name: topic.name.clone(),
+            topic_id: Some(topic.id),
+            set,
+            unset,
+            validate_only: change.validate_only,
+        };
+        self.alter(caller, change, Ownership::Respect).await
+    }
+}
+
+/// The value of a config after an edit; `None` for its default.
+fn edited_value(
+    key: &Key,
+    overrides: &Overrides,
+    edit: ConfigEdit,
+) -> Result<Option<String>, ApiError> {
+    let (added, removed) = match edit {
+        ConfigEdit::Set(value) => return Ok(Some(value)),
+        ConfigEdit::Unset => return Ok(None),
+        ConfigEdit::Append(items) => (items, String::new()),
+        ConfigEdit::Subtract(items) => (String::new(), items),
+    };
+    if key.value_type() != ValueType::List {
+        let problem = format!("topic config `{}` is not a list: set it instead", key.name);
+        return Err(ApiError::new(Reason::InvalidConfig, problem));
+    }
+    let current = overrides
+        .get(key.name)
+        .cloned()
+        .unwrap_or_else(|| key.default_value());
+    let mut skipped: HashSet<_> = list_items(&removed).collect();
+    let items = list_items(&current).chain(list_items(&added));
+    let items: Vec<_> = items.filter(|item| skipped.insert(item)).collect();
+    Ok(Some(items.join(",")))
+}
