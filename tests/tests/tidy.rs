@@ -178,6 +178,7 @@ const PURE: &[&str] = &[
     "crates/coordinator/src/transaction/table.rs",
     "crates/partition/src/state.rs",
     "crates/partition/src/pending.rs",
+    "crates/partition/src/producer_limits.rs",
     "crates/partition/src/producers.rs",
     "crates/partition/src/retention.rs",
     "crates/controller/src/machine.rs",

@@ -253,9 +253,9 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
         Error::MissingKey { all, .. } => with_records(api, all),
         Error::OutOfOrderSequence { expected, .. } => api.with("expected_sequence", expected),
         Error::InvalidProducerEpoch { current, .. } => api.with("producer_epoch", current),
-        Error::TooManyProducers { limit } => api
-            .with("limit", "topics.max_producers")
-            .with("most", limit)
+        Error::TooManyProducers(no_room) => api
+            .with("limit", no_room.key())
+            .with("most", no_room.remembered.most())
             .retry_after(RETRY_LATER),
         Error::OffsetOutOfRange {
             log_start,

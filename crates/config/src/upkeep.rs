@@ -23,11 +23,17 @@ settings! {
         /// Idempotent producers that one partition remembers. Each takes some 300 bytes of memory
         /// and of every snapshot. At the limit, the one that was silent longest makes room.
         pub max_producers: usize = 10_000, in 1..=1 << 24;
+        /// Idempotent producers that all replicas on a broker remember, counted once for each
+        /// partition; five times as many evicted ones are kept. Both together take some 600 bytes
+        /// of memory for each. At the limit, a partition grows only up to an equal share of it, and
+        /// then makes room as at `max_producers`.
+        pub max_producers_per_broker: usize = 2_000_000, in 1..=1 << 32;
         /// Idle time after which a partition forgets an idempotent producer. Longer than any client
         /// retries a batch.
         pub producer_expiration_ms: u64 = 24 * 3_600_000, in 1..=365 * 86_400_000;
-        /// The same while more than three quarters of `max_producers` are in use, so that
-        /// short-lived producers make room for others.
+        /// The same while more than three quarters of `max_producers` are in use, or of the
+        /// partition's share on a broker at its limit, so that short-lived producers make room for
+        /// others.
         pub producer_expiration_min_ms: u64 = 15 * 60_000;
     }
 }

@@ -68,6 +68,8 @@ causes! {
     OpenTransaction = "open_transaction", Waiting;
     /// The broker that leads has no memory left for requests.
     Throttled = "throttled", Waiting;
+    /// It has no room for another idempotent producer.
+    TooManyProducers = "too_many_producers", Waiting;
     /// The broker that leads waits for a checkpoint to make room in its journal.
     JournalFull = "journal_full", Waiting;
     /// A sync of the broker that leads does not end.

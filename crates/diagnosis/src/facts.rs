@@ -95,6 +95,8 @@ pub(crate) struct PartitionFacts {
     pub(crate) leader_findings: Vec<Finding>,
     /// The same for the brokers of its other replicas.
     pub(crate) follower_findings: Vec<(u32, Finding)>,
+    /// What is wrong with the replica that leads it.
+    pub(crate) leading_replica_finding: Option<Finding>,
     pub(crate) leader_memory: RequestMemory,
     pub(crate) moving: Option<Moving>,
     /// The oldest transaction that holds back its readers.

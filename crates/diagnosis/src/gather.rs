@@ -203,6 +203,7 @@ impl Brokers {
             epoch: newest.leader_epoch,
             leaderless: leaderless.max_by_key(|one| one.for_ms),
             follower_findings: of_followers.collect(),
+            leading_replica_finding: by_leader.and_then(replica_finding),
             replicas,
             election: None,
             in_sync: newest.in_sync_broker_ids.clone(),
@@ -480,6 +481,10 @@ fn places(topics: &[TopicPartitions]) -> BTreeSet<TopicPartition> {
         })
     });
     places.collect()
+}
+
+fn replica_finding(seen: &PartitionDescription) -> Option<Finding> {
+    seen.replica.as_ref()?.finding.as_ref().map(Finding::from)
 }
 
 fn compaction(seen: &PartitionDescription) -> Option<(u64, String)> {

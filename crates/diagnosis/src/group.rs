@@ -330,8 +330,12 @@ impl<'a> Case<'a> {
             );
             return Verdict::new(Cause::Paused, why);
         }
-        if of_partition.cause == Cause::OpenTransaction {
-            return of_partition;
+        if matches!(
+            of_partition.cause,
+            Cause::OpenTransaction | Cause::TooManyProducers
+        ) && let Some(held_back) = crate::transaction::explain(self.partition)
+        {
+            return held_back;
         }
         if self.group.unstable.contains(&self.place) {
             let why = format!(

@@ -13,6 +13,7 @@ pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
     unreadable(facts, now_ms)
         .or_else(|| failed(facts, now_ms))
         .or_else(|| refusing(facts, now_ms))
+        .or_else(|| refusing_producers(facts))
         .or_else(|| crate::transaction::explain(facts))
         .or_else(|| moving(facts))
         .unwrap_or_else(|| serving(facts, now_ms))
@@ -244,6 +245,18 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         ));
     }
     None
+}
+
+/// The leader takes records only from the producers that it knows.
+fn refusing_producers(facts: &PartitionFacts) -> Option<Verdict> {
+    let (leader, finding) = (facts.leader?, facts.leading_replica_finding.as_ref()?);
+    (finding.reason == "TOO_MANY_PRODUCERS").then(|| {
+        let why = format!(
+            "broker {leader} leads it and refuses new producers as THROTTLED: {}",
+            finding.text()
+        );
+        Verdict::new(Cause::TooManyProducers, why)
+    })
 }
 
 /// Writes wait for the leader's disk, or for those of so many followers that no majority is left.

@@ -303,6 +303,17 @@ fn a_follower_with_a_full_journal_is_named_when_writes_need_it() {
 }
 
 #[test]
+fn only_the_partition_that_refuses_new_producers_says_so() {
+    let full = finding("TOO_MANY_PRODUCERS", "none can make room");
+    let mut facts = replicated();
+    facts.leader_findings = vec![full.clone()];
+    assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
+    facts.leading_replica_finding = Some(full);
+    let words = ["broker 1 leads it and refuses new producers as THROTTLED: none can make room"];
+    assert_said(&of_topic(&facts), Cause::TooManyProducers, &words);
+}
+
+#[test]
 fn a_leader_that_takes_no_records_says_why() {
     let mut facts = replicated();
     facts.leader_findings = vec![finding("DISK_FULL", "5 bytes are free.")];

@@ -9,7 +9,9 @@ use highwater_consensus::{
 };
 use highwater_controller::is_topic_name;
 use highwater_coordinator::CoordinatorView;
-use highwater_partition::{self as partition, Leaderships, PartitionRole, PartitionShared};
+use highwater_partition::{
+    self as partition, Leaderships, PartitionRole, PartitionShared, ProducerBudget,
+};
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
 use highwater_storage::LogReader;
 use tokio::time::Instant;
@@ -163,6 +165,7 @@ pub struct HostedTopic {
 pub struct Hosted {
     current: ArcSwap<HostedPartitions>,
     leaderships: Arc<Leaderships>,
+    producer_budget: Arc<ProducerBudget>,
     verifications: Verifications,
 }
 
@@ -186,12 +189,18 @@ struct HostedEntry {
 
 impl Hosted {
     /// Creates an empty map. `leaderships` counts the leader changes.
-    pub fn new(leaderships: Arc<Leaderships>) -> Self {
+    pub fn new(leaderships: Arc<Leaderships>, producer_budget: ProducerBudget) -> Self {
         Self {
             current: ArcSwap::default(),
             leaderships,
+            producer_budget: Arc::new(producer_budget),
             verifications: Verifications::new(),
         }
+    }
+
+    /// The idempotent producers that the partitions hold, and their limits.
+    pub fn producer_budget(&self) -> &Arc<ProducerBudget> {
+        &self.producer_budget
     }
 
     /// The scrubs that changes of replicas wait for.

@@ -125,7 +125,6 @@ impl Reconciler {
         let (done, reconciled) = watch::channel(Arc::default());
         let topics = &parts.config.topics;
         let limits = partition::Limits {
-            max_producers: topics.max_producers,
             producer_expiration_ms: topics.producer_expiration_ms,
             producer_expiration_min_ms: topics.producer_expiration_min_ms,
             max_aborted: parts.config.transactions.max_aborted,
@@ -435,9 +434,10 @@ impl Reconciler {
         coordinator: Option<Arc<CoordinatorView>>,
     ) -> BuildMachine<GroupMachine> {
         let (partition_limits, coordinator_limits) = (self.limits, self.coordinator_limits);
+        let budget = Arc::clone(self.parts.hosted.producer_budget());
         let shared = Arc::clone(shared);
         Box::new(move |_reader, applied| match coordinator {
-            None => PartitionReplica::new(&applied.snapshot, partition_limits, shared)
+            None => PartitionReplica::new(&applied.snapshot, partition_limits, budget, shared)
                 .map(|replica| GroupMachine::Partition(Box::new(replica)))
                 .map_err(|error| error.to_string()),
             Some(view) => CoordinatorReplica::new(&applied.snapshot, coordinator_limits, view)

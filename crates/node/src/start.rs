@@ -19,7 +19,7 @@ use highwater_machines::{GroupMachine, Hosted};
 use highwater_net::Listener;
 use highwater_net::health::{Health, Readiness};
 use highwater_net::metrics::{self, Metrics};
-use highwater_partition::Leaderships;
+use highwater_partition::{Leaderships, ProducerBudget};
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
@@ -82,7 +82,9 @@ impl Running {
         peer_listener: Option<Listener>,
     ) -> Result<Self, Error> {
         let leaderships = Arc::new(Leaderships::since(SystemTime::now()));
-        let hosted = Arc::new(Hosted::new(Arc::clone(&leaderships)));
+        let topics = &config.topics;
+        let producers = ProducerBudget::new(topics.max_producers, topics.max_producers_per_broker);
+        let hosted = Arc::new(Hosted::new(Arc::clone(&leaderships), producers));
         let trusted_clock = Arc::new(TrustedClock::new(clock.clone(), recovered.last_time));
         let peers = Peers::new(PeersSpec {
             config,

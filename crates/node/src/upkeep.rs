@@ -169,8 +169,13 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
 async fn expire_producers(hosted: &Hosted, clock: &TrustedClock) {
     let partitions = hosted.load();
     for partition in partitions.iter() {
-        // An unstarted partition has met no producer since the start: it need not be woken.
         if !partition.shared.role().is_serving() {
+            // An unstarted partition has met no producer since the start. It is woken, for the next
+            // check, only if those that it holds keep the broker at its limit.
+            let limits = hosted.producer_budget().limits();
+            if limits.is_above_share(partition.shared.producer_count()) {
+                partition.elect_if_needed();
+            }
             continue;
         }
         let Some(trusted) = clock.now() else {

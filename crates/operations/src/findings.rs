@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use highwater_cluster::{Partitions, UnderReplicated};
 use highwater_net::health::{HealthFinding, HealthState, finding};
+use highwater_partition::NoRoom;
 use highwater_proto::election::PATIENCE;
 
 /// The health findings about partitions, other than those about their logs.
@@ -14,6 +15,7 @@ pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> 
         without_coordinator(partitions),
         under_replicated(&found),
         compaction_stuck(partitions),
+        refusing_producers(partitions),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -106,6 +108,39 @@ fn compaction_stuck(partitions: &Partitions) -> Option<HealthFinding> {
         status.dirty_bytes
     );
     Some(finding(HealthState::Warning, "COMPACTION_STUCK", message))
+}
+
+/// The finding that partitions led here refuse new producers, if it applies.
+fn refusing_producers(partitions: &Partitions) -> Option<HealthFinding> {
+    let limits = partitions.hosted.producer_budget().limits();
+    let hosted = partitions.hosted.load();
+    let refusing: Vec<_> = hosted
+        .iter()
+        .filter_map(|one| Some((one, one.shared.producer_refusal(&limits)?)))
+        .collect();
+    let (first, no_room) = refusing
+        .iter()
+        .min_by_key(|(one, _)| (&one.topic.name, one.index))?;
+    let message = format!(
+        "{} of the partitions that this broker leads refuse new producers as THROTTLED, such as \
+         {}-{}: {no_room}",
+        refusing.len(),
+        first.topic.name,
+        first.index,
+    );
+    Some(HealthFinding {
+        message,
+        ..too_many_producers(*no_room)
+    })
+}
+
+/// The finding of a replica that refuses new producers.
+pub(super) fn too_many_producers(no_room: NoRoom) -> HealthFinding {
+    finding(
+        HealthState::Warning,
+        "TOO_MANY_PRODUCERS",
+        no_room.to_string(),
+    )
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use highwater_consensus::machine::Refusal;
 use highwater_proto::{ProducerEpoch, ProducerId, Reason, Sequence};
 use highwater_storage::Offset;
 
-use crate::evicted::MAX_EVICTED;
+use crate::producer_limits::NoRoom;
 
 /// Why a partition refused a command. All but [`Refusal::Indefinite`] and a
 /// [`Refusal::NotEnoughReplicas`] after the append are definite: the command wrote nothing.
@@ -94,15 +94,8 @@ pub enum Error {
         sequence: Sequence,
     },
     /// The partition has reached its limit of producers, and none of them can make room.
-    #[error(
-        "the partition has {limit} idempotent producers (topics.max_producers) and none can make \
-         room: all are writing or in a transaction, or over {MAX_EVICTED} came within 15 minutes. \
-         Try again later, reuse producers, or raise the limit"
-    )]
-    TooManyProducers {
-        /// The limit.
-        limit: usize,
-    },
+    #[error("{0}")]
+    TooManyProducers(NoRoom),
     /// A batch that is not transactional, of a producer with an open transaction.
     #[error("producer {producer_id} has an open transaction: end it before writing outside of it")]
     TransactionOpen {
@@ -177,7 +170,7 @@ impl Error {
             Self::DuplicateSequence { .. } => Reason::DuplicateSequenceNumber,
             Self::InvalidProducerEpoch { .. } => Reason::InvalidProducerEpoch,
             Self::UnknownProducerId { .. } => Reason::UnknownProducerId,
-            Self::TooManyProducers { .. } => Reason::Throttled,
+            Self::TooManyProducers(_) => Reason::Throttled,
             Self::TransactionOpen { .. } | Self::TransactionEnded { .. } => Reason::InvalidTxnState,
             Self::Unverified { .. } => Reason::ConcurrentTransactions,
             Self::TooManyAborted { .. } => Reason::LimitExceeded,

@@ -20,6 +20,8 @@ mod leaderships;
 mod machine;
 mod marks;
 mod pending;
+mod producer_budget;
+mod producer_limits;
 mod producers;
 pub mod readable_end;
 pub mod record_time;
@@ -41,6 +43,8 @@ pub use machine::{
     check_timestamp,
 };
 pub use marks::TimeMarks;
+pub use producer_budget::ProducerBudget;
+pub use producer_limits::{NoRoom, ProducerCount, ProducerLimit, ProducerLimits};
 pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;
 pub use shared::{PartitionRole, PartitionShared};

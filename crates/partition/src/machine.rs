@@ -17,6 +17,7 @@ use self::admission::check_first;
 use self::topic_limits::{check_size, check_timestamps};
 use super::error::Error;
 use super::pending::Pending;
+use super::producer_limits::ProducerLimits;
 use super::producers::{Progress, SequenceCheck};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 use super::transactions::ProposedStatuses;
@@ -27,14 +28,11 @@ pub use topic_limits::{NO_TIMESTAMP, check_timestamp};
 /// Limits on a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// `topics.max_producers`: idempotent producers in the table at once. Each takes some 300
-    /// bytes of memory and of every snapshot.
-    pub max_producers: usize,
     /// `producer.id.expiration.ms`: a producer that was silent for so long is forgotten. Longer
     /// than any client retries a batch.
     pub producer_expiration_ms: u64,
-    /// `producer.id.expiration.min.ms`: the same while more than three quarters of `max_producers`
-    /// are in use.
+    /// `producer.id.expiration.min.ms`: the same while a partition holds more than three quarters
+    /// of the producers that it may.
     pub producer_expiration_min_ms: u64,
     /// `transactions.max_aborted`: aborted transactions in the log, beyond which none may begin.
     pub max_aborted: usize,
@@ -43,7 +41,6 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            max_producers: 10_000,
             producer_expiration_ms: 24 * 60 * 60 * 1_000,
             producer_expiration_min_ms: 15 * 60 * 1_000,
             max_aborted: 250_000,
@@ -105,13 +102,14 @@ impl PartitionMachine {
     }
 
     /// See [`Machine::decide`](highwater_consensus::machine::Machine::decide); `config` is the
-    /// topic's configuration in force.
+    /// topic's configuration in force, and `limits` are those that this broker has for producers.
     ///
     /// # Errors
     /// Why the command is refused; nothing was written.
     pub fn decide(
         &self,
         config: &TopicConfig,
+        limits: &ProducerLimits,
         command: Command,
         now: Timestamp,
     ) -> Result<Decision<Response>, Error> {
@@ -121,7 +119,9 @@ impl PartitionMachine {
                 header,
                 first_sequence,
                 transaction,
-            } => self.decide_produce(config, batch, &header, first_sequence, transaction, now),
+            } => self
+                .decide_produce(config, batch, &header, first_sequence, transaction, now)
+                .and_then(|decision| self.with_room(decision, header.producer.as_ref(), limits)),
             Command::EndTransaction(marker) => Ok(self.decide_end(marker)),
             Command::Probe {
                 abort,
@@ -130,7 +130,7 @@ impl PartitionMachine {
             Command::AbortOrphan(orphan) => Ok(self.decide_orphan(orphan)),
             Command::CommitOrphan(orphan, marker) => Ok(self.decide_lost_marker(orphan, marker)),
             Command::Trim { to } => self.decide_trim(to),
-            Command::ExpireProducers { trusted } => Ok(self.decide_expiry(trusted, now)),
+            Command::ExpireProducers { trusted } => Ok(self.decide_expiry(limits, trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),
             Command::NoteCleaned {
                 clean_offset,
@@ -180,11 +180,8 @@ impl PartitionMachine {
             kind: EntryKind::Batch(facts),
             data,
         };
-        let room = header.producer.as_ref().map(|stamp| self.make_room(stamp));
-        let mut entries = room.transpose()?.unwrap_or_default();
-        entries.extend(control_batch.into_iter().chain([entry]));
         Ok(Decision::Propose {
-            entries,
+            entries: control_batch.into_iter().chain([entry]).collect(),
             response: Response::Produced {
                 base_offset,
                 log_append_time: by_leader.then_some(now),
@@ -340,13 +337,18 @@ impl PartitionMachine {
         )
     }
 
-    fn decide_expiry(&self, trusted: Timestamp, now: Timestamp) -> Decision<Response> {
+    fn decide_expiry(
+        &self,
+        limits: &ProducerLimits,
+        trusted: Timestamp,
+        now: Timestamp,
+    ) -> Decision<Response> {
         if !now.is_soon_after(trusted) {
             return answer_now(Response::ProducersExpired { count: 0 });
         }
         let producers = &self.state.producers;
         let count = producers.len().max(self.state.transactions.fence_count());
-        let crowded = count.saturating_mul(4) > self.limits.max_producers.saturating_mul(3);
+        let crowded = count.saturating_mul(4) > limits.remembered.most().saturating_mul(3);
         let silence_ms = if crowded {
             self.limits.producer_expiration_min_ms
         } else {

@@ -245,6 +245,8 @@ impl ProducerTable {
         for id in ids {
             self.producers.remove(&id);
         }
+        // The broker's limit counts producers, so a table must not keep the memory of its peak.
+        self.producers.shrink_to(self.producers.len() * 2);
     }
 
     /// A leader noted the time: producers that wrote since the last note were last seen now.

@@ -10,6 +10,7 @@ use highwater_storage::{Offset, RaftIndex};
 
 use super::error::Error;
 use super::machine::{Command, Limits, PartitionMachine, Response};
+use super::producer_budget::{ProducerBudget, Reservation};
 use super::shared::PartitionShared;
 use super::state::BadSnapshot;
 
@@ -19,24 +20,28 @@ use super::state::BadSnapshot;
 pub struct PartitionReplica {
     machine: PartitionMachine,
     shared: Arc<PartitionShared>,
+    producers: Reservation,
     /// This replica has no records below, whatever the applied state says.
     stored_from: Offset,
 }
 
 impl PartitionReplica {
-    /// The replica whose applied state is `snapshot`. Readers see that state at once.
+    /// The replica whose applied state is `snapshot`. Readers see that state at once. Its
+    /// producers count towards `budget` for as long as it exists.
     ///
     /// # Errors
     /// [`BadSnapshot`] when no known version wrote the snapshot.
     pub fn new(
         snapshot: &[u8],
         limits: Limits,
+        budget: Arc<ProducerBudget>,
         shared: Arc<PartitionShared>,
     ) -> Result<Self, BadSnapshot> {
         let machine = PartitionMachine::new(snapshot, limits)?;
         let mut replica = Self {
             machine,
             shared,
+            producers: Reservation::new(budget),
             stored_from: Offset(0),
         };
         replica.publish();
@@ -69,7 +74,8 @@ impl Machine for PartitionReplica {
         now: Timestamp,
         (): &mut (),
     ) -> Result<Decision<Response>, Error> {
-        self.machine.decide(&self.shared.config(), command, now)
+        let (config, limits) = (self.shared.config(), self.producers.limits());
+        self.machine.decide(&config, &limits, command, now)
     }
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
@@ -129,6 +135,8 @@ impl Machine for PartitionReplica {
         let state = self.machine.state();
         self.shared.set_log_end(self.machine.log_end());
         self.shared.share(state);
+        self.shared.set_producer_count(state.producer_count());
+        self.producers.set(state.producer_count());
         let log_start = state.log_start.max(self.stored_from).min(state.next_offset);
         let stable = state.last_stable_offset().max(log_start);
         self.shared.publish(log_start, stable, state.next_offset);
@@ -140,15 +148,19 @@ mod tests {
     use highwater_storage::Term;
 
     use super::*;
-    use crate::PartitionRole;
-    use crate::testing::{config, produce};
+    use crate::testing::{config, produce, stamp};
+    use crate::{NoRoom, PartitionRole, ProducerCount, ProducerLimit};
     use highwater_topic::TopicConfig;
 
     const NOW: Timestamp = Timestamp(5);
 
     fn replica() -> PartitionReplica {
+        replica_within(&Arc::default())
+    }
+
+    fn replica_within(budget: &Arc<ProducerBudget>) -> PartitionReplica {
         let shared = Arc::new(PartitionShared::new(Arc::new(config()), Arc::default()));
-        PartitionReplica::new(&[], Limits::default(), shared).unwrap()
+        PartitionReplica::new(&[], Limits::default(), Arc::clone(budget), shared).unwrap()
     }
 
     fn propose(replica: &mut PartitionReplica, index: u64, records: u32) -> CommittedEntry {
@@ -227,7 +239,12 @@ mod tests {
         replica.apply(&entry).unwrap();
         let shared = Arc::new(PartitionShared::new(Arc::new(config()), Arc::default()));
         let limits = Limits::default();
-        let restored = PartitionReplica::new(&replica.snapshot(), limits, Arc::clone(&shared));
+        let restored = PartitionReplica::new(
+            &replica.snapshot(),
+            limits,
+            Arc::default(),
+            Arc::clone(&shared),
+        );
         assert_eq!(shared.high_watermark(), Offset(3));
         assert_eq!(restored.unwrap().snapshot(), replica.snapshot());
     }
@@ -242,6 +259,82 @@ mod tests {
         follower.publish();
         assert_eq!(follower.shared().log_start(), Offset(2));
         assert_eq!(follower.snapshot(), leader.snapshot());
+    }
+
+    /// Stores the first batch of a producer.
+    fn admit(replica: &mut PartitionReplica, id: i64) -> Result<(), Error> {
+        let index = RaftIndex(1);
+        let decision = replica.decide(produce(stamp(id, 0, 0), 1), index, NOW, &mut ())?;
+        let Decision::Propose { entries, .. } = decision else {
+            panic!("not proposed: {decision:?}");
+        };
+        for entry in entries {
+            let committed = CommittedEntry {
+                index,
+                term: Term(1),
+                kind: entry.kind,
+                base_offset: replica.machine.log_end(),
+                data: entry.data,
+            };
+            replica.apply(&committed).unwrap();
+        }
+        replica.publish();
+        Ok(())
+    }
+
+    fn counts(count: ProducerCount) -> (usize, usize) {
+        (count.remembered, count.evicted)
+    }
+
+    #[test]
+    fn floods_of_producers_leave_each_partition_its_share_and_the_broker_bounded() {
+        let budget = Arc::new(ProducerBudget::new(100, 8));
+        let mut replicas = [(); 4].map(|()| replica_within(&budget));
+        let no_room = NoRoom {
+            remembered: ProducerLimit::Share(2),
+            evicted: Some(ProducerLimit::Share(10)),
+        };
+        let held = replicas.each_mut().map(|replica| {
+            let refusal = (1..1_000).find_map(|id| admit(replica, id).err());
+            assert_eq!(refusal, Some(Error::TooManyProducers(no_room)));
+            counts(replica.shared().producer_count())
+        });
+        assert_eq!(held, [(8, 40), (2, 10), (2, 10), (2, 10)]);
+        assert_eq!(counts(budget.held()), (14, 70));
+
+        let [first, mut second, ..] = replicas;
+        let shared = Arc::clone(second.shared());
+        assert_eq!(
+            shared.producer_refusal(&budget.limits()),
+            None,
+            "a follower"
+        );
+        second.role_changed(Role::Leader {
+            term: Term(1),
+            serving: true,
+        });
+        assert_eq!(shared.producer_refusal(&budget.limits()), Some(no_room));
+        drop(first);
+        assert_eq!(counts(budget.held()), (6, 30));
+        assert_eq!(shared.producer_refusal(&budget.limits()), None);
+        assert_eq!(admit(&mut second, 1_000), Ok(()));
+    }
+
+    #[test]
+    fn a_follower_holds_what_its_leader_admitted_and_counts_towards_its_broker() {
+        let mut leader = replica();
+        for id in 1..=5 {
+            admit(&mut leader, id).unwrap();
+        }
+        let budget = Arc::new(ProducerBudget::new(100, 4));
+        let (mut follower, mut other) = (replica_within(&budget), replica_within(&budget));
+        follower.restore(&leader.snapshot()).unwrap();
+        follower.publish();
+        assert_eq!(counts(budget.held()), (5, 0));
+        for id in 1..=3 {
+            admit(&mut other, id).unwrap();
+        }
+        assert_eq!(counts(other.shared().producer_count()), (2, 1));
     }
 
     #[test]

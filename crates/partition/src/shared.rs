@@ -1,7 +1,7 @@
 //! What readers see of a partition without asking its shard.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::compaction::{self, DeleteHorizon};
 use super::leaderships::Leaderships;
 use super::marks::TimeMarks;
+use super::producer_limits::{NoRoom, ProducerCount, ProducerLimits};
 use super::readable_end::Searches;
 use super::state::State;
 use super::transactions::TransactionView;
@@ -87,6 +88,8 @@ pub struct PartitionShared {
     transactions: ArcSwap<TransactionView>,
     log_start: AtomicU64,
     log_end: AtomicU64,
+    remembered_producers: AtomicUsize,
+    evicted_producers: AtomicUsize,
     is_short: AtomicBool,
     skipped: ArcSwapOption<Range<Offset>>,
     marks: ArcSwap<TimeMarks>,
@@ -112,6 +115,8 @@ impl PartitionShared {
             transactions: ArcSwap::default(),
             log_start: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
+            remembered_producers: AtomicUsize::new(0),
+            evicted_producers: AtomicUsize::new(0),
             is_short: AtomicBool::new(false),
             skipped: ArcSwapOption::default(),
             marks: ArcSwap::default(),
@@ -162,6 +167,22 @@ impl PartitionShared {
     /// The open and aborted transactions. They are at least as new as any offset loaded before.
     pub fn transactions(&self) -> Arc<TransactionView> {
         self.transactions.load_full()
+    }
+
+    /// How many producers the replica holds.
+    pub fn producer_count(&self) -> ProducerCount {
+        ProducerCount {
+            remembered: self.remembered_producers.load(Ordering::Relaxed),
+            evicted: self.evicted_producers.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Why the replica refuses new producers, if it leads and does so for longer than a write
+    /// takes.
+    pub fn producer_refusal(&self, limits: &ProducerLimits) -> Option<NoRoom> {
+        let in_transactions = self.transactions.load().open.len();
+        let refusal = limits.refusal(self.producer_count(), in_transactions);
+        refusal.filter(|_| self.role().is_serving())
     }
 
     /// First offset held.
@@ -304,6 +325,13 @@ impl PartitionShared {
         update(&self.marks, &state.marks);
         update(&self.transactions, state.transactions.view());
         update(&self.delete_horizon, &state.delete_horizon);
+    }
+
+    pub(super) fn set_producer_count(&self, count: ProducerCount) {
+        self.remembered_producers
+            .store(count.remembered, Ordering::Relaxed);
+        self.evicted_producers
+            .store(count.evicted, Ordering::Relaxed);
     }
 
     pub(super) fn set_log_end(&self, log_end: Offset) {

@@ -16,6 +16,7 @@ use prost::Message;
 use super::compaction::{CleaningNote, DeleteHorizon};
 use super::evicted::EvictedProducers;
 use super::marks::TimeMarks;
+use super::producer_limits::ProducerCount;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
 use super::transactions::{OpenTransaction, TransactionTable};
 
@@ -59,6 +60,13 @@ impl State {
     pub fn last_stable_offset(&self) -> Offset {
         let stable = self.transactions.view().stable_offset(self.next_offset);
         stable.max(self.log_start)
+    }
+
+    pub(super) fn producer_count(&self) -> ProducerCount {
+        ProducerCount {
+            remembered: self.producers.len(),
+            evicted: self.evicted.count(),
+        }
     }
 
     /// The producers that a snapshot remembers, by id.

@@ -324,7 +324,7 @@ fn build(
         }
         snapshot = decoded.encode_to_vec().into();
     }
-    PartitionReplica::new(&snapshot, Limits::default(), shared)
+    PartitionReplica::new(&snapshot, Limits::default(), Arc::default(), shared)
         .map(|replica| GroupMachine::Partition(Box::new(replica)))
         .map_err(|error| error.to_string())
 }

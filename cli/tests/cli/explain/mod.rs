@@ -4,6 +4,7 @@
 mod compaction;
 mod faults;
 mod group;
+mod producers;
 #[path = "../../../../broker/tests/cluster/reserved_port.rs"]
 mod reserved_port;
 mod scrub;

@@ -11,7 +11,7 @@ use highwater_client::{Admin, Client, NewTopic, Record};
 use highwater_proto::v1;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -108,6 +108,18 @@ pub(crate) async fn of_group(address: &str, group: &str, partition: u64, cause: 
 pub(crate) async fn of_topic(address: &str, partition: u64, cause: &str) -> String {
     let place = (Some("t"), Some(partition));
     until(address, &["topic", "explain", "t"], place, cause).await
+}
+
+/// The value of a series on a broker's main page of metrics.
+pub(crate) async fn metric(address: SocketAddr, series: &str) -> u32 {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request = b"GET /metrics HTTP/1.1\r\nhost: b\r\nconnection: close\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut page = String::new();
+    stream.read_to_string(&mut page).await.unwrap();
+    let mut lines = page.lines();
+    let value = lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    value.unwrap().parse().unwrap()
 }
 
 /// One broker in memory.

@@ -11,12 +11,10 @@ use highwater_broker::fs::{Fault, FsOperation, SimFs};
 use highwater_client::{Admin, Client, Moves, Record, TransactionOwner, TransactionState};
 use highwater_proto::v1::ReplicaStanding;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::faults::is_stored;
 use super::scrub::{DAMAGED, damage};
-use super::stage::{Cluster, Passages, Stage, attempt, of_topic, run, seek, until_says};
+use super::stage::{Cluster, Passages, Stage, attempt, metric, of_topic, run, seek, until_says};
 
 /// What is waited for takes less than this, or never comes.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -232,14 +230,7 @@ fn noted(output: &Output) -> String {
 
 /// The metric of a broker.
 async fn leaderless(address: SocketAddr) -> u32 {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = b"GET /metrics HTTP/1.1\r\nhost: b\r\nconnection: close\r\n\r\n";
-    stream.write_all(request).await.unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).await.unwrap();
-    let mut lines = page.lines();
-    let value = lines.find_map(|line| line.strip_prefix("highwater_partitions_without_leader "));
-    value.unwrap().parse().unwrap()
+    metric(address, "highwater_partitions_without_leader").await
 }
 
 async fn provoke(way: Way) -> Scene {

@@ -12,13 +12,16 @@ use highwater_controller::{Partition, Topic};
 use highwater_machines::{self as replica, HostedPartition, PartitionName, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::health::{Health, HealthFinding};
-use highwater_partition::{Command, PartitionRole, ProducerSummary, Response, State, compaction};
+use highwater_partition::{
+    Command, PartitionRole, ProducerLimits, ProducerSummary, Response, State, compaction,
+};
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason};
 use highwater_storage::{LogId, Offset};
 use highwater_topic::config_keys::{self, Setting};
 use tokio::time::Instant;
 
 use super::Topics;
+use crate::findings::too_many_producers;
 use crate::metadata::{Sources, replica_brokers, with_sources};
 use crate::named;
 
@@ -172,6 +175,7 @@ impl Topics {
         let topic = image.any_topic_named(name);
         let topic = Arc::clone(topic.ok_or_else(|| unknown_topic(name))?);
         self.open_sole_replicas(&topic).await;
+        let limits = self.partitions.hosted.producer_budget().limits();
         let partitions = with_sources(&self.partitions, |sources| {
             let partitions = topic.numbered();
             partitions
@@ -179,7 +183,8 @@ impl Topics {
                     let here = sources.hosted.replica(topic.id, index);
                     let here = here.map(AsRef::as_ref);
                     let placed = partition.replica_on(self.partitions.me());
-                    let replica = placed.map(|placed| replica(here, &self.health, placed.id));
+                    let replica =
+                        placed.map(|placed| replica(here, &self.health, &limits, placed.id));
                     PartitionDescription {
                         replica,
                         ..describe(sources, index, partition, here)
@@ -256,7 +261,12 @@ fn describe(
 }
 
 /// The replica that is assigned to this broker.
-fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> LocalReplica {
+fn replica(
+    here: Option<&HostedPartition>,
+    health: &Health,
+    limits: &ProducerLimits,
+    id: ReplicaId,
+) -> LocalReplica {
     let finding = health.finding_of(LogId(id.0));
     let Some(here) = here else {
         return LocalReplica {
@@ -282,9 +292,10 @@ fn replica(here: Option<&HostedPartition>, health: &Health, id: ReplicaId) -> Lo
     };
     let segments = here.reader.segments().into_iter();
     let newest = segments.map(|segment| segment.max_timestamp_ms).max();
+    let refusal = here.shared.producer_refusal(limits);
     LocalReplica {
         role,
-        finding,
+        finding: finding.or_else(|| refusal.map(too_many_producers)),
         compaction: here.shared.compaction(),
         high_watermark: here.shared.high_watermark(),
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),

@@ -1,13 +1,13 @@
 //! The rules for a producer that is not in the table: whether it may write, and who makes room.
 
-use highwater_consensus::machine::NewEntry;
+use highwater_consensus::machine::{Decision, NewEntry};
 use highwater_proto::batch::ProducerStamp;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{ProducerId, Sequence};
 
-use super::{FirstSequence, PartitionMachine, events_entry};
+use super::{FirstSequence, PartitionMachine, Response, events_entry};
 use crate::error::Error;
-use crate::evicted::MAX_EVICTED;
+use crate::producer_limits::{NoRoom, ProducerCount, ProducerLimits};
 use crate::producers::Progress;
 use crate::state::Events;
 
@@ -20,8 +20,29 @@ impl PartitionMachine {
         }
     }
 
+    /// The decision on a batch, preceded by the entries that make room for its producer.
+    pub(super) fn with_room(
+        &self,
+        mut decision: Decision<Response>,
+        producer: Option<&ProducerStamp>,
+        limits: &ProducerLimits,
+    ) -> Result<Decision<Response>, Error> {
+        if let (Decision::Propose { entries, .. }, Some(stamp)) = (&mut decision, producer) {
+            let mut room = self.make_room(stamp, limits)?;
+            if !room.is_empty() {
+                room.append(entries);
+                *entries = room;
+            }
+        }
+        Ok(decision)
+    }
+
     /// The entries that make room for a producer, if it needs any.
-    pub(super) fn make_room(&self, stamp: &ProducerStamp) -> Result<Vec<NewEntry>, Error> {
+    fn make_room(
+        &self,
+        stamp: &ProducerStamp,
+        limits: &ProducerLimits,
+    ) -> Result<Vec<NewEntry>, Error> {
         let producers = &self.state.producers;
         // One whose expiry is pending reuses its own slot.
         let has_slot = self.progress(stamp).is_some()
@@ -30,14 +51,25 @@ impl PartitionMachine {
             return Ok(Vec::new());
         }
         let arriving = self.pending.new_producers(|id| producers.contains(id));
-        let limit = self.limits.max_producers;
-        if producers.len() + arriving < limit {
+        let held = ProducerCount {
+            remembered: producers.len() + arriving,
+            evicted: self.state.evicted.count() + arriving,
+        };
+        if held.remembered < limits.remembered.most() {
             return Ok(Vec::new());
         }
+        // One that returns only changes places with the one that is evicted for it.
+        if self.evicted_progress(stamp.id).is_none()
+            && let Some(refusal) = limits.refusal(held, 0)
+        {
+            return Err(Error::TooManyProducers(refusal));
+        }
         let is_idle = |id| !self.pending.concerns(id) && self.status(id).open.is_none();
-        let may_evict = self.state.evicted.count() + arriving < MAX_EVICTED;
-        let evicted = may_evict.then(|| producers.longest_silent(is_idle));
-        let evicted = evicted.flatten().ok_or(Error::TooManyProducers { limit })?;
+        let all_are_busy = Error::TooManyProducers(NoRoom {
+            remembered: limits.remembered,
+            evicted: None,
+        });
+        let evicted = producers.longest_silent(is_idle).ok_or(all_are_busy)?;
         Ok(self.eviction_of(evicted))
     }
 

@@ -10,9 +10,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{batch, config, produce, stamp};
+use crate::{NoRoom, ProducerBudget, ProducerCount, ProducerLimit};
 
 const LIMITS: Limits = Limits {
-    max_producers: 3,
     producer_expiration_ms: 1_000,
     producer_expiration_min_ms: 100,
     max_aborted: 3,
@@ -25,6 +25,7 @@ struct Leader {
     log: Vec<CommittedEntry>,
     applied: usize,
     config: TopicConfig,
+    limits: ProducerLimits,
     now: Timestamp,
 }
 
@@ -35,6 +36,7 @@ impl Leader {
             log: Vec::new(),
             applied: 0,
             config: config(),
+            limits: ProducerBudget::new(3, usize::MAX).limits(),
             now: NOW,
         }
     }
@@ -45,7 +47,9 @@ impl Leader {
 
     /// Decides, and proposes what was decided.
     fn handle(&mut self, command: Command) -> Result<Decision<Response>, Error> {
-        let decision = self.machine.decide(&self.config, command, self.now)?;
+        let decision = self
+            .machine
+            .decide(&self.config, &self.limits, command, self.now)?;
         if let Decision::Propose { entries, .. } = &decision {
             for entry in entries {
                 let index = self.next_index();
@@ -298,7 +302,10 @@ fn a_table_of_writing_producers_is_full_and_a_crowded_one_expires_sooner() {
     leader.offset_of(produce(stamp(1, 0, 0), 1));
     leader.offset_of(produce(stamp(2, 0, 0), 1));
     leader.offset_of(produce(stamp(3, 0, 0), 1));
-    let full = Error::TooManyProducers { limit: 3 };
+    let full = Error::TooManyProducers(NoRoom {
+        remembered: ProducerLimit::Own(3),
+        evicted: None,
+    });
     assert_eq!(leader.refusal_of(produce(stamp(4, 0, 0), 1)), full);
     leader.commit_all();
     assert_eq!(
@@ -412,9 +419,10 @@ fn size_and_timestamps_are_held_against_the_configuration() {
         );
     }
     for timestamp_ms in [NOW.0 + 500, NOW.0 - 300, -1] {
-        let decision = leader
-            .machine
-            .decide(&leader.config, dated(timestamp_ms, 1), NOW);
+        let decision =
+            leader
+                .machine
+                .decide(&leader.config, &leader.limits, dated(timestamp_ms, 1), NOW);
         assert!(
             matches!(decision, Ok(Decision::Propose { .. })),
             "{timestamp_ms}"

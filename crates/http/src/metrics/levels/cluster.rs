@@ -16,6 +16,7 @@ pub(super) struct ClusterLevels {
     under_replicated: IntGauge,
     leaderless: IntGauge,
     below_min_in_sync: IntGauge,
+    producers: IntGaugeVec,
     controller: IntGauge,
     leads_controller: IntGauge,
     rules_index: IntGauge,
@@ -48,6 +49,13 @@ impl ClusterLevels {
                 "Partitions that are led here and refuse records, because fewer than \
                  min.insync.replicas are in sync",
             ),
+            producers: catalog.gauges(
+                "highwater_idempotent_producers",
+                "Idempotent producers of the replicas on this broker, counted once for each \
+                 partition, by state: remembered; evicted (made room for others, and may still \
+                 repeat a batch). See topics.max_producers_per_broker",
+                &["state"],
+            ),
             controller: catalog.gauge(
                 "highwater_controller_broker_id",
                 "Id of the broker that leads the controller, as far as this one knows; 0: there \
@@ -74,6 +82,10 @@ impl ClusterLevels {
         self.leaderless.set(level(unwritable.leaderless));
         self.below_min_in_sync
             .set(level(unwritable.below_min_in_sync));
+        let held = partitions.hosted.producer_budget().held();
+        for (state, count) in [("remembered", held.remembered), ("evicted", held.evicted)] {
+            self.producers.with_label_values(&[state]).set(level(count));
+        }
         let controller = partitions.controller();
         self.controller
             .set(i64::from(controller.map_or(0, |broker| broker.0)));

@@ -71,6 +71,7 @@ impl Replica {
             machine: PartitionReplica::new(
                 &applied.snapshot,
                 Limits::default(),
+                Arc::default(),
                 Arc::clone(&shared),
             )
             .unwrap(),

@@ -109,12 +109,61 @@ fn evicted_producers_are_bounded_and_forgotten_when_no_client_retries() {
         evicted.insert(ProducerId(id), progress);
     }
     let refusal = leader.refusal_of(produce(stamp(4, 0, 0), 1));
-    assert_eq!(refusal, Error::TooManyProducers { limit: 3 });
+    let no_room = NoRoom {
+        remembered: ProducerLimit::Own(3),
+        evicted: Some(ProducerLimit::Own(MAX_EVICTED)),
+    };
+    assert_eq!(refusal, Error::TooManyProducers(no_room));
     assert!(refusal.to_string().contains("(topics.max_producers)"));
     for (after_ms, left) in [(0, MAX_EVICTED), (REMEMBERED_MS - 1, MAX_EVICTED), (1, 0)] {
         leader.now.0 += after_ms.cast_signed();
         leader.expire_producers();
         leader.commit_all();
         assert_eq!(leader.machine.state().evicted.count(), left);
+    }
+}
+
+/// The limits on a broker that has reached its own: 1 remembered producer and 5 evicted ones.
+fn share_of_one() -> ProducerLimits {
+    let held = ProducerCount {
+        remembered: 10,
+        evicted: 50,
+    };
+    ProducerLimits::new(100, 10, held, 10)
+}
+
+#[test]
+fn an_evicted_producer_returns_although_new_ones_are_refused() {
+    let mut leader = full();
+    leader.limits = share_of_one();
+    for id in 4..9 {
+        leader.offset_of(produce(stamp(id, 0, 0), 1));
+        leader.commit_all();
+    }
+    assert_eq!(in_table(&leader), [6, 7, 8]);
+    let no_room = NoRoom {
+        remembered: ProducerLimit::Share(1),
+        evicted: Some(ProducerLimit::Share(5)),
+    };
+    let refusal = leader.refusal_of(produce(stamp(9, 0, 0), 1));
+    assert_eq!(refusal, Error::TooManyProducers(no_room));
+    assert_eq!(leader.offset_of(produce(stamp(2, 0, 1), 1)), (9, None));
+    leader.commit_all();
+    assert_eq!(in_table(&leader), [2, 7, 8]);
+    assert_eq!(leader.machine.state().evicted.count(), 5);
+}
+
+#[test]
+fn a_partition_above_its_share_expires_producers_sooner() {
+    let roomy = ProducerBudget::new(100, 10).limits();
+    for (limits, left) in [(roomy, 3), (share_of_one(), 0)] {
+        let mut leader = full();
+        leader.limits = limits;
+        for after_ms in [0, LIMITS.producer_expiration_min_ms] {
+            leader.now.0 += after_ms.cast_signed();
+            leader.expire_producers();
+            leader.commit_all();
+        }
+        assert_eq!(in_table(&leader).len(), left);
     }
 }
