@@ -13,7 +13,7 @@ use super::setting::Kind;
 const OPENING: &str = "\
 # Configuration
 
-<!-- Generated from broker/src/config by `highwater-broker config reference`; a test compares. -->
+<!-- Generated from crates/config by `highwater-broker config reference`; a test compares. -->
 
 A value comes from the first of these that sets it:
 

@@ -68,7 +68,7 @@ Histograms have buckets from 10 us to 10 s. Recording takes a few atomic operati
         What is a level (sizes, queues,
 health) is read when the page is asked for.
 
-This page is made from the code: `HIGHWATER_UPDATE_DOCS=1 cargo test -p highwater-broker --lib \
+This page is made from the code: `HIGHWATER_UPDATE_DOCS=1 cargo test -p highwater-http --lib \
         metrics::reference` writes it.
 ";
 
