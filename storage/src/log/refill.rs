@@ -223,8 +223,7 @@ impl Refill {
         } else {
             end.next_index < target.to && end.next_offset <= target.to_offset
         };
-        // A lost frame stands for an entry that another replica may still have.
-        if follows && fits && frame.kind != FrameKind::Lost {
+        if follows && fits {
             Ok(frame)
         } else {
             Err(not_those())

@@ -16,7 +16,7 @@ fn without(fs: &SimFs, gone: u64) -> (Arc<Store>, Log) {
 
 fn begin(log: &mut Log) -> Refill {
     let range = log.reader().damaged_ranges().remove(0);
-    log.begin_refill(&range, RaftIndex(LAST)).unwrap()
+    log.begin_refill(&range, log.last_index()).unwrap()
 }
 
 fn refill(log: &mut Log, source: &Log) {
@@ -26,7 +26,7 @@ fn refill(log: &mut Log, source: &Log) {
         refill.take(&exported).unwrap();
     }
     let refilled = refill.finish().unwrap();
-    log.install_refilled(refilled, RaftIndex(LAST)).unwrap();
+    log.install_refilled(refilled, log.last_index()).unwrap();
 }
 
 fn kinds(log: &Log) -> Vec<DamageKind> {
@@ -186,4 +186,33 @@ fn frames_of_another_place_are_refused_and_the_right_ones_still_taken() {
     assert_eq!(refill.wanted(), Some(wanted));
     refill.take(&export(wanted.from)).unwrap();
     assert_eq!(refill.wanted().unwrap().from, wanted.from.next());
+}
+
+#[test]
+fn offsets_that_were_skipped_after_a_power_loss_are_fetched_like_any_entry() {
+    let skipped = NewFrame {
+        kind: FrameKind::Lost,
+        offset_count: 500,
+        ..no_op(LAST + 1, 3)
+    };
+    let with_skipped = || {
+        let fs = stopped();
+        let (store, mut log) = started(&fs);
+        append_synced(
+            &store,
+            &mut log,
+            &[skipped.clone(), batch(LAST + 2, 3, 3000)],
+        );
+        vote(&store, &mut log, 3, 7, LAST + 2);
+        checkpoint(&store, &mut [&mut log], LAST + 2);
+        crash(&fs, CrashMode::PowerDropped)
+    };
+    let ((_source_store, source), fs) = (started(&with_skipped()), with_skipped());
+    fs.remove_file(Path::new(&place_of(&fs, LAST + 2).0))
+        .unwrap();
+    let (_store, mut log) = started(&fs);
+    assert!(log.resume_with_damage(&applied(LAST + 2)));
+    refill(&mut log, &source);
+    let last = |log: &Log| log.read(RaftIndex(LAST + 1), RaftIndex(LAST + 3), u64::MAX);
+    assert_eq!(last(&log).unwrap(), last(&source).unwrap());
 }
