@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::source::source;
 use crate::error::{Error, Result};
 use crate::state::Format;
-use crate::task::{Announce, Decoded, Occasion, Pass, Step, TopicWriter};
+use crate::task::{Announce, Decoded, Occasion, Pass, Step, TopicWriter, check_state_key};
 use crate::time::Mark;
 use crate::topic::key_bytes;
 use crate::topology::Mover;
@@ -27,9 +27,10 @@ enum Envelope {
 
 pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
     Mover {
-        sink: Arc::new(|_| {
+        sink: Arc::new(move |_| {
             Ok(Box::new(Sender::<K, V> {
                 format: Format::new(&[]),
+                is_table,
                 sent: Vec::new(),
                 watermark: Time::MIN,
                 key: PhantomData,
@@ -91,6 +92,7 @@ fn decode<K: Key, V: Stored>(
 
 struct Sender<K, V> {
     format: Format<V>,
+    is_table: bool,
     /// The last mark that this instance of the task sent to each partition.
     sent: Vec<Option<Mark>>,
     /// The last watermark before the end of time, which is never passed on.
@@ -124,6 +126,10 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
         let events = pass.take::<K, V>(0);
         pass.write_each(&events, |writer, partitions, event| {
             let key = key_bytes(&event.key, &mut key);
+            // The receiver cannot skip a change, and no correction could shorten its key there.
+            if self.is_table {
+                check_state_key(key)?;
+            }
             let partition = key.map_or(0, |key| partition_of_key(key, partitions));
             // The receiver must know that this task is active, and whether the event may be late.
             let sent = &mut self.sent[partition as usize];

@@ -46,7 +46,7 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
             key,
             value: new,
             time,
-            origin,
+            ..
         } in pass.take::<K, Option<Membership<W>>>(0)
         {
             let old = self.rows.replace(pass.store, &key, new.clone())?;
@@ -63,12 +63,8 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
             for (group, value) in exchanges.into_iter().flatten() {
                 let key = J::read(group.as_deref())
                     .map_err(|error| Error::step(&pass.step().node.name, error))?;
-                out.push(Event {
-                    key,
-                    value,
-                    time,
-                    origin,
-                });
+                // `rows` has changed, so the group must get this, whatever becomes of the record.
+                out.push(Event::computed(key, value, time));
             }
         }
         pass.put(RESULTS, out);

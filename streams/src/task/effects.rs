@@ -1,5 +1,6 @@
 //! What a task's steps produce besides events: records, counts, and late and dead letters.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use highwater_streams_plan::{headers, topics};
 use super::input::{Input, NULL_VALUE};
 use super::outbox::Outbox;
 use crate::error::{Error, Result};
+use crate::steps::moved;
 use crate::topology::Plan;
 use crate::{LateReason, OnUnreadable, Time};
 
@@ -16,6 +18,8 @@ use crate::{LateReason, OnUnreadable, Time};
 const POISON_SPAN: u64 = 1000;
 /// An error may quote a whole record.
 const MAX_REASON_BYTES: usize = 1000;
+/// How much of a key an error quotes.
+const SHOWN_KEY_BYTES: usize = 100;
 /// The JSON of a moved record is only for reading, and must leave room for the record.
 const MAX_JSON_BYTES: usize = 64 << 10;
 
@@ -81,6 +85,15 @@ impl Effects {
     ) -> Result<()> {
         let cause = &cause[..cause.floor_char_boundary(MAX_REASON_BYTES)];
         let (topic, partition, offset) = (input.topic.to_string(), self.partition, record.offset.0);
+        // No replay can put a change back in its place, and the next change may build on it.
+        if input.is_moved() && input.is_table && moved::is_event(record) {
+            let cause = format!(
+                "{cause}. The event (key {:?}, offset {offset} of {topic}/{partition}) is a change \
+                 of a table, so it cannot be set aside; it comes again at the next start",
+                shown_key(record.key.as_deref())
+            );
+            return Err(Error::step(step, cause));
+        }
         let in_step = || format!("step `{step}`: {cause}");
         let tolerance = self.plan.tolerance;
         if tolerance.on_unreadable == OnUnreadable::Stop {
@@ -186,6 +199,11 @@ impl Effects {
             .append(0, &record)
             .map_err(|error| Error::step(step, error))
     }
+}
+
+pub(super) fn shown_key(key: Option<&[u8]>) -> Cow<'_, str> {
+    let key = key.unwrap_or_default();
+    String::from_utf8_lossy(&key[..key.len().min(SHOWN_KEY_BYTES)])
 }
 
 pub(super) fn header(key: &str, value: impl ToString) -> Header {

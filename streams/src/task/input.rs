@@ -244,9 +244,9 @@ impl Input {
         let Some((record, decoded)) = &mut self.head else {
             return Ok(());
         };
-        let key_bytes = record.key.as_ref().map_or(0, Bytes::len);
-        *decoded = if self.keeps_state && key_bytes > MAX_STATE_KEY_BYTES {
-            let cause = format!("steps with state take keys of up to {MAX_STATE_KEY_BYTES} bytes");
+        *decoded = if self.keeps_state
+            && let Err(cause) = check_state_key(record.key.as_deref())
+        {
             Decoded::Unreadable(cause)
         } else {
             match catch_panic(|| self.source.decode(record)) {
@@ -358,6 +358,16 @@ impl Input {
         }
         Ok(())
     }
+}
+
+#[inline]
+pub(crate) fn check_state_key(key: Option<&[u8]>) -> Result<(), String> {
+    if key.is_some_and(|key| key.len() > MAX_STATE_KEY_BYTES) {
+        return Err(format!(
+            "steps with state take keys of up to {MAX_STATE_KEY_BYTES} bytes"
+        ));
+    }
+    Ok(())
 }
 
 /// No step has an empty name, so no cache uses this key.

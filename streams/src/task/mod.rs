@@ -21,7 +21,7 @@ use self::chunk::Arrival;
 pub(crate) use self::chunk::{Event, Events, Origin, Side, interleave};
 use self::effects::Effects;
 pub(crate) use self::effects::{Counts, Quarantine, Tolerance};
-pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, read_records};
+pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, check_state_key, read_records};
 use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
 pub(crate) use self::progress::Progress;

@@ -6,7 +6,7 @@ use highwater_proto::batch::Header;
 use highwater_streams_plan::{headers, topics};
 
 use super::chunk::{Arrival, Event, Events, Origin};
-use super::effects::{Effects, Letter, header};
+use super::effects::{Effects, Letter, header, shown_key};
 use super::input::Input;
 use super::outbox::TopicWriter;
 use crate::error::{Error, Result, catch_panic};
@@ -15,9 +15,6 @@ use crate::time::{Now, Timers};
 use crate::topic::key_bytes;
 use crate::topology::PlannedStep;
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
-
-/// How much of a key an error quotes.
-const SHOWN_KEY_BYTES: usize = 100;
 
 pub(crate) trait Step: Send + 'static {
     /// Handles the events of a chunk, then the timers that the new watermark makes due.
@@ -261,8 +258,7 @@ impl<'a> Pass<'a> {
             return self.effects.dead(step, input, record, cause, self.now.wall);
         }
         let mut buffer = Vec::new();
-        let key = key_bytes(&event.key, &mut buffer).unwrap_or_default();
-        let key = String::from_utf8_lossy(&key[..key.len().min(SHOWN_KEY_BYTES)]);
+        let key = shown_key(key_bytes(&event.key, &mut buffer));
         let cause = format!(
             "{cause}. The event (key {key:?}, time {}) was computed or held back, so it has no \
              record to set aside; it comes again at the next start",

@@ -229,3 +229,25 @@ fn an_endless_absence_is_refused() {
     let pattern = Pattern::first("a", |_| true).without("b", |_| true);
     Fixture::new(|events| events.find(pattern).timed_out()).take();
 }
+
+#[test]
+fn a_failure_on_a_moved_change_of_a_table_ends_the_app() {
+    fn bug<T>() -> T {
+        panic!("a bug")
+    }
+    let regrouped = end_of(|_, events| {
+        let groups = events.latest().regroup(|_, row| (row.clone(), ()));
+        let sums = groups.aggregate(sum(|(): &()| bug::<u32>()));
+        sums.changes().map(|_| String::new())
+    });
+    let joined = end_of(|app, events| {
+        let wider = app.table(&text("rows").partitions(2));
+        let joined = events.latest().outer_join(&wider, |_, _| bug::<Option<u8>>());
+        joined.changes().map(|_| String::new())
+    });
+    for (step, key, error) in [("regroup", "x", regrouped), ("table_join", "k", joined)] {
+        let start = format!("step `{step}` failed: panicked: a bug. The event (key \"{key}\"");
+        assert!(error.starts_with(&start), "{error}");
+        assert!(error.contains("is a change of a table"), "{error}");
+    }
+}

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use highwater_broker::Broker;
 use highwater_client::{NewTopic, Record};
-use highwater_streams::aggregate::max;
+use highwater_streams::aggregate::{max, sum};
 use highwater_streams::{Client, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
 
@@ -296,4 +296,44 @@ async fn the_state_of_a_key_may_be_larger_than_a_record() {
         assert_eq!(cluster.shown("out").await, expected);
     }
     assert_eq!(cluster.table("app-aggregate-state").await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_group_is_right_once_the_program_can_take_each_of_its_rows() {
+    #[derive(Clone, Copy, PartialEq)]
+    enum Bug {
+        Panic,
+        LargeValue,
+        LongKey,
+    }
+    let program = |bug: Option<Bug>| {
+        let app = app();
+        let groups = app.table(&text("in")).regroup(move |_, row| {
+            let size = |of, size| if bug == Some(of) && row == "500" { size } else { 1 };
+            let padding = " ".repeat(size(Bug::LargeValue, 9 << 20));
+            let group = "g".repeat(size(Bug::LongKey, 20_000));
+            (group, (row.parse::<i64>().unwrap(), padding))
+        });
+        let sums = groups.aggregate(sum(move |(number, _): &(i64, String)| {
+            assert!(bug != Some(Bug::Panic) || *number != 500, "a bug");
+            *number
+        }));
+        sums.to(&Topic::json("out"));
+        app
+    };
+    for (bug, expected) in [
+        (Bug::Panic, "a bug. The event (key \"g\", offset"),
+        (Bug::LargeValue, "max.message.bytes of app-regroup-moved"),
+        (Bug::LongKey, "keys of up to 16384 bytes"),
+    ] {
+        let cluster = Cluster::new(1).await;
+        cluster.send_to("in", "a", "70", at("10:00")).await;
+        cluster.send_to("in", "c", "500", at("10:00")).await;
+        cluster.assert_refused(program(Some(bug)), expected).await;
+        assert_eq!(cluster.run(program(None)).await.dead, 0);
+        assert_eq!(cluster.shown("out").await, "g=570");
+        cluster.send_to("in", "c", "1", at("10:00")).await;
+        cluster.run(program(None)).await;
+        assert_eq!(cluster.shown("out").await, "g=71");
+    }
 }
