@@ -60,6 +60,8 @@ pub mod headers {
     pub const JSON: &str = "highwater.app.json";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
+    /// On a record that a replay has sent back. Its value is empty.
+    pub const REPLAYED: &str = "highwater.app.replayed";
     /// The time of a late event, in milliseconds since 1970.
     pub const TIME: &str = "highwater.app.time";
     /// The watermark that a late event met, in milliseconds since 1970.

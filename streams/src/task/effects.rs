@@ -47,7 +47,30 @@ pub(crate) struct Counts {
 pub(crate) struct Quarantine {
     /// The step and the message for each record that made a step panic, by input and offset.
     pub(super) panics: BTreeMap<(usize, u64), (String, String)>,
+    /// The offsets that count towards the limit, by topic.
     recently_dead: BTreeMap<String, BTreeSet<u64>>,
+}
+
+impl Quarantine {
+    /// Forgets what no longer matters once an input is committed up to `offset`.
+    pub(super) fn committed(&mut self, input: usize, topic: &str, offset: u64) {
+        self.panics
+            .retain(|(of, at), _| *of != input || *at >= offset);
+        if let Some(dead) = self.recently_dead.get_mut(topic) {
+            *dead = dead.split_off(&offset.saturating_sub(POISON_SPAN));
+        }
+    }
+}
+
+/// The end of a span around `offset` with more than `most` dead records. Records do not fail in the
+/// order of their offsets: each step takes a whole chunk, and a rollback goes back.
+fn crowded_span(dead: &BTreeSet<u64>, offset: u64, most: usize) -> Option<u64> {
+    if dead.len() <= most || most as u64 >= POISON_SPAN {
+        return None;
+    }
+    let near = dead.range(offset.saturating_sub(POISON_SPAN - 1)..offset + POISON_SPAN);
+    let mut spans = near.clone().zip(near.skip(most));
+    spans.find_map(|(first, last)| (last - first < POISON_SPAN).then_some(*last))
 }
 
 /// What goes to the late or the dead topic.
@@ -104,13 +127,15 @@ impl Effects {
                 cause: in_step(),
             });
         }
-        // Change-capture topics have long runs of null values, which say nothing about the program.
-        if record.value.is_some() || cause != NULL_VALUE {
+        // Change-capture topics have long runs of null values, and a replay puts failed records in
+        // a row. Neither says anything about the program.
+        let is_null = record.value.is_none() && cause == NULL_VALUE;
+        let is_replayed = record.headers.iter().any(|own| own.key == headers::REPLAYED);
+        if !is_null && !is_replayed {
             let recent = self.quarantine.recently_dead.entry(topic.clone());
             let recent = recent.or_default();
             recent.insert(offset);
-            *recent = recent.split_off(&(offset + 1).saturating_sub(POISON_SPAN));
-            if recent.len() > tolerance.max_dead_per_thousand {
+            if let Some(offset) = crowded_span(recent, offset, tolerance.max_dead_per_thousand) {
                 return Err(Error::MostlyPoison {
                     topic,
                     partition,

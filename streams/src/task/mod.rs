@@ -398,11 +398,10 @@ impl Task {
     /// The store has applied the last commit. With `evict` the caches shrink.
     pub(crate) fn committed(&mut self, evict: bool) {
         self.caches().for_each(|cache| cache.committed(evict));
-        self.effects.quarantine.panics.retain(|(input, offset), _| {
-            self.sealed
-                .get(*input)
-                .is_none_or(|sealed| *offset >= sealed.offset)
-        });
+        for (index, (input, sealed)) in self.inputs.iter().zip(&self.sealed).enumerate() {
+            let quarantine = &mut self.effects.quarantine;
+            quarantine.committed(index, &input.topic, sealed.offset);
+        }
     }
 
     fn caches(&mut self) -> impl Iterator<Item = &mut dyn Persist> {

@@ -142,6 +142,39 @@ fn the_app_ends_if_most_records_are_dead() {
     (0..600).for_each(|_| test.send("x", "10:00"));
 }
 
+/// Sends 1,100 records without a commit, of which those at `bad` panic. Returns the dead values.
+fn dead_of_panics(limit: usize, bad: &[u32]) -> Vec<u32> {
+    let (app, panics) = (App::new("test").max_dead_per_thousand(limit), bad.to_vec());
+    let input = Topic::<String, u32>::json("in");
+    app.stream(&input)
+        .map(move |number| assert!(!panics.contains(&number)));
+    let test = app.test();
+    (0..1100).for_each(|number| test.input(&input).send("k".into(), number, at("10:00")));
+    let values = test.dead().into_iter().map(|dead| dead.value.unwrap());
+    Vec::from_iter(values.map(|value| serde_json::from_slice::<u32>(&value).unwrap()))
+}
+
+#[test]
+fn a_rollback_does_not_bring_dead_records_closer_together() {
+    for bad in [&[5, 6, 500, 1010, 1020][..], &[5, 6, 500, 1005]] {
+        assert_eq!(dead_of_panics(3, bad), bad);
+    }
+}
+
+#[test]
+#[should_panic = "too many of the 1,000 records up to offset 1004 of in/0"]
+fn panics_count_towards_the_limit() {
+    dead_of_panics(3, &[5, 6, 500, 1004]);
+}
+
+#[test]
+fn without_a_limit_every_record_may_fail_across_a_rollback() {
+    let app = App::new("test").max_dead_per_thousand(1000);
+    app.stream(&text("in")).map::<()>(|_| panic!("a bug"));
+    let test = around_a_run(app, &text("in"), Some(b"\xff"));
+    assert_eq!(test.dead().len(), 1502);
+}
+
 /// Sends a number, 1,500 times `between`, and another number.
 fn around_a_run(app: App, input: &Topic<String, String>, between: Option<&[u8]>) -> TestDriver {
     let test = app.test();

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use highwater_broker::Broker;
-use highwater_client::{NewTopic, Record};
+use highwater_client::{Header, NewTopic, Record};
 use highwater_streams::aggregate::{max, sum};
 use highwater_streams::{Client, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
@@ -336,4 +336,24 @@ async fn a_group_is_right_once_the_program_can_take_each_of_its_rows() {
         cluster.run(program(None)).await;
         assert_eq!(cluster.shown("out").await, "g=71");
     }
+}
+
+#[tokio::test]
+async fn replayed_records_that_fail_again_do_not_count_towards_the_limit() {
+    let cluster = Cluster::new(1).await;
+    let program = || {
+        let app = app().max_dead_per_thousand(1);
+        app.stream(&text("in")).try_map(|text| text.parse::<u8>());
+        app
+    };
+    let mark = [Header::new(headers::REPLAYED, "")];
+    for _ in 0..3 {
+        let record = Record::to("in").key("k").value("x").headers(&mark);
+        cluster.producer.send(record).await.unwrap().await.unwrap();
+    }
+    assert_eq!(cluster.run(program()).await.dead, 3);
+    cluster.send(&["x", "y"]).await;
+    cluster
+        .assert_refused(program(), "1,000 records up to offset 4 of in/0")
+        .await;
 }
