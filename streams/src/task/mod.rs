@@ -5,6 +5,8 @@
 //! watermark, so which events are late does not depend on how records were batched.
 //!
 //! There is no undo. To roll back, the owner drops the task and opens it again at the last commit.
+//! A chunk also ends after a record that has caused a rollback, so that a commit gets past that
+//! record before the next one can panic.
 
 mod chunk;
 mod effects;
@@ -180,7 +182,7 @@ impl Task {
     /// Fills the chunk, and returns the number of records that it consumed.
     fn gather(&mut self, now: Now) -> Result<usize> {
         let known_to_steps = self.watermark;
-        let mut consumed = 0;
+        let (mut consumed, mut has_skipped_poison) = (0, false);
         loop {
             let next = self.oldest_input(now)?;
             let watermark = self.bounds(now).watermark();
@@ -191,10 +193,10 @@ impl Task {
                 return Ok(consumed);
             };
             let may_be_late = time < self.watermark && known_to_steps < self.watermark;
-            if may_be_late || consumed == CHUNK_RECORDS {
+            if may_be_late || has_skipped_poison || consumed == CHUNK_RECORDS {
                 return Ok(consumed);
             }
-            self.consume(input, now)?;
+            has_skipped_poison = self.consume(input, now)?;
             consumed += 1;
         }
     }
@@ -225,7 +227,8 @@ impl Task {
         })
     }
 
-    fn consume(&mut self, index: usize, now: Now) -> Result<()> {
+    /// Returns whether the record is one that made a step panic.
+    fn consume(&mut self, index: usize, now: Now) -> Result<bool> {
         let input = &mut self.inputs[index];
         let (record, decoded) = input.pop();
         self.effects.counts.records += u64::from(!input.is_moved());
@@ -235,7 +238,8 @@ impl Task {
             .panics
             .get(&(index, record.offset.0));
         if let Some((step, cause)) = panic.cloned() {
-            return self.effects.dead(&step, input, &record, &cause, now.wall);
+            self.effects.dead(&step, input, &record, &cause, now.wall)?;
+            return Ok(true);
         }
         match decoded {
             Decoded::Unreadable(cause) => self
@@ -260,7 +264,7 @@ impl Task {
                 });
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Puts the chunk and the task's watermark into the outlets of the sources.

@@ -31,6 +31,8 @@ pub(super) struct Handover {
     /// The high watermark of the state log, and not its last stable offset: the last transaction
     /// may be committed without the log knowing it yet.
     pub(super) state_end: u64,
+    /// The high watermarks of the inputs.
+    pub(super) input_ends: Vec<u64>,
 }
 
 pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Handover> {
@@ -42,7 +44,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
             .map(|topic| partition_of(topic, partition)),
     );
     let committed = session.member.committed(&inputs).await?;
-    let mut progress = Vec::new();
+    let (mut progress, mut input_ends) = (Vec::new(), Vec::new());
     for input in &inputs {
         let topic = input.topic.to_string();
         let earliest = admin
@@ -64,6 +66,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
             });
         }
         progress.push(at);
+        input_ends.push(admin.high_watermark(&topic, partition).await?.0);
     }
     let state_end = match session.plan().state_topic(task.stage) {
         Some(topic) => admin.high_watermark(&topic, partition).await?.0,
@@ -72,6 +75,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
     Ok(Handover {
         progress,
         state_end,
+        input_ends,
     })
 }
 

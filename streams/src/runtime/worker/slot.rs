@@ -43,6 +43,8 @@ pub(super) struct Slot {
     needed_at: Duration,
     /// The high watermarks of the partitions that are being read. Empty while unknown.
     ends: Vec<u64>,
+    /// The last known high watermarks of the inputs, from which the lag is computed.
+    input_ends: Vec<u64>,
     probe: Option<Lookup<Ends>>,
     next_probe: Duration,
 }
@@ -69,6 +71,7 @@ impl Slot {
             committed: Vec::new(),
             needed_at: session.instance.now().elapsed,
             ends: Vec::new(),
+            input_ends: Vec::new(),
             probe: None,
             next_probe: Duration::ZERO,
         };
@@ -152,8 +155,11 @@ impl Slot {
         for topic in self.topics() {
             consumer.remove(&topic, self.id.partition);
         }
+        // A rollback reads the same partitions, and may come sooner than any answer about them.
+        if !matches!((&self.phase, &phase), (Phase::Running(_), Phase::Running(_))) {
+            (self.ends, self.probe, self.next_probe) = (Vec::new(), None, Duration::ZERO);
+        }
         self.phase = phase;
-        (self.ends, self.probe, self.next_probe) = (Vec::new(), None, Duration::ZERO);
     }
 
     fn topics(&self) -> Vec<Arc<str>> {
@@ -204,7 +210,9 @@ impl Slot {
             let Handover {
                 progress,
                 state_end,
+                input_ends,
             } = handover?;
+            self.input_ends = input_ends;
             (self.committed, self.phase) = (progress, Phase::Restoring { end: state_end });
         }
         if matches!(self.phase, Phase::Restoring { end } if self.store.offset >= end) {
@@ -245,6 +253,9 @@ impl Slot {
             && self.session.plan().stages[self.id.stage].time_matters();
         if let Some(answer) = self.probe.as_mut().and_then(Lookup::answer) {
             self.probe = None;
+            if let (Phase::Running(_), Ok(ends)) = (&self.phase, &answer) {
+                self.input_ends.clone_from(&ends.high_watermarks);
+            }
             match answer {
                 Ok(ends) if moves_time => self.confirm(ends),
                 Ok(ends) => self.ends = ends.high_watermarks,
@@ -299,7 +310,7 @@ impl Slot {
         };
         let mut behind = Some(0);
         if let Phase::Running(task) = &self.phase {
-            let inputs = task.inputs.iter().zip(&self.ends);
+            let inputs = task.inputs.iter().zip(&self.input_ends);
             status.lag = inputs
                 .map(|(input, end)| end.saturating_sub(input.position))
                 .sum();

@@ -1,6 +1,8 @@
 //! Bad records, lost input and lost brokers.
 
 use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_broker::Broker;
 use highwater_client::{Header, NewTopic, Record};
@@ -8,7 +10,7 @@ use highwater_streams::aggregate::{max, sum};
 use highwater_streams::{Client, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
 
-use super::{Cluster, app, in_time, runs, until, word_count};
+use super::{Cluster, app, in_time, runs, send_numbers, until, word_count};
 use crate::fixture::{minutes, seconds, text};
 
 #[tokio::test]
@@ -356,4 +358,33 @@ async fn replayed_records_that_fail_again_do_not_count_towards_the_limit() {
     cluster
         .assert_refused(program(), "1,000 records up to offset 4 of in/0")
         .await;
+}
+
+#[tokio::test]
+async fn frequent_panics_hold_back_neither_commits_nor_the_lag() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    send_numbers(&cluster.producer, 0..100).await;
+    let calls = Arc::new(AtomicU64::new(0));
+    let counted = Arc::clone(&calls);
+    let numbers = app.stream(&Topic::<String, u64>::json("in"));
+    let checked = numbers.map(move |number| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        assert!(number % 5 != 4, "a bug");
+        number
+    });
+    checked.to(&Topic::json("out"));
+    let mut copy = cluster.start(app).await;
+    until(&mut copy, |status| {
+        let is_behind = runs(1)(status) && calls.load(Ordering::Relaxed) < 100;
+        assert!(!is_behind || status.tasks[0].lag > 0, "{status:#?}");
+        status.summary.records == 100
+    })
+    .await;
+    assert_eq!(copy.status().summary.dead, 20);
+    assert!(copy.status().commits >= 20, "{:#?}", copy.status());
+    copy.stop().await.unwrap();
+    assert_eq!(cluster.records("out").await.len(), 80);
+    // Each good record runs before the panic that follows it, and once more after the rollback.
+    let calls = calls.load(Ordering::Relaxed);
+    assert!(calls <= 2 * 80 + 20, "{calls}");
 }
