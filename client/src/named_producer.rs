@@ -47,6 +47,8 @@ pub struct NamedProducer {
     open: Option<Transaction>,
     /// Whether a commit failed or was cancelled, so that the program is ahead of what is stored.
     must_rewind: bool,
+    /// Sends that were cancelled before they had a transaction to count them.
+    cancelled_sends: usize,
 }
 
 impl NamedProducer {
@@ -68,6 +70,7 @@ impl NamedProducer {
             name: name.to_owned(),
             open: None,
             must_rewind: false,
+            cancelled_sends: 0,
         })
     }
 
@@ -80,7 +83,7 @@ impl NamedProducer {
     /// # Errors
     /// As [`Transaction::commit`] and [`Consumer::recv`](crate::Consumer::recv).
     pub async fn last_stored(&mut self) -> Result<Option<Bytes>, Error> {
-        (self.open, self.must_rewind) = (None, true);
+        (self.open, self.must_rewind, self.cancelled_sends) = (None, true, 0);
         // Another producer's open transaction can hide the last position from a reader that stops
         // at the end. So this reads up to a marker of its own, which lies after that position.
         let (marker_key, marker) = (self.key("marker"), uuid::Uuid::new_v4());
@@ -113,13 +116,16 @@ impl NamedProducer {
     /// As [`Transaction::send`]; [`Error::Fenced`].
     pub async fn send(&mut self, record: Record<'_>) -> Result<(), Error> {
         self.check_rewound()?;
-        let transaction = self.take_transaction().await?;
-        self.open.insert(transaction).send(record).await.map(drop)
+        self.cancelled_sends += 1;
+        let transaction = self.take_transaction().await;
+        self.cancelled_sends -= 1;
+        self.open.insert(transaction?).send(record).await.map(drop)
     }
 
-    /// Lets the next commit succeed without the records for which `send` has returned an error so
-    /// far. See [`Transaction::skip_failed_sends`].
+    /// Lets the next commit succeed without the records for which `send` has returned an error or
+    /// was cancelled so far. See [`Transaction::skip_failed_sends`].
     pub fn skip_failed_sends(&mut self) {
+        self.cancelled_sends = 0;
         if let Some(transaction) = &mut self.open {
             transaction.skip_failed_sends();
         }
@@ -150,6 +156,9 @@ impl NamedProducer {
 
     async fn commit_with(&mut self, key: &str, value: &[u8]) -> Result<Delivery, Error> {
         let transaction = self.take_transaction().await?;
+        if self.cancelled_sends > 0 {
+            transaction.begin_send();
+        }
         let record = Record::to(POSITIONS).partition(0).key(key).value(value);
         let delivery = transaction.send(record).await?;
         transaction.commit().await?;

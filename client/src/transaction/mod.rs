@@ -4,6 +4,7 @@ mod session;
 mod state;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -186,6 +187,7 @@ impl TransactionalProducer {
             member: self.member.clone(),
             offsets: BTreeMap::new(),
             failed_send: OnceLock::new(),
+            unfinished_sends: AtomicUsize::new(0),
             runtime: Handle::current(),
         })
     }
@@ -211,6 +213,8 @@ pub struct Transaction {
     offsets: BTreeMap<String, BTreeMap<TopicPartition, OffsetCommit>>,
     /// Why the first record that could not be added was refused.
     failed_send: OnceLock<Error>,
+    /// Sends that have begun and not returned. At the commit, these are the cancelled ones.
+    unfinished_sends: AtomicUsize,
     runtime: Handle,
 }
 
@@ -221,9 +225,10 @@ impl Transaction {
     /// # Errors
     /// As [`Producer::send`]. The transaction then lacks the record, so
     /// [`Transaction::commit`] aborts it, unless [`Transaction::skip_failed_sends`] is called.
+    /// The same holds if the future is dropped while it waits, as by a timeout.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
-        let sent = self.session().producer().send(record).await;
-        sent.inspect_err(|error| self.note_failed_send(error))
+        self.begin_send();
+        self.end_send(self.session().producer().send(record).await)
     }
 
     /// Adds a whole batch, as [`Producer::send_batch`] does.
@@ -237,14 +242,16 @@ impl Transaction {
         batch: BatchBuilder,
     ) -> Result<Delivery, Error> {
         let producer = self.session().producer();
-        let sent = producer.send_batch(topic, partition, batch).await;
-        sent.inspect_err(|error| self.note_failed_send(error))
+        self.begin_send();
+        self.end_send(producer.send_batch(topic, partition, batch).await)
     }
 
     /// Lets the transaction commit without the records for which `send` or `send_batch` has
-    /// returned an error so far. A record whose [`Delivery`] fails still aborts it.
+    /// returned an error or was cancelled so far. A record whose [`Delivery`] fails still aborts
+    /// it.
     pub fn skip_failed_sends(&mut self) {
         self.failed_send.take();
+        *self.unfinished_sends.get_mut() = 0;
     }
 
     /// Adds offsets that are committed with the transaction. Of several for one partition, the last
@@ -287,8 +294,12 @@ impl Transaction {
     }
 
     async fn commit_with(mut self, items: Vec<v1::ProduceItem>) -> Result<(), Error> {
+        let has_cancelled_send = *self.unfinished_sends.get_mut() > 0;
         let flushed = match self.failed_send.take() {
             Some(cause) => Err(cause),
+            None if has_cancelled_send => Err(interrupted(
+                "a `send` was cancelled, so a record is missing; run the transaction again",
+            )),
             None => self.session().producer().flush_transaction().await,
         };
         match flushed.and_then(|()| self.offsets_request()) {
@@ -308,8 +319,16 @@ impl Transaction {
         self.session_mut().finish().await
     }
 
-    fn note_failed_send(&self, error: &Error) {
-        self.failed_send.get_or_init(|| error.clone());
+    /// The transaction cannot commit until [`Transaction::end_send`] follows.
+    pub(crate) fn begin_send(&self) {
+        self.unfinished_sends.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn end_send(&self, sent: Result<Delivery, Error>) -> Result<Delivery, Error> {
+        self.unfinished_sends.fetch_sub(1, Ordering::Relaxed);
+        sent.inspect_err(|error| {
+            self.failed_send.get_or_init(|| error.clone());
+        })
     }
 
     fn offsets_request(&mut self) -> Result<Option<v1::CommitOffsetsRequest>, Error> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use highwater_client::{
     BatchBuilder, BatchConsumer, BatchEvent, Error, Isolation, NewRecord, Offset, OffsetReset,
     Reason, Record, StartOffset, TopicPartition, Transaction, TransactionOwner, TransactionState,
@@ -181,6 +182,43 @@ async fn a_failed_send_aborts_its_transaction_unless_it_is_skipped() {
     let mut transaction = open(&producer, "kept").await;
     let refused = transaction.send(Record::to(TOPIC).value(&large)).await;
     assert_eq!(refused.unwrap_err().reason(), Reason::MessageTooLarge);
+    transaction.skip_failed_sends();
+    transaction.commit().await.unwrap();
+    assert_eq!(stage.settled(TOPIC).await, "kept");
+}
+
+#[tokio::test]
+async fn a_cancelled_send_aborts_its_transaction_unless_it_is_skipped() {
+    let stage = Stage::new(1).await;
+    let (producer, large) = (stage.teller().await, vec![0; 512 << 10]);
+    let assert_cancelled = |error: Error| {
+        assert!(matches!(error, Error::Aborted(_)), "{error}");
+        assert!(error.is_retriable(), "{error}");
+        assert!(error.to_string().contains("was cancelled"), "{error}");
+    };
+    let transaction = open(&producer, "half").await;
+    // The producer's task cannot run meanwhile, so the buffer fills.
+    let record = || Record::to(TOPIC).value(&large);
+    while let Some(sent) = transaction.send(record()).now_or_never() {
+        drop(sent.unwrap());
+    }
+    assert_cancelled(transaction.commit().await.unwrap_err());
+
+    // These wait for the topic to be looked up.
+    let transaction = open(&producer, "half").await;
+    let sent = transaction.send_batch("missing", 0, BatchBuilder::new());
+    assert!(sent.now_or_never().is_none());
+    assert_cancelled(transaction.commit().await.unwrap_err());
+
+    let mut named = stage.client.producer().named("tailer").await.unwrap();
+    named.send(Record::to(TOPIC).value("half")).await.unwrap();
+    assert!(named.send(Record::to("missing")).now_or_never().is_none());
+    assert_cancelled(named.commit("2").await.unwrap_err());
+    assert_eq!(named.last_stored().await.unwrap(), None);
+
+    let mut transaction = open(&producer, "kept").await;
+    let sent = transaction.send(Record::to("missing"));
+    assert!(sent.now_or_never().is_none());
     transaction.skip_failed_sends();
     transaction.commit().await.unwrap();
     assert_eq!(stage.settled(TOPIC).await, "kept");
