@@ -201,9 +201,12 @@ impl Error {
             Self::Api(error)
             | Self::Delivery { source: error, .. }
             | Self::Partition { source: error, .. } => error.is_retriable(),
-            Self::Aborted(cause) => {
-                cause.is_retriable() || cause.reason() == Reason::TransactionAbortable
-            }
+            Self::Aborted(cause) => match cause.reason() {
+                Reason::TransactionAbortable => true,
+                // Running the transaction again does not correct a name.
+                Reason::UnknownTopicOrPartition => false,
+                _ => cause.is_retriable(),
+            },
             Self::Fenced(_) => false,
             Self::Tls { problem, .. } => {
                 matches!(problem, TlsProblem::NotYetValid | TlsProblem::Other(_))

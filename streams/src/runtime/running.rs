@@ -201,7 +201,10 @@ fn tolerate(instance: &Instance, error: Error) -> Result<()> {
     let Error::Client(cause) = &error else {
         return Err(error);
     };
-    let is_explained_later = cause.reason() == Reason::OffsetOutOfRange;
+    let is_explained_later = matches!(
+        cause.reason(),
+        Reason::OffsetOutOfRange | Reason::UnknownTopicOrPartition
+    );
     if !cause.is_retriable() && !is_explained_later {
         return Err(error);
     }

@@ -225,6 +225,28 @@ async fn a_cancelled_send_aborts_its_transaction_unless_it_is_skipped() {
 }
 
 #[tokio::test]
+async fn a_transaction_with_an_unknown_topic_or_partition_is_not_worth_another_try() {
+    let stage = Stage::new(1).await;
+    let producer = stage.teller().await;
+    let assert_final = |error: Error| {
+        assert!(matches!(error, Error::Aborted(_)), "{error}");
+        assert_eq!(error.reason(), Reason::UnknownTopicOrPartition);
+        assert!(!error.is_retriable(), "{error}");
+    };
+    for (topic, partition) in [("missing", 0), (TOPIC, 7)] {
+        let transaction = open(&producer, "lost").await;
+        let record = Record::to(topic).partition(partition);
+        transaction.send(record).await.unwrap_err();
+        assert_final(transaction.commit().await.unwrap_err());
+
+        let mut transaction = open(&producer, "lost").await;
+        let topic = topic.into();
+        transaction.commit_offsets(GROUP, [(TopicPartition { topic, partition }, Offset(0))]);
+        assert_final(transaction.commit().await.unwrap_err());
+    }
+}
+
+#[tokio::test]
 async fn a_new_producer_fences_the_old_one() {
     let stage = Stage::new(1).await;
     let old = stage.teller().await;
