@@ -130,7 +130,10 @@ impl Effects {
         // Change-capture topics have long runs of null values, and a replay puts failed records in
         // a row. Neither says anything about the program.
         let is_null = record.value.is_none() && cause == NULL_VALUE;
-        let is_replayed = record.headers.iter().any(|own| own.key == headers::REPLAYED);
+        let is_replayed = record
+            .headers
+            .iter()
+            .any(|own| own.key == headers::REPLAYED);
         if !is_null && !is_replayed {
             let recent = self.quarantine.recently_dead.entry(topic.clone());
             let recent = recent.or_default();

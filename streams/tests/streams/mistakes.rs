@@ -275,7 +275,9 @@ fn a_failure_on_a_moved_change_of_a_table_ends_the_app() {
     });
     let joined = end_of(|app, events| {
         let wider = app.table(&text("rows").partitions(2));
-        let joined = events.latest().outer_join(&wider, |_, _| bug::<Option<u8>>());
+        let joined = events
+            .latest()
+            .outer_join(&wider, |_, _| bug::<Option<u8>>());
         joined.changes().map(|_| String::new())
     });
     for (step, key, error) in [("regroup", "x", regrouped), ("table_join", "k", joined)] {

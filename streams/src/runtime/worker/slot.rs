@@ -156,7 +156,10 @@ impl Slot {
             consumer.remove(&topic, self.id.partition);
         }
         // A rollback reads the same partitions, and may come sooner than any answer about them.
-        if !matches!((&self.phase, &phase), (Phase::Running(_), Phase::Running(_))) {
+        if !matches!(
+            (&self.phase, &phase),
+            (Phase::Running(_), Phase::Running(_))
+        ) {
             (self.ends, self.probe, self.next_probe) = (Vec::new(), None, Duration::ZERO);
         }
         self.phase = phase;

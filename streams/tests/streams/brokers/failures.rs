@@ -311,7 +311,13 @@ async fn a_group_is_right_once_the_program_can_take_each_of_its_rows() {
     let program = |bug: Option<Bug>| {
         let app = app();
         let groups = app.table(&text("in")).regroup(move |_, row| {
-            let size = |of, size| if bug == Some(of) && row == "500" { size } else { 1 };
+            let size = |of, size| {
+                if bug == Some(of) && row == "500" {
+                    size
+                } else {
+                    1
+                }
+            };
             let padding = " ".repeat(size(Bug::LargeValue, 9 << 20));
             let group = "g".repeat(size(Bug::LongKey, 20_000));
             (group, (row.parse::<i64>().unwrap(), padding))
