@@ -317,8 +317,14 @@ pub(crate) async fn explain_topic(
     }
 }
 
-/// The failure to do `what` because there is no topic `name`, with similar names.
-pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: &str) -> Failure {
+/// The failure to do `what`, which needs `permission`, because there is no topic `name` for this
+/// user. It suggests similar names.
+pub(crate) async fn no_such_topic(
+    admin: &Admin,
+    what: impl Into<String>,
+    name: &str,
+    permission: &str,
+) -> Failure {
     let metadata = admin
         .raw()
         .metadata(&[name.to_owned()])
@@ -329,7 +335,9 @@ pub(crate) async fn no_such_topic(admin: &Admin, what: impl Into<String>, name: 
             what,
             "you have no permission on this topic (TOPIC_AUTHORIZATION_FAILED)",
         )
-        .remedy("check the name, or see why: highwater explain USER read topic TOPIC");
+        .remedy(format!(
+            "check the name, or see why: highwater explain USER {permission} topic {name}"
+        ));
     }
     let known = known_topics(admin).await;
     unknown_topic(what, name, known.iter().map(String::as_str))

@@ -40,7 +40,7 @@ pub(crate) async fn find(
     wanted: &[u32],
     spec: OffsetSpec,
 ) -> Result<Vec<Position>, Failure> {
-    let positions = partitions(admin, what, topic, wanted)
+    let positions = partitions(admin, what, topic, wanted, "read")
         .await?
         .into_iter()
         .map(|partition| find_one(admin, topic, partition, spec));
@@ -51,12 +51,14 @@ pub(crate) async fn find(
     }
 }
 
-/// The `wanted` partitions of `topic`, or all when none is named. They must exist.
+/// The `wanted` partitions of `topic`, or all when none is named. They must exist. `permission`
+/// is the one that `what` needs.
 pub(crate) async fn partitions(
     admin: &Admin,
     what: &str,
     topic: &str,
     wanted: &[u32],
+    permission: &str,
 ) -> Result<Vec<u32>, Failure> {
     let names = [topic.to_owned()];
     let select_from = |metadata: ClusterMetadata| {
@@ -73,7 +75,7 @@ pub(crate) async fn partitions(
         selected = select_from(newest);
     }
     let Some(selected) = selected else {
-        return Err(no_such_topic(admin, what, topic).await);
+        return Err(no_such_topic(admin, what, topic, permission).await);
     };
     selected.map_err(|why| {
         Failure::new(what, why).remedy(format!("see: highwater topic describe {topic}"))

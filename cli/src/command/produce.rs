@@ -138,7 +138,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let input = Input::open(options.file.as_deref())?;
     let client = context.connect(&what).await?;
     let admin = client.admin();
-    positions::partitions(&admin, &what, &options.topic, options.partition.as_slice()).await?;
+    let wanted = options.partition.as_slice();
+    positions::partitions(&admin, &what, &options.topic, wanted, "write").await?;
     let producer = options
         .ownership
         .producer(&client)

@@ -320,3 +320,14 @@ async fn explain_names_a_rule_on_the_cluster_that_depends_on_the_address() {
         assert!(said.starts_with(beginning), "{said}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_names_the_permission_that_the_command_needs() {
+    let guarded = Guarded::start().await;
+    for (line, permission) in [("produce secret", "write"), ("consume secret -e", "read")] {
+        let (status, _, told) = guarded.run_as("ada", &guarded.adas_password, line);
+        assert_eq!(status, 1, "{told}");
+        let advice = format!("highwater explain USER {permission} topic secret");
+        assert!(told.contains(&advice), "{told}");
+    }
+}

@@ -30,7 +30,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             Some(explained) => lines.extend(explained),
             None => {
                 let what = format!("cannot explain topic \"{name}\"");
-                context.report(&no_such_topic(&admin, what, &name).await);
+                context.report(&no_such_topic(&admin, what, &name, "describe").await);
             }
         }
     }
