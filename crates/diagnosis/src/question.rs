@@ -147,6 +147,7 @@ pub async fn elections(admin: &Admin, brokers: &[Broker]) -> BTreeMap<TopicParti
 /// answers.
 pub fn as_others_see_it<'a>(
     broker: u32,
+    silence: &Silence,
     others: impl Iterator<Item = &'a DescribeClusterResponse>,
 ) -> String {
     let others: Vec<_> = others.filter(|other| other.broker_id != broker).collect();
@@ -171,6 +172,10 @@ pub fn as_others_see_it<'a>(
         .reduce(|one, other| one && other)
     {
         None => String::new(),
+        // The others take some seconds to miss a broker that has stopped.
+        Some(true) if matches!(silence, Silence::Failed(_)) => "; the others do not miss it yet: \
+            unless it has just stopped, look at the network between here and it"
+            .to_owned(),
         Some(true) => "; the others hear it: look at the network between here and it, and whether \
             it is out of file handles"
             .to_owned(),
@@ -246,8 +251,14 @@ mod tests {
             // What it says of itself.
             (vec![other(2, true, None)], ""),
         ] {
-            assert_eq!(as_others_see_it(2, others.iter()), said);
+            assert_eq!(as_others_see_it(2, &Silence::Mute, others.iter()), said);
         }
+        let refused = Silence::Failed("connection refused".to_owned());
+        assert_eq!(
+            as_others_see_it(2, &refused, [other(1, true, None)].iter()),
+            "; the others do not miss it yet: unless it has just stopped, look at the network \
+             between here and it"
+        );
     }
 
     #[test]

@@ -59,7 +59,7 @@ impl Cluster {
         self.brokers.iter().filter_map(|(broker, described)| {
             let silence = described.as_ref().err()?;
             let address = join_address(&broker.host, broker.port);
-            let seen = as_others_see_it(broker.broker_id, self.answers());
+            let seen = as_others_see_it(broker.broker_id, silence, self.answers());
             Some((broker.broker_id, format!("{address} {silence}{seen}")))
         })
     }
