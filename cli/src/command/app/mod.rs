@@ -3,11 +3,16 @@
 mod delete;
 mod describe;
 mod list;
+mod progress;
+mod reach;
 mod replay;
+mod rereading;
 mod reset;
 mod rows;
 mod set_aside;
+mod skip;
 mod stored;
+mod target;
 
 use clap::Subcommand;
 use highwater_streams_plan::topics;
@@ -32,8 +37,7 @@ pub(crate) enum Command {
         options: set_aside::Options,
 
         /// Append each record to the partition that it came from, once. Other readers of that topic
-        /// see it again too. A row of a table or a compacted topic is skipped if its key has a
-        /// newer one
+        /// see it again too. A record that could overwrite a newer row is skipped
         #[arg(long, conflicts_with = "count")]
         replay: bool,
     },

@@ -4,19 +4,24 @@
 //! interrupted or repeated replay sends no record twice.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_client::{
-    ApiError, Client, ConsumedRecord, Consumer, Delivery, Error, Offset, Reason, Record,
-    StartOffset, TopicDescription, TopicPartition, Transaction, TransactionalProducer,
+    ApiError, Client, Compression, ConsumedRecord, Delivery, Error, Header, Isolation, NewRecord,
+    Reason, Record, TopicDescription, Transaction, TransactionalProducer,
 };
-use highwater_streams_plan::{Plan, headers, moved_format, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, headers, topics};
 use highwater_terminal::counted;
 use serde::Serialize;
 
-use super::rows::Rows;
+use super::progress::Progress;
+use super::rereading::Rereading;
+use super::rows::{self, Row, Rows};
 use super::set_aside::Origin;
-use super::stored::{StoredApp, or_no_group};
+use super::skip::{Skip, Skipped};
+use super::stored::StoredApp;
+use super::target::{self, Kind, Target};
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -31,43 +36,51 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug, Default, Serialize)]
 struct Counts {
     replayed: u64,
-    /// Records that cannot go back.
+    /// Records that do not go back for another cause than [`Skip::Replaced`].
     skipped: u64,
-    /// Those of them whose target is [`Target::Rekeyed`].
-    #[serde(skip)]
-    rekeyed: u64,
     /// Rows that are not the newest of their key.
     replaced: u64,
-}
-
-/// What the records of a topic are, which decides whether they can go back.
-#[derive(Clone, Copy, Debug)]
-enum Target {
-    Events,
-    /// A record overwrites the earlier ones of its key.
-    Rows,
-    /// Events after a `key_by`, which must have this format.
-    Moved(u32),
-    /// A later stage keeps the last value by a key that only the program can compute.
-    Rekeyed,
-    Closed,
 }
 
 /// A dead record that is to go back.
 struct Letter {
     record: ConsumedRecord,
     origin: Origin,
-    target: Target,
+    target: Arc<Target>,
+}
+
+enum Admission {
+    Send(Letter),
+    Skip(Skip),
+    /// An earlier dead record has the same origin.
+    Repeated,
+    /// It fits its topic only with another codec than that of the producer.
+    Needs(Compression),
+}
+
+/// The work of one transaction.
+#[derive(Default)]
+struct Batch {
+    letters: Vec<Letter>,
+    /// Each with the place of the record.
+    skips: Vec<(Skip, String)>,
+    records: usize,
+    bytes: usize,
 }
 
 struct Replay<'a> {
     client: &'a Client,
     app: &'a StoredApp,
     plan: Plan,
-    tables: Vec<String>,
-    targets: BTreeMap<String, Target>,
+    rereadings: Vec<Rereading>,
+    targets: BTreeMap<String, Result<Arc<Target>, Skip>>,
     seen: BTreeSet<(Origin, i64)>,
+    /// The offset in the dead topic before which this run has seen all records.
+    position: u64,
     counts: Counts,
+    skipped: Skipped,
+    /// The replayed records that reach a window, a join or a pattern.
+    timed: u64,
 }
 
 pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Failure> {
@@ -78,35 +91,37 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         client: &client,
         app: &app,
         plan: app.plan(&what)?,
-        tables: app.tables(&what)?,
+        rereadings: Rereading::all(&app),
         targets: BTreeMap::new(),
         seen: BTreeSet::new(),
+        position: 0,
         counts: Counts::default(),
+        skipped: Skipped::default(),
+        timed: 0,
     };
-    if let Some(dead) = app.topic(&topics::dead(name)) {
-        let replayed = replay.all(dead).await;
-        replayed.map_err(|error| explain(&what, &error))?;
+    let replayed = match app.topic(&topics::dead(name)) {
+        Some(_) if !app.records.contains_key(PLAN_KEY) => {
+            let why = "it has not started since its reset, so it has no plan that shows what a \
+                       record would overwrite; nothing was done";
+            return Err(Failure::new(what, why).remedy("start the app, and run the command again"));
+        }
+        Some(dead) => replay.all(dead).await,
+        None => Ok(()),
+    };
+    // What was committed before a failure is not reported by the next replay.
+    for note in replay.skipped.notes(name) {
+        context.note(&note);
     }
+    if replay.timed > 0 {
+        context.note(&format!(
+            "warning: {} went back to an input of a window, join or pattern. If that has closed, \
+             the record is late or gives a second, partial result. For exact results, use this \
+             instead of a replay: highwater app reset {name} --to earliest",
+            counted(replay.timed, "record")
+        ));
+    }
+    replayed.map_err(|error| explain(&what, &error))?;
     let counts = replay.counts;
-    if counts.replaced > 0 {
-        let rows = counted(counts.replaced, "row");
-        context.note(&format!("skipped {rows} that would overwrite newer ones"));
-    }
-    if counts.rekeyed > 0 {
-        let records = counted(counts.rekeyed, "record");
-        context.note(&format!(
-            "skipped {records} that could overwrite newer rows, because the app keeps the last \
-             value by a key that it computes; produce again those that are still current (see: \
-             highwater app dead {name}), or process all input again in order: highwater app reset \
-             {name} --to earliest"
-        ));
-    }
-    if counts.skipped > counts.rekeyed {
-        let records = counted(counts.skipped - counts.rekeyed, "record");
-        context.note(&format!(
-            "skipped {records} that cannot go back to an input; see: highwater app dead {name}"
-        ));
-    }
     context.answer(
         || format!("replayed {}\n", counted(counts.replayed, "record")),
         || &counts,
@@ -115,95 +130,135 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
 
 impl Replay<'_> {
     async fn all(&mut self, dead: &TopicDescription) -> Result<(), Error> {
-        let (client, group) = (self.client, self.app.replay_group());
-        // This fences an earlier replay, so the offsets cannot change after they are read. Of the
-        // topics with an owner, `target` admits only the app's moved topics.
-        let producer = client.producer().override_owner();
-        let producer = producer.transactional(&group).await?;
-        let mut consumer = unreplayed(client, dead, &group).await?;
-        let mut next = consumer.next_until_end().await?;
-        while next.is_some() {
-            let (mut letters, mut offsets, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
-            for _ in 0..RECORDS_PER_TRANSACTION {
-                let Some(record) = next.take_if(|_| bytes < BYTES_PER_TRANSACTION) else {
-                    break;
-                };
-                bytes += record.value.as_ref().map_or(0, |value| value.len());
-                offsets.insert(partition(dead, record.partition), Offset(record.offset + 1));
-                letters.extend(self.admit(record).await?);
-                next = consumer.next_until_end().await?;
-            }
-            let mut attempts = 1;
-            while !self.transact(&producer, &letters, &offsets).await? {
-                if attempts == ATTEMPTS {
-                    let problem = "other producers are writing the same keys, or have a \
-                                   transaction open with them; run the command again later";
-                    return Err(ApiError::new(Reason::TransactionAbortable, problem).into());
-                }
-                attempts += 1;
-                tokio::time::sleep(PAUSE).await;
-            }
+        let mut next = Some(Compression::None);
+        while let Some(codec) = next {
+            next = self.all_with(dead, codec).await?;
         }
         Ok(())
     }
 
-    /// `None` for a record that cannot go back, or that has been seen.
-    async fn admit(&mut self, record: ConsumedRecord) -> Result<Option<Letter>, Error> {
-        let Some(origin) = Origin::of(&record) else {
-            self.counts.skipped += 1;
+    /// Replays up to the end, or up to a record that needs another codec, and returns that.
+    async fn all_with(
+        &mut self,
+        dead: &TopicDescription,
+        codec: Compression,
+    ) -> Result<Option<Compression>, Error> {
+        let Some(held) = dead.partitions.first() else {
             return Ok(None);
         };
+        let client = self.client;
+        // This fences an earlier replay, so the progress cannot change after it is read. Of the
+        // topics with an owner, `Target` admits only the app's moved topics.
+        let producer = client.producer().override_owner().compression(codec);
+        let producer = producer.transactional(&self.app.replay_group()).await?;
+        let mut progress = Progress::read(&client.admin(), self.app).await?;
+        progress.trim(held.start.0);
+        let (place, start) = (
+            (dead.name.clone(), 0),
+            progress.first_pending().max(self.position),
+        );
+        let mut reader = rows::reader(client, &place, start, Isolation::Committed).await?;
+        let (mut batch, mut needed) = (Batch::default(), None);
+        // A running app may set the copies aside again, behind `held.end`.
+        while let Some(record) = reader.next_until_end().await?
+            && record.offset < held.end.0
+        {
+            let offset = record.offset;
+            if !progress.is_pending(offset) {
+                continue;
+            }
+            let origin = Origin::of(&record);
+            let place = match &origin {
+                Some(origin) => origin.to_string(),
+                None => format!("{}/0@{offset}", dead.name),
+            };
+            batch.bytes += record.value.as_ref().map_or(0, |value| value.len());
+            let admission = self.admit(record, origin, codec).await?;
+            if let Admission::Needs(codec) = admission {
+                needed = Some(codec);
+                break;
+            }
+            progress.pass(offset);
+            (self.position, batch.records) = (offset + 1, batch.records + 1);
+            match admission {
+                Admission::Send(letter) => batch.letters.push(letter),
+                Admission::Skip(mut skip) => {
+                    if let Skip::Refused { is_kept, .. } = &mut skip {
+                        *is_kept = progress.keep(offset);
+                    }
+                    batch.skips.push((skip, place));
+                }
+                Admission::Repeated | Admission::Needs(_) => {}
+            }
+            if batch.records == RECORDS_PER_TRANSACTION || batch.bytes >= BYTES_PER_TRANSACTION {
+                let full = std::mem::take(&mut batch);
+                self.commit(&producer, full, &mut progress).await?;
+            }
+        }
+        if batch.records > 0 {
+            self.commit(&producer, batch, &mut progress).await?;
+        }
+        Ok(needed)
+    }
+
+    async fn admit(
+        &mut self,
+        record: ConsumedRecord,
+        origin: Option<Origin>,
+        codec: Compression,
+    ) -> Result<Admission, Error> {
+        let Some(origin) = origin else {
+            return Ok(Admission::Skip(Skip::NoRecord));
+        };
+        let (app, topic) = (&self.app.name, &origin.topic);
+        let is_moved = target::is_moved(app, &self.plan, topic);
+        // This does not count as seen, since the record may have failed again after the reset.
+        let mut rereadings = self.rereadings.iter();
+        if rereadings.any(|reset| reset.covers(&record, &origin, is_moved)) {
+            return Ok(Admission::Skip(Skip::ReadAgain));
+        }
         // One record can fail several times, as after a `flat_map`. The timestamp tells it from one
         // at the same offset of an input that was created anew.
-        if !self.seen.insert((origin.clone(), record.timestamp_ms)) {
-            return Ok(None);
+        let identity = (origin.clone(), record.timestamp_ms);
+        if self.seen.contains(&identity) {
+            return Ok(Admission::Repeated);
         }
-        if !self.targets.contains_key(&origin.topic) {
-            let target = self.target(&origin.topic).await?;
-            self.targets.insert(origin.topic.clone(), target);
+        if !self.targets.contains_key(topic) {
+            let target = Target::find(&self.client.admin(), app, &self.plan, topic).await?;
+            self.targets.insert(topic.clone(), target.map(Arc::new));
         }
-        let target = self.targets[&origin.topic];
-        let fits = match target {
-            Target::Events | Target::Rows => true,
-            Target::Moved(format) => record.value.as_deref().and_then(moved_format) == Some(format),
-            Target::Rekeyed | Target::Closed => false,
-        };
-        self.counts.rekeyed += u64::from(matches!(target, Target::Rekeyed));
-        self.counts.skipped += u64::from(!fits);
-        Ok(fits.then_some(Letter {
+        let letter = self.targets[topic].clone().map(|target| Letter {
             record,
             origin,
             target,
-        }))
+        });
+        let admission = match letter.and_then(|letter| Ok((letter.codec(codec)?, letter))) {
+            Ok((needed, _)) if needed != codec => return Ok(Admission::Needs(needed)),
+            Ok((_, letter)) => Admission::Send(letter),
+            Err(skip) => Admission::Skip(skip),
+        };
+        self.seen.insert(identity);
+        Ok(admission)
     }
 
-    async fn target(&self, topic: &str) -> Result<Target, Error> {
-        if self.plan.feeds_last_value(topic) {
-            return Ok(Target::Rekeyed);
+    async fn commit(
+        &mut self,
+        producer: &TransactionalProducer,
+        batch: Batch,
+        progress: &mut Progress,
+    ) -> Result<(), Error> {
+        for _ in 0..ATTEMPTS {
+            if self.transact(producer, &batch.letters, progress).await? {
+                for (skip, place) in batch.skips {
+                    self.skip(skip, place);
+                }
+                return Ok(());
+            }
+            tokio::time::sleep(PAUSE).await;
         }
-        let has_rows =
-            self.plan.keeps_last_value(topic) || self.tables.iter().any(|table| table == topic);
-        let moved = self.plan.input(topic).and_then(|input| input.moved_format);
-        // The name of a moved topic that a reset or an upgrade has removed.
-        let is_former = topic.starts_with(&format!("{}-", self.app.name))
-            && topic.ends_with("-moved")
-            && self.plan.input(topic).is_none();
-        if moved.is_some() || is_former {
-            // A moved topic is trimmed, so it does not show whether a row is the newest.
-            let format = moved.filter(|_| !has_rows);
-            return Ok(format.map_or(Target::Closed, Target::Moved));
-        }
-        let admin = self.client.admin();
-        let described = admin.raw().describe_topic_with_configs(topic).await?;
-        let configs = TopicDescription::try_from(described)?.configs;
-        let config = |name: &str| configs.get(name).map_or("", String::as_str);
-        Ok(if !config("owner").is_empty() {
-            Target::Closed
-        } else if has_rows || config("cleanup.policy").contains("compact") {
-            Target::Rows
-        } else {
-            Target::Events
-        })
+        let problem = "other producers are writing the same keys, or have a transaction open with \
+                       them; run the command again later";
+        Err(ApiError::new(Reason::TransactionAbortable, problem).into())
     }
 
     /// Returns `false`, with nothing committed, if a newer row came before one that was sent.
@@ -211,77 +266,97 @@ impl Replay<'_> {
         &mut self,
         producer: &TransactionalProducer,
         letters: &[Letter],
-        offsets: &BTreeMap<TopicPartition, Offset>,
+        progress: &mut Progress,
     ) -> Result<bool, Error> {
-        let is_row = |letter: &Letter| matches!(letter.target, Target::Rows);
-        let dead_rows = letters.iter().filter(|letter| is_row(letter));
-        let dead_rows = dead_rows.map(|letter| (&letter.origin, &letter.record));
-        let rows = Rows::read(self.client, dead_rows).await?;
+        let dead_rows = Vec::from_iter(letters.iter().filter_map(Letter::row));
+        let rows = Rows::read(self.client, &dead_rows).await?;
         let mut transaction = producer.transaction().await?;
-        let (mut sent_rows, mut replaced) = (Vec::new(), 0);
+        let (mut sent, mut skips) = (Vec::new(), Vec::new());
         for letter in letters {
-            if !is_row(letter) {
-                drop(send_back(&transaction, letter).await?);
-            } else if rows.is_newest(&letter.origin, &letter.record) {
-                sent_rows.push((letter, send_back(&transaction, letter).await?));
-            } else {
-                replaced += 1;
+            match letter.row().and_then(|row| rows.objection(row)) {
+                Some(skip) => skips.push((skip, letter.origin.to_string())),
+                None => sent.push((letter, letter.send(&transaction).await?)),
             }
         }
+        let (replayed, mut timed, mut has_copies) = (sent.len() as u64, 0, false);
         let mut copies = Vec::new();
-        for (letter, delivery) in sent_rows {
-            copies.push((&letter.origin, &letter.record, delivery.await?.offset));
+        for (letter, delivery) in sent {
+            timed += u64::from(letter.target.is_timed);
+            has_copies |= !matches!(letter.target.kind, Kind::Moved(_));
+            if let Some(row) = letter.row() {
+                copies.push((row, delivery.await?.offset));
+            }
         }
         if rows.is_any_overtaken(self.client, &copies).await? {
             return transaction.abort().await.map(|()| false);
         }
-        transaction.commit_offsets(&self.app.replay_group(), offsets.clone());
+        progress.has_copies |= has_copies;
+        transaction.commit_offsets(&self.app.replay_group(), [progress.to_commit(self.app)]);
         transaction.commit().await?;
-        self.counts.replaced += replaced;
-        self.counts.replayed += letters.len() as u64 - replaced;
+        self.counts.replayed += replayed;
+        self.timed += timed;
+        for (skip, place) in skips {
+            self.skip(skip, place);
+        }
         Ok(true)
     }
+
+    fn skip(&mut self, skip: Skip, place: String) {
+        match skip {
+            Skip::Replaced => self.counts.replaced += 1,
+            _ => self.counts.skipped += 1,
+        }
+        self.skipped.add(skip, place);
+    }
 }
 
-fn partition(topic: &TopicDescription, partition: u32) -> TopicPartition {
-    TopicPartition {
-        topic: topic.name.as_str().into(),
-        partition,
+impl Letter {
+    fn row(&self) -> Option<Row<'_>> {
+        let Kind::Rows(places) = &self.target.kind else {
+            return None;
+        };
+        Some(Row {
+            record: &self.record,
+            origin: &self.origin,
+            places,
+        })
     }
-}
 
-/// Reads the dead topic from where the last replay ended.
-async fn unreplayed(
-    client: &Client,
-    dead: &TopicDescription,
-    group: &str,
-) -> Result<Consumer, Error> {
-    let done = or_no_group(client.admin().committed_offsets(group).await)?;
-    let mut consumer = client.consumer();
-    for held in &dead.partitions {
-        let next = done.get(&partition(dead, held.partition));
-        let start = next.map_or(held.start, |next| held.start.max(*next));
-        consumer = consumer.assign(&dead.name, held.partition, StartOffset::Offset(start));
+    /// `None` in a moved topic: that is partitioned by key, and a reset may change its size.
+    fn partition(&self) -> Option<u32> {
+        let is_by_key = matches!(self.target.kind, Kind::Moved(_)) && self.record.key.is_some();
+        (!is_by_key).then_some(self.origin.partition)
     }
-    consumer.build().await
-}
 
-async fn send_back(transaction: &Transaction, letter: &Letter) -> Result<Delivery, Error> {
-    let Letter { record, origin, .. } = letter;
-    let mut own_headers: Vec<_> = record.headers.clone().collect();
-    own_headers.retain(|header| !header.key.starts_with(headers::PREFIX));
-    let mut copy = Record::to(&origin.topic)
-        .headers(&own_headers)
-        .timestamp_ms(record.timestamp_ms);
-    // A moved topic is partitioned by key, and may have another size after a reset.
-    if !matches!(letter.target, Target::Moved(_)) || record.key.is_none() {
-        copy = copy.partition(origin.partition);
+    fn headers(&self) -> Vec<Header> {
+        let all = self.record.headers.iter();
+        Vec::from_iter(all.filter(|header| !header.key.starts_with(headers::PREFIX)))
     }
-    if let Some(key) = &record.key {
-        copy = copy.key(key);
+
+    fn codec(&self, preferred: Compression) -> Result<Compression, Skip> {
+        let copy = NewRecord {
+            timestamp_ms: self.record.timestamp_ms,
+            key: self.record.key.as_deref(),
+            value: self.record.value.as_deref(),
+            headers: &self.headers(),
+        };
+        self.target.codec_for(&copy, self.partition(), preferred)
     }
-    if let Some(value) = &record.value {
-        copy = copy.value(value);
+
+    async fn send(&self, transaction: &Transaction) -> Result<Delivery, Error> {
+        let headers = self.headers();
+        let mut copy = Record::to(&self.origin.topic)
+            .headers(&headers)
+            .timestamp_ms(self.record.timestamp_ms);
+        if let Some(partition) = self.partition() {
+            copy = copy.partition(partition);
+        }
+        if let Some(key) = &self.record.key {
+            copy = copy.key(key);
+        }
+        if let Some(value) = &self.record.value {
+            copy = copy.value(value);
+        }
+        transaction.send(copy).await
     }
-    transaction.send(copy).await
 }

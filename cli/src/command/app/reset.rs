@@ -1,21 +1,24 @@
 //! `highwater app reset`
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use highwater_client::{Admin, Client, Error, Offset, Record};
+use highwater_client::{Admin, Client, Error, Offset, Record, TopicSummary};
 use highwater_streams_plan::{TABLES_KEY, topics};
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::{Value, json};
 
+use super::progress::Progress;
+use super::rereading::{REREADINGS_KEY, Rereading};
 use super::stored::{StoredApp, or_no_group};
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::offset_spec::{self, OffsetSpec};
-use crate::positions;
+use crate::positions::{self, Position};
 
 /// Options of `highwater app reset`.
 #[derive(Debug, Args)]
@@ -51,21 +54,42 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let app = StoredApp::get(&client, &options.app, &what).await?;
     app.require_stopped(&what)?;
     let (tables, mut starts) = (app.tables(&what)?, Vec::new());
-    for topic in inputs(&admin, &app, &what).await? {
-        let to = match tables.contains(&topic) {
+    let (mut reread, mut has_events) = (BTreeMap::new(), false);
+    for input in inputs(&admin, &app, &what).await? {
+        let (topic, is_table) = (&input.name, tables.contains(&input.name));
+        let to = match is_table {
             true => OffsetSpec::Start,
             false => options.to,
         };
-        let found = positions::find(&admin, &what, &topic, &[], to).await?;
+        let found = positions::find(&admin, &what, topic, &[], to).await?;
         starts.extend(found.iter().map(|position| Start {
             topic: topic.clone(),
             partition: position.partition,
             offset: position.nearest_held(),
         }));
+        has_events |= !is_table && found.iter().any(|at| at.nearest_held() < at.held.end);
+        let offsets = Vec::from_iter(found.iter().map(Position::nearest_held));
+        reread.insert(topic.clone(), (input.id.to_string(), offsets));
     }
+    // A reset needs no permission on the replay's group.
+    if has_events
+        && Progress::read(&admin, &app)
+            .await
+            .is_ok_and(|done| done.has_copies)
+    {
+        context.note(
+            "warning: a replay has appended copies of dead records to the input. Where the app \
+             reads both a record and its copy again, it processes the record twice",
+        );
+    }
+    let rereadings = Rereading::after_reset(&app, &app.plan(&what)?, reread, has_events);
+    let left = [
+        (TABLES_KEY, json!(tables)),
+        (REREADINGS_KEY, json!(rereadings)),
+    ];
     let deed = format!("discard the state of app {}", app.name);
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    reset(&client, &app, &starts, &tables)
+    reset(&client, &app, &starts, &left)
         .await
         .map_err(|error| {
             explain(&what, &error).remedy("run the command again before the app starts")
@@ -78,7 +102,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 /// The inputs that still exist. After an earlier reset only the group's offsets name them.
-async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<String>, Failure> {
+async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<TopicSummary>, Failure> {
     let failure = |error| explain(what, &error);
     let planned = app
         .plan(what)?
@@ -93,17 +117,17 @@ async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<String
             .map(|partition| partition.topic.to_string()),
     );
     let existing = admin.topics().await.map_err(failure)?.into_iter();
-    let names = existing.map(|topic| topic.name);
-    Ok(names
-        .filter(|name| read.contains(name) && app.topic(name).is_none())
+    Ok(existing
+        .filter(|topic| read.contains(&topic.name) && app.topic(&topic.name).is_none())
         .collect())
 }
 
+/// `left` is what the plan topic holds afterwards.
 async fn reset(
     client: &Client,
     app: &StoredApp,
     starts: &[Start],
-    tables: &[String],
+    left: &[(&str, Value)],
 ) -> Result<(), Error> {
     let admin = client.admin().override_owner();
     // This comes first because it fails if a copy has started meanwhile.
@@ -120,13 +144,16 @@ async fn reset(
     }
     let plan = topics::plan(&app.name);
     let producer = client.producer().override_owner().build()?;
-    let tables = serde_json::Value::from(tables).to_string();
-    drop(
-        producer
-            .send(Record::to(&plan).key(TABLES_KEY).value(&tables))
-            .await?,
-    );
-    for key in app.records.keys().filter(|key| *key != TABLES_KEY) {
+    for (key, value) in left {
+        let value = value.to_string();
+        drop(
+            producer
+                .send(Record::to(&plan).key(*key).value(&value))
+                .await?,
+        );
+    }
+    let is_left = |key: &str| left.iter().any(|(left, _)| *left == key);
+    for key in app.records.keys().filter(|key| !is_left(key)) {
         drop(producer.send(Record::to(&plan).key(key)).await?);
     }
     producer.close().await

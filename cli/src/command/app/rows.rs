@@ -1,8 +1,10 @@
 //! Whether dead rows of a table are still the newest of their keys.
 //!
-//! A row goes back only if its topic still has it as the last record of its key. That it is gone is
-//! not enough: compaction may have removed it together with a delete. Others may write while a
-//! replay runs, so what has come between that look and the copy is read before the commit.
+//! A row goes back only if its partition still has it as the last record of its key. That it is
+//! gone is not enough: compaction may have removed it together with a delete. No other partition
+//! may have the key: offsets of two partitions do not compare, and producers choose timestamps.
+//! Others may write while a replay runs, so what has come between that look and the copy is read
+//! before the commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,98 +14,135 @@ use highwater_client::{
 };
 
 use super::set_aside::Origin;
+use super::skip::Skip;
 
 type Key = Option<Bytes>;
 
-/// What the committed records of some partitions say about the keys of dead rows.
-pub(super) struct Rows<'a>(BTreeMap<(&'a str, u32), Partition>);
+/// A topic and one of its partitions.
+pub(super) type Place = (String, u32);
 
-struct Partition {
-    /// The offset and the value of each key's last record, if that is a dead row.
-    newest: BTreeMap<Key, (u64, Option<Bytes>)>,
+/// A dead row.
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub(super) record: &'a ConsumedRecord,
+    pub(super) origin: &'a Origin,
+    /// The partitions that may have records of its key, with its own.
+    pub(super) places: &'a BTreeSet<Place>,
+}
+
+impl Row<'_> {
+    fn is_from(&self, (topic, partition): &Place) -> bool {
+        self.origin.topic == *topic && self.origin.partition == *partition
+    }
+}
+
+/// What the committed records of some partitions say about the keys of dead rows.
+pub(super) struct Rows<'a>(BTreeMap<&'a Place, Partition<'a>>);
+
+struct Partition<'a> {
+    /// The offset of each key's last record, and whether that is a dead row.
+    last: BTreeMap<&'a Key, (u64, bool)>,
     /// The offset up to which it was read.
     end: u64,
 }
 
 impl<'a> Rows<'a> {
-    /// Reads each partition from its first dead row to its end.
-    pub(super) async fn read(
-        client: &Client,
-        dead: impl Iterator<Item = (&'a Origin, &'a ConsumedRecord)>,
-    ) -> Result<Self, Error> {
-        let mut places: BTreeMap<_, BTreeMap<u64, &ConsumedRecord>> = BTreeMap::new();
-        for (origin, record) in dead {
-            let rows = places.entry(place_of(origin)).or_default();
-            rows.insert(origin.offset, record);
-        }
+    /// Reads each partition to its end: from its first dead row if all are its own, or else whole.
+    pub(super) async fn read(client: &Client, dead: &[Row<'a>]) -> Result<Self, Error> {
+        let places: BTreeSet<&'a Place> = dead.iter().flat_map(|row| row.places).collect();
         let mut partitions = BTreeMap::new();
-        for (place, rows) in places {
-            let (mut newest, mut end) = (BTreeMap::new(), rows.keys().copied().min().unwrap_or(0));
+        for place in places {
+            let (mut keys, mut own, mut end) = (BTreeSet::<&Key>::new(), BTreeMap::new(), u64::MAX);
+            for row in dead.iter().filter(|row| row.places.contains(place)) {
+                keys.insert(&row.record.key);
+                if row.is_from(place) {
+                    own.insert(row.origin.offset, row.record);
+                    end = end.min(row.origin.offset);
+                } else {
+                    end = 0;
+                }
+            }
+            let mut last = BTreeMap::new();
             let mut reader = reader(client, place, end, Isolation::Committed).await?;
             while let Some(record) = reader.next_until_end().await? {
                 end = record.offset + 1;
-                match rows.get(&record.offset) {
-                    Some(dead) if dead.key == record.key => {
-                        newest.insert(dead.key.clone(), (record.offset, record.value))
-                    }
-                    _ => newest.remove(&record.key),
-                };
+                if let Some(&key) = keys.get(&record.key) {
+                    let dead = own.get(&record.offset);
+                    let is_dead =
+                        dead.is_some_and(|dead| dead.key == *key && dead.value == record.value);
+                    last.insert(key, (record.offset, is_dead));
+                }
             }
             // The position is also past the aborted records at the end.
-            let position = reader.position(place.0, place.1);
+            let position = reader.position(&place.0, place.1);
             let end = position.map_or(end, |position| position.0);
-            partitions.insert(place, Partition { newest, end });
+            partitions.insert(place, Partition { last, end });
         }
         Ok(Self(partitions))
     }
 
-    pub(super) fn is_newest(&self, origin: &'a Origin, dead: &ConsumedRecord) -> bool {
-        let partition = self.0.get(&place_of(origin));
-        let newest = partition.and_then(|partition| partition.newest.get(&dead.key));
-        newest.is_some_and(|(offset, value)| *offset == origin.offset && *value == dead.value)
+    /// Why a row that was given to [`Rows::read`] must not go back, if so.
+    pub(super) fn objection(&self, row: Row<'_>) -> Option<Skip> {
+        let (mut own, mut is_elsewhere) = (None, false);
+        for (place, partition) in &self.0 {
+            let last = partition.last.get(&row.record.key);
+            if row.is_from(place) {
+                own = last.copied();
+            } else {
+                is_elsewhere |= last.is_some() && row.places.contains(*place);
+            }
+        }
+        match own {
+            Some((offset, _)) if offset > row.origin.offset => Some(Skip::Replaced),
+            _ if is_elsewhere => Some(Skip::KeyElsewhere),
+            Some((offset, true)) if offset == row.origin.offset => None,
+            _ => Some(Skip::Gone),
+        }
     }
 
-    /// Whether the key of a row was written after [`Rows::read`] and before the row's copy, which
-    /// has the given offset. A record of an open transaction counts, since it may commit.
+    /// Whether the key of a row was written after [`Rows::read`]: before the row's copy, which has
+    /// the given offset, or to another partition. A record of an open transaction counts, since it
+    /// may commit.
     pub(super) async fn is_any_overtaken(
         &self,
         client: &Client,
-        copies: &[(&Origin, &ConsumedRecord, u64)],
+        copies: &[(Row<'_>, u64)],
     ) -> Result<bool, Error> {
         for (place, partition) in &self.0 {
-            let own = copies.iter().filter(|copy| place_of(copy.0) == *place);
-            let own: BTreeMap<&Key, u64> = own.map(|copy| (&copy.1.key, copy.2)).collect();
-            let mut unseen: BTreeSet<_> = own.keys().copied().collect();
-            if unseen.is_empty() {
+            // The first record of each key must be the copy, if that is in this partition.
+            let mut expected = BTreeMap::<&Key, Option<u64>>::new();
+            for (row, offset) in copies.iter().filter(|copy| copy.0.places.contains(*place)) {
+                expected.insert(&row.record.key, row.is_from(place).then_some(*offset));
+            }
+            if expected.is_empty() {
                 continue;
             }
-            let mut reader = reader(client, *place, partition.end, Isolation::Uncommitted).await?;
-            // The first record of each key must be the copy.
-            while !unseen.is_empty() {
-                let Some(record) = reader.next_until_end().await? else {
-                    return Ok(true);
-                };
-                if unseen.remove(&record.key) && own[&record.key] != record.offset {
+            let mut reader = reader(client, place, partition.end, Isolation::Uncommitted).await?;
+            while !expected.is_empty()
+                && let Some(record) = reader.next_until_end().await?
+            {
+                let copy = expected.remove(&record.key);
+                if copy.is_some_and(|copy| copy != Some(record.offset)) {
                     return Ok(true);
                 }
+            }
+            if expected.values().any(Option::is_some) {
+                return Ok(true);
             }
         }
         Ok(false)
     }
 }
 
-fn place_of(origin: &Origin) -> (&str, u32) {
-    (&origin.topic, origin.partition)
-}
-
-async fn reader(
+/// Reads a partition from `start`, or from its first record if it does not have that offset.
+pub(super) async fn reader(
     client: &Client,
-    (topic, partition): (&str, u32),
+    (topic, partition): &Place,
     start: u64,
     isolation: Isolation,
 ) -> Result<Consumer, Error> {
     let consumer = client.consumer().isolation(isolation);
     let consumer = consumer.offset_reset(OffsetReset::Earliest);
     let start = StartOffset::Offset(Offset(start));
-    consumer.assign(topic, partition, start).build().await
+    consumer.assign(topic, *partition, start).build().await
 }

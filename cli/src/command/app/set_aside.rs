@@ -1,7 +1,10 @@
 //! `highwater app late` and `highwater app dead`
 
 use std::collections::VecDeque;
+use std::fmt;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use clap::Args;
 use highwater_client::{Client, ConsumedRecord, Error, StartOffset};
 use highwater_streams_plan::headers;
@@ -46,7 +49,13 @@ impl Origin {
     }
 }
 
-/// A late or dead record, as JSON. `highwater consume` gives its exact bytes.
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}@{}", self.topic, self.partition, self.offset)
+    }
+}
+
+/// A late or dead record, as JSON.
 #[derive(Debug, Serialize)]
 struct SetAside {
     from: Option<Origin>,
@@ -54,6 +63,11 @@ struct SetAside {
     reason: String,
     key: Option<String>,
     value: Option<String>,
+    /// The bytes of a key or value that is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
 }
 
 pub(super) async fn run(
@@ -95,6 +109,8 @@ async fn read_last(
             reason: header(&record, headers::REASON).unwrap_or_default(),
             key: record.key.as_deref().map(lossy),
             value: header(&record, headers::JSON).or_else(|| record.value.as_deref().map(lossy)),
+            key_base64: record.key.as_deref().and_then(base64_unless_text),
+            value_base64: record.value.as_deref().and_then(base64_unless_text),
         });
         if last.len() > count {
             last.pop_front();
@@ -113,6 +129,11 @@ fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
+fn base64_unless_text(bytes: &[u8]) -> Option<String> {
+    let is_text = str::from_utf8(bytes).is_ok();
+    (!is_text).then(|| BASE64_STANDARD.encode(bytes))
+}
+
 fn text(records: &VecDeque<SetAside>) -> String {
     let short = |text: Option<&str>| {
         let text = text.unwrap_or("-");
@@ -123,9 +144,10 @@ fn text(records: &VecDeque<SetAside>) -> String {
     };
     let mut table = Table::new(["FROM", "STEP", "KEY", "VALUE", "REASON"]);
     for record in records {
-        let from = record.from.as_ref().map_or("computed".to_owned(), |from| {
-            format!("{}/{}@{}", from.topic, from.partition, from.offset)
-        });
+        let from = record
+            .from
+            .as_ref()
+            .map_or("computed".to_owned(), Origin::to_string);
         let (key, value) = (short(record.key.as_deref()), short(record.value.as_deref()));
         table.row([&from, &record.step, &key, &value, &record.reason]);
     }

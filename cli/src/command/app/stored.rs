@@ -18,7 +18,7 @@ pub(super) struct StoredApp {
     pub(super) topics: Vec<TopicDescription>,
     /// The member ids of its running copies.
     pub(super) copies: Vec<String>,
-    /// The content of its plan topic. A reset leaves only the names of its tables.
+    /// The content of its plan topic. A reset leaves only its tables and what it reads again.
     pub(super) records: HashMap<String, Value>,
 }
 

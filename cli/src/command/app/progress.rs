@@ -1,0 +1,93 @@
+//! How far an app's dead topic has been replayed: the offset of its replay group, with metadata.
+
+use std::collections::BTreeSet;
+
+use highwater_client::{Admin, Error, Offset, OffsetCommit, TopicPartition};
+use highwater_streams_plan::topics;
+use serde::{Deserialize, Serialize};
+
+use super::stored::{StoredApp, or_no_group};
+
+/// So many offsets fit the default of `groups.max_metadata_bytes`.
+const MAX_KEPT: usize = 200;
+
+/// What earlier replays have done. An app writes only partition 0 of its dead topic.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Progress {
+    /// The offset of the first dead record that no replay has seen.
+    #[serde(skip)]
+    next: u64,
+    /// The offsets before `next` that are to be tried again.
+    kept: BTreeSet<u64>,
+    /// Whether an input may have a record twice.
+    pub(super) has_copies: bool,
+}
+
+impl Progress {
+    pub(super) async fn read(admin: &Admin, app: &StoredApp) -> Result<Self, Error> {
+        let (group, dead) = (app.replay_group(), topics::dead(&app.name));
+        for committed in or_no_group(admin.raw().group_offsets(&group).await)? {
+            if let (Some(place), Some(next)) = (committed.partition, committed.offset)
+                && (&place.topic, place.partition) == (&dead, 0)
+            {
+                // `group seek` and the replay of 0.1.1 commit no metadata.
+                let noted = serde_json::from_str(&committed.metadata).unwrap_or(Self {
+                    has_copies: next > 0,
+                    ..Self::default()
+                });
+                return Ok(Self { next, ..noted });
+            }
+        }
+        Ok(Self::default())
+    }
+
+    /// Forgets the records before `start`, which the dead topic no longer has.
+    pub(super) fn trim(&mut self, start: u64) {
+        self.kept = self.kept.split_off(&start);
+    }
+
+    pub(super) fn first_pending(&self) -> u64 {
+        self.kept.first().copied().unwrap_or(self.next)
+    }
+
+    pub(super) fn is_pending(&self, offset: u64) -> bool {
+        offset >= self.next || self.kept.contains(&offset)
+    }
+
+    pub(super) fn pass(&mut self, offset: u64) {
+        self.kept.remove(&offset);
+        self.next = self.next.max(offset + 1);
+    }
+
+    /// Leaves a record that was passed to the next replay. `false` if there is no room for it.
+    pub(super) fn keep(&mut self, offset: u64) -> bool {
+        self.kept.len() < MAX_KEPT && self.kept.insert(offset)
+    }
+
+    pub(super) fn to_commit(&self, app: &StoredApp) -> OffsetCommit {
+        OffsetCommit {
+            partition: TopicPartition {
+                topic: topics::dead(&app.name).as_str().into(),
+                partition: 0,
+            },
+            offset: Offset(self.next),
+            metadata: serde_json::json!(self).to_string(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn as_many_records_are_kept_as_the_metadata_of_an_offset_holds() {
+        let mut progress = Progress::default();
+        let offsets = 1 << 60..(1 << 60) + 1_000;
+        assert_eq!(
+            offsets.filter(|offset| progress.keep(*offset)).count(),
+            MAX_KEPT
+        );
+        assert!(serde_json::json!(progress).to_string().len() <= 4096);
+    }
+}

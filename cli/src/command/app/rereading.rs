@@ -1,0 +1,79 @@
+//! Which dead records a reset has made the app read again. A replay would double them.
+
+use std::collections::BTreeMap;
+
+use highwater_client::ConsumedRecord;
+use highwater_streams_plan::{PLAN_KEY, Plan, topics};
+use serde::{Deserialize, Serialize};
+
+use super::set_aside::Origin;
+use super::stored::StoredApp;
+
+/// The key of the list of [`Rereading`]s in the plan topic. Apps do not read it.
+pub(super) const REREADINGS_KEY: &str = "rereadings";
+
+/// The id of an input, and the offset at which each of its partitions is read again.
+pub(super) type Reread = (String, Vec<u64>);
+
+/// What one reset has made the app read again.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Rereading {
+    /// The id of the dead topic, and its end at the reset.
+    dead_id: String,
+    dead_end: u64,
+    /// By input, the offset at which each partition is read again.
+    starts: BTreeMap<String, Vec<u64>>,
+    /// Whether any events are read again, which fills the moved topics anew.
+    has_events: bool,
+}
+
+impl Rereading {
+    /// Those that concern records which the dead topic still has.
+    pub(super) fn all(app: &StoredApp) -> Vec<Self> {
+        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
+            return Vec::new();
+        };
+        let stored = app.records.get(REREADINGS_KEY);
+        let stored = stored.and_then(|list| Vec::<Self>::deserialize(list).ok());
+        let mut all = stored.unwrap_or_default();
+        let start = dead.partitions.first().map_or(0, |held| held.start.0);
+        all.retain(|one| one.dead_id == dead.id.to_string() && one.dead_end > start);
+        all
+    }
+
+    /// The list after a reset of an app with this plan.
+    pub(super) fn after_reset(
+        app: &StoredApp,
+        plan: &Plan,
+        inputs: BTreeMap<String, Reread>,
+        has_events: bool,
+    ) -> Vec<Self> {
+        let mut all = Self::all(app);
+        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
+            return all;
+        };
+        // Without a plan the app has not started since the last reset, which so had no effect.
+        let undone = all.pop_if(|_| !app.records.contains_key(PLAN_KEY));
+        // An input that was created anew does not have the dead records.
+        let is_same = |topic: &str, id: &str| match &undone {
+            Some(undone) => undone.starts.contains_key(topic),
+            None => plan.input(topic).is_none_or(|input| input.id == id),
+        };
+        let same = inputs.into_iter();
+        let same = same.filter(|(topic, (id, _))| is_same(topic, id));
+        all.push(Self {
+            dead_id: dead.id.to_string(),
+            dead_end: dead.partitions.first().map_or(0, |held| held.end.0),
+            starts: same.map(|(topic, (_, starts))| (topic, starts)).collect(),
+            has_events,
+        });
+        all
+    }
+
+    pub(super) fn covers(&self, dead: &ConsumedRecord, origin: &Origin, is_moved: bool) -> bool {
+        let starts = self.starts.get(&origin.topic);
+        let start = starts.and_then(|starts| starts.get(origin.partition as usize));
+        dead.offset < self.dead_end
+            && (is_moved && self.has_events || start.is_some_and(|start| origin.offset >= *start))
+    }
+}

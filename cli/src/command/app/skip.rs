@@ -1,0 +1,118 @@
+//! Why a dead record does not go back, and how the user is told.
+
+use std::collections::BTreeMap;
+
+use highwater_terminal::counted;
+
+/// The records that a note names.
+const NAMED: usize = 10;
+
+/// Why a dead record does not go back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Skip {
+    /// The dead topic has only a note, or an event that the app computed.
+    NoRecord,
+    /// A reset has made the app read it again.
+    ReadAgain,
+    /// Its partition has a later record of its key.
+    Replaced,
+    /// Another partition has a record of its key.
+    KeyElsewhere,
+    /// Its partition does not have it any more.
+    Gone,
+    ComputedKey,
+    TimedResult,
+    /// Its topic belongs to an app that would not understand it.
+    Closed,
+    /// Its topic does not take it. A later replay tries it again if it `is_kept`.
+    Refused {
+        by: Obstacle,
+        is_kept: bool,
+    },
+}
+
+/// Why a topic does not take a record. The user can change each of these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Obstacle {
+    NoPartition,
+    NoKey,
+    TooLarge,
+    TooOld,
+}
+
+impl From<Obstacle> for Skip {
+    fn from(by: Obstacle) -> Self {
+        Self::Refused { by, is_kept: true }
+    }
+}
+
+impl Skip {
+    fn explain(self, app: &str) -> String {
+        let reset = format!("process all input again: highwater app reset {app} --to earliest");
+        let by_hand =
+            format!("produce again what is still current (see: highwater app dead {app})");
+        match self {
+            Self::NoRecord => "the dead topic has no copy of an input record".to_owned(),
+            Self::ReadAgain => "a reset has made the app read that input again".to_owned(),
+            Self::Replaced => "the key has a newer record".to_owned(),
+            Self::KeyElsewhere => format!(
+                "another partition or input has a record of the key, which may be newer; {by_hand}"
+            ),
+            Self::Gone => format!(
+                "the input no longer has the record, so it does not show whether the key has a \
+                 newer one; {by_hand}"
+            ),
+            Self::ComputedKey => format!(
+                "that could overwrite newer rows, because the app keeps the last value by a key \
+                 that it computes; {by_hand}, or {reset}"
+            ),
+            Self::TimedResult => format!(
+                "a partial result of a window, join or pattern could overwrite a complete one; \
+                 {reset}"
+            ),
+            Self::Closed => format!(
+                "the topic belongs to another app, or holds events of another type by now; {reset}"
+            ),
+            Self::Refused { by, is_kept } => {
+                let why = match by {
+                    Obstacle::NoPartition => "the topic or its partition does not exist",
+                    Obstacle::NoKey => "the topic is compacted and takes no record without a key",
+                    Obstacle::TooLarge => {
+                        "larger than the topic's max.message.bytes, even compressed"
+                    }
+                    Obstacle::TooOld => "older than the topic's message.timestamp.before.max.ms",
+                };
+                match is_kept {
+                    true => format!("{why}; the next replay tries again"),
+                    false => format!("{why}, and too many wait for the next replay; {by_hand}"),
+                }
+            }
+        }
+    }
+}
+
+/// The skipped records: for each cause their number, and the places of the first.
+#[derive(Debug, Default)]
+pub(super) struct Skipped(BTreeMap<Skip, (u64, Vec<String>)>);
+
+impl Skipped {
+    pub(super) fn add(&mut self, skip: Skip, place: String) {
+        let (count, places) = self.0.entry(skip).or_default();
+        *count += 1;
+        if places.len() < NAMED {
+            places.push(place);
+        }
+    }
+
+    /// One line for each cause.
+    pub(super) fn notes(&self, app: &str) -> impl Iterator<Item = String> {
+        self.0.iter().map(move |(skip, (count, places))| {
+            let more = match count - places.len() as u64 {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            let (records, places) = (counted(*count, "record"), places.join(", "));
+            format!("skipped {records} ({places}{more}): {}", skip.explain(app))
+        })
+    }
+}

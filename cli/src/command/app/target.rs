@@ -1,0 +1,157 @@
+//! The topic that a dead record came from, and whether it can take the record back.
+
+use std::collections::BTreeSet;
+
+use highwater_client::{
+    Admin, BatchBuilder, Compression, Error, NewRecord, Reason, TopicDescription,
+};
+use highwater_diagnosis::now_ms;
+use highwater_streams_plan::{Plan, moved_format};
+
+use super::reach::{Overwrites, Reach};
+use super::rows::Place;
+use super::skip::{Obstacle, Skip};
+
+/// In the order of preference. Every reader knows gzip.
+const CODECS: [Compression; 5] = [
+    Compression::None,
+    Compression::Gzip,
+    Compression::Zstd,
+    Compression::Lz4,
+    Compression::Snappy,
+];
+
+/// A topic that dead records can go back to.
+pub(super) struct Target {
+    topic: TopicDescription,
+    pub(super) kind: Kind,
+    /// See [`Reach::is_timed`].
+    pub(super) is_timed: bool,
+}
+
+/// What the records of a topic are.
+pub(super) enum Kind {
+    Events,
+    /// A record overwrites the earlier ones of its key in these partitions.
+    Rows(BTreeSet<Place>),
+    /// Events after a `key_by`, which must have this format.
+    Moved(u32),
+}
+
+impl Target {
+    /// The topic, or why none of its records can go back.
+    pub(super) async fn find(
+        admin: &Admin,
+        app: &str,
+        plan: &Plan,
+        name: &str,
+    ) -> Result<Result<Self, Skip>, Error> {
+        if is_moved(app, plan, name) && plan.input(name).is_none() {
+            return Ok(Err(Skip::Closed));
+        }
+        let mut compacted = BTreeSet::new();
+        for output in plan.stages.iter().flat_map(|stage| &stage.outputs) {
+            if !is_moved(app, plan, output)
+                && describe(admin, output)
+                    .await?
+                    .as_ref()
+                    .is_some_and(is_compacted)
+            {
+                compacted.insert(output.clone());
+            }
+        }
+        let reach = Reach::of(plan, name, &compacted);
+        match reach.overwrites {
+            Overwrites::Nothing | Overwrites::OwnKey => {}
+            Overwrites::ComputedKey => return Ok(Err(Skip::ComputedKey)),
+            Overwrites::TimedResult => return Ok(Err(Skip::TimedResult)),
+        }
+        let Some(topic) = describe(admin, name).await? else {
+            return Ok(Err(Obstacle::NoPartition.into()));
+        };
+        let kind = if let Some(format) = plan.input(name).and_then(|input| input.moved_format) {
+            Kind::Moved(format)
+        } else if !config(&topic, "owner").is_empty() {
+            return Ok(Err(Skip::Closed));
+        } else if reach.overwrites == Overwrites::OwnKey || is_compacted(&topic) {
+            let mut places: BTreeSet<_> = places_of(&topic).collect();
+            for rival in &reach.rivals {
+                places.extend(describe(admin, rival).await?.iter().flat_map(places_of));
+            }
+            Kind::Rows(places)
+        } else {
+            Kind::Events
+        };
+        Ok(Ok(Self {
+            topic,
+            kind,
+            is_timed: reach.is_timed,
+        }))
+    }
+
+    /// The codec with which the topic takes a record: `preferred` if that will do.
+    pub(super) fn codec_for(
+        &self,
+        record: &NewRecord<'_>,
+        partition: Option<u32>,
+        preferred: Compression,
+    ) -> Result<Compression, Skip> {
+        if let Kind::Moved(format) = self.kind
+            && record.value.and_then(moved_format) != Some(format)
+        {
+            return Err(Skip::Closed);
+        }
+        let topic = &self.topic;
+        let limit = |name| config(topic, name).parse().unwrap_or(u64::MAX);
+        if partition.is_some_and(|partition| partition as usize >= topic.partitions.len()) {
+            return Err(Obstacle::NoPartition.into());
+        }
+        if record.key.is_none() && is_compacted(topic) {
+            return Err(Obstacle::NoKey.into());
+        }
+        let age_ms = u64::try_from(now_ms().saturating_sub(record.timestamp_ms)).unwrap_or(0);
+        if age_ms > limit("message.timestamp.before.max.ms")
+            && config(topic, "message.timestamp.type") != "LogAppendTime"
+        {
+            return Err(Obstacle::TooOld.into());
+        }
+        let max_bytes = limit("max.message.bytes");
+        let fits = |codec: &Compression| {
+            let mut batch = BatchBuilder::new();
+            let batch = batch
+                .append(record)
+                .and_then(|_| batch.finish(*codec, None));
+            batch.is_ok_and(|batch| batch.len() as u64 <= max_bytes)
+        };
+        let codec = [preferred].into_iter().chain(CODECS).find(fits);
+        codec.ok_or(Obstacle::TooLarge.into())
+    }
+}
+
+/// Whether the app moves events through this topic, or did so before a reset or an upgrade.
+pub(super) fn is_moved(app: &str, plan: &Plan, topic: &str) -> bool {
+    match plan.input(topic) {
+        Some(input) => input.moved_format.is_some(),
+        None => topic.starts_with(&format!("{app}-")) && topic.ends_with("-moved"),
+    }
+}
+
+async fn describe(admin: &Admin, topic: &str) -> Result<Option<TopicDescription>, Error> {
+    match admin.raw().describe_topic_with_configs(topic).await {
+        Err(error) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
+        described => TopicDescription::try_from(described?).map(Some),
+    }
+}
+
+fn config<'a>(topic: &'a TopicDescription, name: &str) -> &'a str {
+    topic.configs.get(name).map_or("", String::as_str)
+}
+
+fn is_compacted(topic: &TopicDescription) -> bool {
+    config(topic, "cleanup.policy").contains("compact")
+}
+
+fn places_of(topic: &TopicDescription) -> impl Iterator<Item = Place> {
+    let partitions = topic.partitions.iter();
+    partitions.map(|held| (topic.name.clone(), held.partition))
+}
