@@ -330,7 +330,8 @@ impl Letter {
 
     fn headers(&self) -> Vec<Header> {
         let all = self.record.headers.iter();
-        Vec::from_iter(all.filter(|header| !header.key.starts_with(headers::PREFIX)))
+        let own = all.filter(|header| !header.key.starts_with(headers::PREFIX));
+        Vec::from_iter(own.chain([Header::new(headers::REPLAYED, "")]))
     }
 
     fn codec(&self, preferred: Compression) -> Result<Compression, Skip> {

@@ -343,3 +343,26 @@ async fn a_replay_skips_what_would_overwrite_a_row_under_another_key() {
     settle(&cluster).await;
     assert_eq!(newest(false).await, "all=new");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replayed_records_that_fail_again_do_not_end_the_app() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    run(address, &["topic", "create", "lines"]);
+    send(&cluster, "lines", &["a=!", "b=fine", "c=!"]).await;
+    let copy = async || {
+        let app = App::new("strict").workers(1).state(Backend::Memory);
+        let app = app.max_dead_per_thousand(2);
+        app.stream(&Topic::<String, _>::text("lines"))
+            .try_map(|text| (text != "!").then_some(text).ok_or("a bug"))
+            .to(&Topic::<String, _>::text("fine"));
+        app.run_to_end_on(&cluster).await.unwrap();
+    };
+    copy().await;
+    for _ in 0..2 {
+        assert_eq!(replay(address, "strict"), [2, 0, 0]);
+        settle(&cluster).await;
+        copy().await;
+    }
+}
