@@ -42,17 +42,27 @@ pub(crate) fn replicas(scene: &Scene, broker: u32, place: Place) -> BTreeSet<Pat
     paths.filter(is_replica).collect()
 }
 
-/// Brokers that write no checkpoint while they run.
+/// Brokers that write no checkpoint for the bytes that they take.
 pub(crate) fn without_checkpoints(setup: Setup) -> Setup {
     setup.set("storage.checkpoint_interval_bytes", 1 << 30)
 }
 
-/// Stops a broker that runs [`without_checkpoints`] so that its records are in its segments only,
-/// and still to be applied: a replica with damage in those leaves its group.
-pub(crate) fn stop_with_unapplied_segments(scene: &mut Scene, broker: u32) {
+/// Kills a broker that runs [`without_checkpoints`] under load, and removes the segments of `places`
+/// with entries that it has to apply again. Returns how many of its replicas have to leave their
+/// groups for that.
+pub(crate) fn lose_unapplied_entries(scene: &mut Scene, broker: u32, places: &[Place]) -> usize {
     scene.cluster.kill(broker).unwrap();
-    scene.cluster.start(broker).unwrap();
-    scene.cluster.kill(broker).unwrap();
+    let broker = scene.cluster.broker(broker);
+    // Opening the directory moves the entries from the journal into the segments.
+    let data_dir = broker.data_dir().to_str().unwrap();
+    let opened = broker.run(&["repair", "--data-dir", data_dir]).unwrap();
+    assert!(opened.status.success(), "{opened:?}");
+    let segments = places.iter().map(|place| {
+        let segments = files(broker.data_dir(), FileKind::Segment(*place)).unwrap();
+        (segments.iter()).for_each(|segment| fs::remove_file(segment).unwrap());
+        segments.len()
+    });
+    segments.filter(|count| *count > 0).count()
 }
 
 /// Everything that a broker serves of a partition up to an offset, as it is on its disk. `None`
@@ -382,12 +392,10 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 200);
     let victim = 3;
-    stop_with_unapplied_segments(&mut scene, victim);
-    let segments = files(
-        scene.cluster.broker(victim).data_dir(),
-        FileKind::Segment(places[0]),
-    );
-    fs::remove_file(&segments.unwrap()[0]).unwrap();
+    scene.wait_for("records on the victim", || {
+        held(&scene, victim, places[0], Offset(200))
+    });
+    assert_eq!(lose_unapplied_entries(&mut scene, victim, &places[..1]), 1);
     // The leader makes one move at a time, and this one does not come to an end.
     scene.cluster.kill(SPARE).unwrap();
     move_to(&scene, 1, &[1, 2, SPARE]);

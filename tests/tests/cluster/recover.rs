@@ -14,7 +14,7 @@ use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::Api;
 
-use crate::damage::{held, stop_with_unapplied_segments, without_checkpoints};
+use crate::damage::{held, lose_unapplied_entries, without_checkpoints};
 use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// Replicas of each partition: one is not a majority, while two of three brokers are a majority of
@@ -222,17 +222,7 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
     let admin = scene.admin();
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 100);
-    stop_with_unapplied_segments(&mut scene, 3);
-    let mut damaged = 0;
-    for place in &places {
-        let data_dir = scene.cluster.broker(3).data_dir();
-        let segments = files(data_dir, FileKind::Segment(*place)).unwrap();
-        if let Some(first) = segments.first() {
-            let file = OpenOptions::new().write(true).open(first).unwrap();
-            file.set_len(4096).unwrap();
-            damaged += 1;
-        }
-    }
+    let damaged = lose_unapplied_entries(&mut scene, 3, &places);
     assert_eq!(damaged, 2);
     scene.cluster.start(3).unwrap();
     let told = scene.wait_for("findings", || {

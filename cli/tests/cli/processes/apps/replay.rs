@@ -98,13 +98,14 @@ async fn a_row_stays_if_another_partition_has_its_key() {
     stage.send("table", &["a=!old", "b=!old", "c=!only"]).await;
     copy(cluster, "table", true).await;
     stage.ask("topic add-partitions table -p 4");
-    let producer = Client::connect(address).await.unwrap().producer();
-    let producer = producer.build().unwrap();
+    // The first client does not know the new partitions yet.
+    let later = Client::connect(address).await.unwrap();
+    let producer = later.producer().build().unwrap();
     let newer = |key, partition| Record::to("table").partition(partition).key::<str>(key);
     drop(producer.send(newer("a", 3).value("new")).await.unwrap());
     producer.close().await.unwrap();
 
-    let other = cluster.producer().transactional("other").await.unwrap();
+    let other = later.producer().transactional("other").await.unwrap();
     let open = other.transaction().await.unwrap();
     let sent = open.send(newer("b", 2).value("new")).await;
     sent.unwrap().await.unwrap();
