@@ -12,5 +12,4 @@ pub use authorizer::Authorizer;
 pub use caller::Caller;
 pub use highwater_access::{Operation as Permission, QuotaKind, Resource};
 pub(crate) use methods::method_at;
-#[cfg(any(test, feature = "testing"))]
 pub use methods::{Access, METHODS};

@@ -1,8 +1,8 @@
 //! Startup steps and background tasks.
 //!
 //! Startup opens the data directory, starts the shards, elects the controller, founds the cluster
-//! if none exists, registers this broker, and starts its replicas. After that, the [`reconciler`]
-//! follows the cluster image and [`upkeep`] runs the periodic tasks.
+//! if none exists, registers this broker, and starts its replicas. After that, the `reconciler`
+//! follows the cluster image and `upkeep` runs the periodic tasks.
 
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 

@@ -62,7 +62,7 @@ impl Reader {
     /// Finds an offset in a partition that is led here.
     ///
     /// # Errors
-    /// Those of [`named::partition`] and [`position::leader_term`]; `INVALID_REQUEST` for an
+    /// Those of `named::partition` and `position::leader_term`; `INVALID_REQUEST` for an
     /// invalid timestamp.
     pub async fn find_offset(
         &self,

@@ -198,7 +198,7 @@ impl Appender {
     /// A partition to append to.
     ///
     /// # Errors
-    /// Those of [`named::partition`].
+    /// Those of `named::partition`.
     pub fn open(&self, caller: &Caller, named: PartitionName<'_>) -> Result<Writable, ApiError> {
         let partition = named::partition(&self.partitions, caller, Permission::Write, named)?;
         let config = partition.shared.config();

@@ -154,7 +154,7 @@ impl Reader {
     /// Opens a partition for a caller.
     ///
     /// # Errors
-    /// Those of [`named::partition`].
+    /// Those of `named::partition`.
     pub fn open(&self, caller: &Caller, from: ReadFrom<'_>) -> Result<PartitionReader, ApiError> {
         let config = &self.config.fetch;
         let partition =
@@ -233,7 +233,7 @@ impl Reader {
     /// Reads at the reader's position without advancing it.
     ///
     /// # Errors
-    /// Those of [`position::position`], with a leader hint if another broker leads; `DATA_LOSS` if
+    /// Those of `position::position`, with a leader hint if another broker leads; `DATA_LOSS` if
     /// the only replica is corrupt or the first batch does not match its header;
     /// `NOT_LEADER_OR_FOLLOWER` if one of several replicas is corrupt.
     pub async fn read(

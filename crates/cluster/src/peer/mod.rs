@@ -17,7 +17,7 @@
 //! - `duplicates` refuses a second process for a broker that is running.
 //! - `log_copy` transfers whole logs over separate calls, for replicas that start from scratch.
 //! - `strangers` remembers brokers of other clusters that were met.
-//! - `liveness` detects which brokers are up; [`LeaderTable`] tracks the leaders.
+//! - `liveness` detects which brokers are up; `LeaderTable` tracks the leaders.
 //!
 //! Nothing here is persisted, and any message may be lost. Important ones are sent again by Raft,
 //! with the next heartbeat, or after reconnecting.

@@ -39,7 +39,7 @@ use crate::metrics::{Metrics, OpenStream};
 /// Bytes that HTTP/2 counts for each header beside its name and value (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
 
-/// Makes a [`Gate`] of each service.
+/// Makes a `Gate` of each service.
 #[derive(Clone, Debug)]
 pub struct GateLayer {
     rules: Arc<Rules>,

@@ -101,7 +101,7 @@ impl HalfOpenLimits {
 
 /// Accepts connections from a socket, from memory, both, or neither. Connections over the limit are
 /// closed immediately, so that their clients notice. A socket connection is yielded once its client
-/// has sent data, after the TLS handshake if any; until then it takes no slot (see [`HalfOpen`]).
+/// has sent data, after the TLS handshake if any; until then it takes no slot (see `HalfOpen`).
 #[derive(Debug)]
 pub struct Listener {
     name: ListenerName,

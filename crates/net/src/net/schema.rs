@@ -2,7 +2,7 @@
 //! encoded message before it is decoded.
 //!
 //! An empty message inside another takes two bytes on the wire and some hundred in memory, so a
-//! limit on bytes alone would let a small request fill the memory. The [`Scanner`] walks the
+//! limit on bytes alone would let a small request fill the memory. The `Scanner` walks the
 //! encoded bytes as they arrive, in pieces of any size, and counts the messages, strings and byte
 //! strings that decoding would build. It copies nothing and jumps over payloads.
 

@@ -127,7 +127,7 @@ impl Topics {
     /// has applied, as in Kafka.
     ///
     /// # Errors
-    /// Those of [`named::partition`]; `NOT_LEADER_OR_FOLLOWER`.
+    /// Those of `named::partition`; `NOT_LEADER_OR_FOLLOWER`.
     pub async fn producers(
         &self,
         caller: &Caller,
