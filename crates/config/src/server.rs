@@ -350,8 +350,8 @@ impl LogConfig {
     }
 
     /// The log filter for [`level`](Self::level). A directive for the broker or one of its
-    /// modules applies to the crates that they stand for, unless they have their own directive. Only a
-    /// directive that names the audit log filters it.
+    /// modules applies to the crates that they stand for, unless they have their own directive.
+    /// Only a directive that names the audit log filters it.
     ///
     /// # Errors
     /// A directive is invalid.

@@ -1,7 +1,7 @@
 //! Kafka's protocol: connections, and a handler for each API.
 //!
-//! A handler translates its request, calls the [operations](highwater_operations) that gRPC calls, and
-//! translates the answer. `dispatch` lists the handlers, `codes` maps reasons to error codes.
+//! A handler translates its request, calls the [operations](highwater_operations) that gRPC calls,
+//! and translates the answer. `dispatch` lists the handlers, `codes` maps reasons to error codes.
 //!
 //! Left out: fetch sessions, share groups.
 

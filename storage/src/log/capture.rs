@@ -131,8 +131,8 @@ fn file_entry(spec: &SegmentSpec, frontier: &Frontier) -> SegmentEntry {
     }
 }
 
-/// Removes the oldest segments and gaps that hold nothing that is wanted: below the log start or the
-/// compaction bound, and applied.
+/// Removes the oldest segments and gaps that hold nothing that is wanted: below the log start or
+/// the compaction bound, and applied.
 fn drop_front(log: &mut Log, applied: RaftIndex) {
     let (log_start, below) = (log.log_start, log.compact_below);
     let may_leave = |next_index: RaftIndex, base_offset: Offset, next_offset: Offset| {

@@ -47,9 +47,9 @@ pub(crate) fn without_checkpoints(setup: Setup) -> Setup {
     setup.set("storage.checkpoint_interval_bytes", 1 << 30)
 }
 
-/// Kills a broker that runs [`without_checkpoints`] under load, and removes the segments of `places`
-/// with entries that it has to apply again. Returns how many of its replicas have to leave their
-/// groups for that.
+/// Kills a broker that runs [`without_checkpoints`] under load, and removes the segments of
+/// `places` with entries that it has to apply again. Returns how many of its replicas have to leave
+/// their groups for that.
 pub(crate) fn lose_unapplied_entries(scene: &mut Scene, broker: u32, places: &[Place]) -> usize {
     scene.cluster.kill(broker).unwrap();
     let broker = scene.cluster.broker(broker);

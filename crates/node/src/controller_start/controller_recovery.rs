@@ -3,9 +3,9 @@
 //!
 //! An operator requests this while the brokers are stopped (see `offline`). It is safe because
 //! brokers of the old cluster are ignored: each peer connection begins with the cluster id, and the
-//! new id applies from startup. The replica is recovered as [`raft`](highwater_consensus) describes for
-//! partitions. Each start repeats this until a checkpoint holds the new members and the directory
-//! records the new cluster. No other member is added before then.
+//! new id applies from startup. The replica is recovered as [`raft`](highwater_consensus) describes
+//! for partitions. Each start repeats this until a checkpoint holds the new members and the
+//! directory records the new cluster. No other member is added before then.
 
 use std::sync::Arc;
 use std::time::Duration;

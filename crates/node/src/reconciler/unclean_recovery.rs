@@ -1,5 +1,5 @@
-//! Unclean recovery: restarts a replica as the sole member of a new group. See [`highwater_consensus`] for
-//! why that is safe.
+//! Unclean recovery: restarts a replica as the sole member of a new group. See
+//! [`highwater_consensus`] for why that is safe.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Frames for replicas that copy the log, from broker to broker: [`raft::log_copy`](highwater_consensus)
-//! says what for.
+//! Frames for replicas that copy the log, from broker to broker:
+//! [`raft::log_copy`](highwater_consensus) says what for.
 //!
 //! - `log_sender` answers another broker's call with a stream of frames. What it holds is bounded:
 //!   a few pieces, and the window of the stream.
