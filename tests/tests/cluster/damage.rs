@@ -400,7 +400,12 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     scene.cluster.kill(SPARE).unwrap();
     move_to(&scene, 1, &[1, 2, SPARE]);
     let before = replicas(&scene, victim, places[0]);
-    scene.cluster.start(victim).unwrap();
+    let started = scene.cluster.change(victim, |broker| {
+        // The files of the old replica go with a checkpoint.
+        broker.set("storage.checkpoint_interval_bytes", 256 << 10);
+        broker.start()
+    });
+    started.unwrap();
     wait_for_moves(&scene, &admin, "a rebuilding", |moves| {
         let is_rebuilding = |at: &v1::Move| at.partition == 0 && at.adding_broker_ids == [victim];
         moves.iter().any(is_rebuilding)
