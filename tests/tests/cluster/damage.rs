@@ -362,6 +362,18 @@ fn wait_for_moves(scene: &Scene, admin: &Admin, what: &str, wanted: impl Fn(&[v1
     });
 }
 
+/// Cancels the move of a partition, or gives the reason why that is refused.
+fn cancel_move(scene: &Scene, admin: &Admin, partition: u32) -> Result<(), Reason> {
+    scene.wait_for("an answer", || {
+        let cancelling = admin.cancel_reassignments(Some("events"), Some(partition));
+        match scene.runtime.block_on(cancelling) {
+            Ok(_) => Some(Ok(())),
+            Err(error) if error.is_retriable() => None,
+            Err(error) => Some(Err(error.reason())),
+        }
+    })
+}
+
 #[test]
 fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_same_run() {
     const SPARE: u32 = 4;
@@ -411,16 +423,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
         moves.iter().any(is_rebuilding)
     });
 
-    let cancel = |scene: &Scene, partition| {
-        scene.wait_for("an answer", || {
-            let cancelling = admin.cancel_reassignments(Some("events"), Some(partition));
-            match scene.runtime.block_on(cancelling) {
-                Ok(_) => Some(Ok(())),
-                Err(error) if error.is_retriable() => None,
-                Err(error) => Some(Err(error.reason())),
-            }
-        })
-    };
+    let cancel = |scene: &Scene, partition| cancel_move(scene, &admin, partition);
     assert_eq!(cancel(&scene, 0), Err(Reason::PolicyViolation));
     scene.cluster.freeze(victim).unwrap();
     scene.wait_for("its absence to be known", || cancel(&scene, 0).ok());
