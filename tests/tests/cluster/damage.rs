@@ -200,12 +200,12 @@ impl Hurt {
         self.wait_until_well();
     }
 
-    /// Waits until the replicas that were here serve their records again.
-    fn wait_until_repaired(&self, before: &BTreeSet<PathBuf>) {
+    /// Waits until the victim serves its records again. A missing segment is fetched, unless it had
+    /// entries that were not applied yet: then the replica is rebuilt.
+    fn wait_until_whole(&self) {
         let (scene, victim, place) = (&self.scene, self.victim, self.places[0]);
         scene.wait_for("the records", || held(scene, victim, place, Offset(200)));
         self.wait_until_well();
-        assert_eq!(replicas(scene, victim, place), *before);
     }
 
     /// Waits until nothing is to be rebuilt any more.
@@ -241,25 +241,25 @@ impl Hurt {
 }
 
 #[test]
-fn a_replica_with_a_truncated_segment_fetches_it() {
+fn a_replica_with_a_truncated_segment_becomes_whole() {
     let mut hurt = Hurt::new();
-    let before = hurt.damage(|data_dir, place| {
+    hurt.damage(|data_dir, place| {
         let segments = files(data_dir, FileKind::Segment(place)).unwrap();
         let file = OpenOptions::new().write(true).open(&segments[0]).unwrap();
         file.set_len(4096).unwrap();
     });
-    hurt.wait_until_repaired(&before);
+    hurt.wait_until_whole();
     hurt.judge();
 }
 
 #[test]
-fn a_replica_with_a_missing_segment_fetches_it() {
+fn a_replica_with_a_missing_segment_becomes_whole() {
     let mut hurt = Hurt::new();
-    let before = hurt.damage(|data_dir, place| {
+    hurt.damage(|data_dir, place| {
         let segments = files(data_dir, FileKind::Segment(place)).unwrap();
         fs::remove_file(&segments[0]).unwrap();
     });
-    hurt.wait_until_repaired(&before);
+    hurt.wait_until_whole();
     hurt.judge();
 }
 
@@ -277,7 +277,8 @@ fn a_replica_with_flipped_bits_is_repaired_once_they_are_read() {
         assert!(!refusal.is(Reason::DataLoss), "{}", refusal.message);
         refusal.is(Reason::NotLeaderOrFollower).then_some(())
     });
-    hurt.wait_until_repaired(&before);
+    hurt.wait_until_whole();
+    assert_eq!(replicas(&hurt.scene, victim, place), before);
     hurt.judge();
 }
 

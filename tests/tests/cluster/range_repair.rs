@@ -239,7 +239,7 @@ fn one_of_two_replicas_fetches_the_files_that_it_lacks() {
     for broker in filled.holders() {
         let before = replicas(&filled.scene, broker, filled.place);
         filled.while_stopped(broker, |filled| {
-            for number in [EARLY, filled.sent - 1] {
+            for number in [EARLY, LATE] {
                 fs::remove_file(filled.find(broker, number).unwrap().0).unwrap();
             }
         });
