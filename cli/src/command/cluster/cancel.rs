@@ -46,6 +46,8 @@ pub(crate) struct Options {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot cancel";
     let admin = context.connect(WHAT).await?.admin();
+    // Asked first: brokers apply the cancellation one by one, and their answers disagree meanwhile.
+    let elections = elections(&admin).await;
     let undone = match options.broker {
         Some(broker) => admin.recommission_broker(broker).await,
         None => {
@@ -57,7 +59,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let undone: Vec<_> = undone.into_iter().map(Planned::from).collect();
     // Only a partition's leader can undo its move.
     let mut is_stuck = false;
-    for (place, why) in stuck(&elections(&admin).await) {
+    for (place, why) in stuck(&elections) {
         if undone.iter().any(|one| place.is(&one.topic, one.partition)) {
             let (topic, index) = (&place.topic, place.partition);
             let what =
