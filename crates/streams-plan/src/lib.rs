@@ -169,10 +169,25 @@ pub struct Stage {
     pub inputs: Vec<Input>,
     /// The names of its steps, in order.
     pub steps: Vec<String>,
+    /// The kinds of its steps, such as `key_by`, in the same order. Empty in a plan of 0.1.1.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kinds: Vec<String>,
     /// The topics that it writes events to.
     pub outputs: Vec<String>,
     /// Its state log, if it keeps state.
     pub state_topic: Option<String>,
+}
+
+impl Stage {
+    /// Whether it has a step of this kind. Without [`Stage::kinds`] the names of the steps tell:
+    /// a step is called after its kind unless the program names it.
+    pub fn has_step(&self, kind: &str) -> bool {
+        let mut known = match self.kinds.is_empty() {
+            true => self.steps.iter(),
+            false => self.kinds.iter(),
+        };
+        known.any(|one| one == kind)
+    }
 }
 
 /// A topic that a stage reads.

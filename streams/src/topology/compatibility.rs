@@ -76,16 +76,14 @@ impl Plan {
             .map(|stage| stage.format)
             .max()
             .unwrap_or(0);
+        let nodes = || stage.steps.iter().map(|step| &step.node);
         stored::Stage {
             name: stage.name.clone(),
             tasks: stage.tasks,
             format: unchanged.map_or(newest + 1, |old| old.format),
             inputs,
-            steps: stage
-                .steps
-                .iter()
-                .map(|step| step.node.name.clone())
-                .collect(),
+            steps: nodes().map(|node| node.name.clone()).collect(),
+            kinds: nodes().map(|node| node.kind.clone()).collect(),
             outputs,
             state_topic: self.state_topic(index).map(|topic| topic.to_string()),
         }

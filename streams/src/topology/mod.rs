@@ -124,6 +124,7 @@ pub(crate) enum Work {
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) name: String,
+    pub(crate) kind: String,
     /// The kind, and the settings that must not change while the step has state.
     pub(crate) definition: String,
     pub(crate) work: Work,
@@ -145,6 +146,7 @@ impl Node {
     pub(crate) fn new(kind: &str, work: Work, inputs: Vec<Edge>) -> Self {
         Self {
             name: kind.to_owned(),
+            kind: kind.to_owned(),
             definition: kind.to_owned(),
             work,
             inputs,

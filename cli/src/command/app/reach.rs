@@ -51,7 +51,7 @@ impl Reach {
                 if writes_rows || definitions(plan, stage).any(|kind| kind == LATEST) {
                     let overwrites = if is_timed {
                         Overwrites::TimedResult
-                    } else if read != topic || writes_rows && has_step(stage, "key_by") {
+                    } else if read != topic || writes_rows && stage.has_step("key_by") {
                         Overwrites::ComputedKey
                     } else {
                         reach.rivals.extend(rivals(plan, stage, compacted));
@@ -81,13 +81,9 @@ fn has_events(stage: &Stage, topic: &str) -> bool {
 }
 
 fn event_inputs(stage: &Stage) -> impl Iterator<Item = &Input> {
-    let has_changes = has_step(stage, "changes");
+    let has_changes = stage.has_step("changes");
     let inputs = stage.inputs.iter();
     inputs.filter(move |input| has_changes || !input.is_table)
-}
-
-fn has_step(stage: &Stage, name: &str) -> bool {
-    stage.steps.iter().any(|step| step == name)
 }
 
 /// The definitions of the steps with state, in order.
@@ -122,7 +118,7 @@ fn rivals(plan: &Plan, stage: &Stage, compacted: &BTreeSet<String>) -> Vec<Strin
         if other.name != stage.name {
             let shares = other.outputs.iter().any(is_shared);
             inputs.extend(other.inputs.iter().filter(|_| shares));
-        } else if has_step(stage, "merge") {
+        } else if stage.has_step("merge") {
             inputs.extend(event_inputs(stage));
         }
     }

@@ -81,7 +81,8 @@ fn copies(read: Read<'_>) {
 }
 
 fn merges(read: Read<'_>) {
-    read("in").merge(&read("more")).to(&Topic::text("out"));
+    let both = read("in").merge(&read("more")).named("both");
+    both.to(&Topic::text("out"));
 }
 
 /// Adds up all numbers. For a 0 it fails after the `key_by`, so in a moved topic.
@@ -157,7 +158,7 @@ async fn an_event_overwrites_no_newer_row_of_a_compacted_output() {
 async fn an_event_overwrites_no_row_of_a_compacted_output_under_another_key() {
     let stage = Stage::with(&["in", COMPACTED_OUT]).await;
     let rekeys = |read: Read<'_>| {
-        let all = read("in").key_by(|_| "all".to_owned());
+        let all = read("in").key_by(|_| "all".to_owned()).named("all");
         all.to(&Topic::text("out"));
     };
     stage.send("in", &["a=!old", "b=new"]).await;
