@@ -14,6 +14,7 @@ use highwater_client::{
 use highwater_streams_plan::{PLAN_KEY, Plan, headers, topics};
 use highwater_terminal::counted;
 use serde::Serialize;
+use tokio::sync::OnceCell;
 
 use super::progress::Progress;
 use super::rereading::Rereading;
@@ -73,6 +74,8 @@ struct Replay<'a> {
     app: &'a StoredApp,
     plan: Plan,
     rereadings: Vec<Rereading>,
+    /// The compacted outputs, once a record needs them.
+    compacted: OnceCell<BTreeSet<String>>,
     targets: BTreeMap<String, Result<Arc<Target>, Skip>>,
     seen: BTreeSet<(Origin, i64)>,
     /// The offset in the dead topic before which this run has seen all records.
@@ -92,6 +95,7 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         app: &app,
         plan: app.plan(&what)?,
         rereadings: Rereading::all(&app),
+        compacted: OnceCell::new(),
         targets: BTreeMap::new(),
         seen: BTreeSet::new(),
         position: 0,
@@ -224,7 +228,10 @@ impl Replay<'_> {
             return Ok(Admission::Repeated);
         }
         if !self.targets.contains_key(topic) {
-            let target = Target::find(&self.client.admin(), app, &self.plan, topic).await?;
+            let admin = self.client.admin();
+            let look_up = || target::compacted_outputs(&admin, app, &self.plan);
+            let compacted = self.compacted.get_or_try_init(look_up).await?;
+            let target = Target::find(&admin, app, &self.plan, compacted, topic).await?;
             self.targets.insert(topic.clone(), target.map(Arc::new));
         }
         let letter = self.targets[topic].clone().map(|target| Letter {

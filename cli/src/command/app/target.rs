@@ -39,28 +39,18 @@ pub(super) enum Kind {
 }
 
 impl Target {
-    /// The topic, or why none of its records can go back.
+    /// The topic, or why none of its records can go back. `compacted` is [`compacted_outputs`].
     pub(super) async fn find(
         admin: &Admin,
         app: &str,
         plan: &Plan,
+        compacted: &BTreeSet<String>,
         name: &str,
     ) -> Result<Result<Self, Skip>, Error> {
         if is_moved(app, plan, name) && plan.input(name).is_none() {
             return Ok(Err(Skip::Closed));
         }
-        let mut compacted = BTreeSet::new();
-        for output in plan.stages.iter().flat_map(|stage| &stage.outputs) {
-            if !is_moved(app, plan, output)
-                && describe(admin, output)
-                    .await?
-                    .as_ref()
-                    .is_some_and(is_compacted)
-            {
-                compacted.insert(output.clone());
-            }
-        }
-        let reach = Reach::of(plan, name, &compacted);
+        let reach = Reach::of(plan, name, compacted);
         match reach.overwrites {
             Overwrites::Nothing | Overwrites::OwnKey => {}
             Overwrites::ComputedKey => return Ok(Err(Skip::ComputedKey)),
@@ -126,6 +116,21 @@ impl Target {
         let codec = [preferred].into_iter().chain(CODECS).find(fits);
         codec.ok_or(Obstacle::TooLarge.into())
     }
+}
+
+/// The outputs of the app in which a record overwrites the earlier ones of its key.
+pub(super) async fn compacted_outputs(
+    admin: &Admin,
+    app: &str,
+    plan: &Plan,
+) -> Result<BTreeSet<String>, Error> {
+    let outputs = plan.stages.iter().flat_map(|stage| &stage.outputs);
+    let mut compacted = BTreeSet::new();
+    for output in outputs.filter(|output| !is_moved(app, plan, output)) {
+        let topic = describe(admin, output).await?;
+        compacted.extend(topic.filter(is_compacted).map(|topic| topic.name));
+    }
+    Ok(compacted)
 }
 
 /// Whether the app moves events through this topic, or did so before a reset or an upgrade.
