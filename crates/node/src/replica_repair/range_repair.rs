@@ -60,9 +60,12 @@ struct Progress {
 /// Why a range was not repaired.
 enum Setback {
     /// The other replicas did not give it.
-    Sources(Vec<(BrokerId, Source)>, String),
-    /// They gave frames that do not fit.
-    Misfit(Vec<(BrokerId, Source)>, String),
+    Sources {
+        sources: Vec<(BrokerId, Source)>,
+        why: String,
+        /// One gave frames that do not fit.
+        is_misfit: bool,
+    },
     /// It cannot be put in place here.
     Here(String),
 }
@@ -135,7 +138,7 @@ impl RangeRepairs {
             return;
         };
         (progress.sources, progress.setback) = match setback {
-            Setback::Sources(sources, why) | Setback::Misfit(sources, why) => (sources, why),
+            Setback::Sources { sources, why, .. } => (sources, why),
             Setback::Here(why) => (self.survey(here, partition, range.missing).await, why),
         };
         progress.failures = progress.failures.saturating_add(1);
@@ -185,11 +188,7 @@ impl RangeRepairs {
     ) -> Option<(DamagedRange, Setback)> {
         let mut ranges = here.reader.damaged_ranges();
         ranges.retain(|range| range.kind != DamageKind::Refilled);
-        let is_needed = |one: &SegmentRepair| match one {
-            SegmentRepair::Patch(patch) => patch.is_needed(),
-            SegmentRepair::Refill(refill) => ranges.iter().any(|range| refill.covers(range)),
-        };
-        progress.repairs.retain(is_needed);
+        progress.repairs.retain(|one| one.is_needed(&ranges));
         let mut left = None;
         for range in ranges {
             // An earlier one may have been in the same segment.
@@ -226,19 +225,30 @@ impl RangeRepairs {
                 }
             }
         };
-        let is_patch = matches!(repair, SegmentRepair::Patch(_));
-        let mut done = self
-            .complete(here, partition, repair, commit, progress)
-            .await;
-        if is_patch && matches!(done, Err(Setback::Misfit(..))) {
-            let refill = begin_refill(here, range).await?;
-            // The patch was put aside last.
-            progress.repairs.pop();
-            done = self
-                .complete(here, partition, refill, commit, progress)
-                .await;
+        let (mut repair, mut fetched) = self
+            .fetch_all(here, partition, repair, commit, progress)
+            .await?;
+        if let (
+            SegmentRepair::Patch(_),
+            Err(Setback::Sources {
+                is_misfit: true, ..
+            }),
+        ) = (&repair, &fetched)
+        {
+            // Compaction has made the replicas differ.
+            (repair, fetched) = match begin_refill(here, range).await {
+                Ok(refill) => {
+                    self.fetch_all(here, partition, refill, commit, progress)
+                        .await?
+                }
+                Err(setback) => (repair, Err(setback)),
+            };
         }
-        done?;
+        if fetched.is_err() {
+            progress.repairs.push(repair);
+            return fetched;
+        }
+        install(here, repair, progress).await?;
         self.metrics.repaired_segments.inc();
         info!(
             partition = ?here,
@@ -248,37 +258,28 @@ impl RangeRepairs {
         Ok(())
     }
 
-    /// Fetches what `repair` lacks and puts it in place, or puts it aside for the next attempt.
-    async fn complete(
+    /// Fetches what `repair` lacks. The repair is lost with the outer error only.
+    async fn fetch_all(
         &self,
         here: &HostedPartition,
         partition: &Partition,
         mut repair: SegmentRepair,
         commit: RaftIndex,
         progress: &mut Progress,
-    ) -> Result<(), Setback> {
-        while let Some(wanted) = repair.wanted() {
-            let taken;
-            (repair, taken) = if wanted.to <= commit.next() {
+    ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
+        let mut fetched = Ok(());
+        while fetched.is_ok()
+            && let Some(wanted) = repair.wanted()
+        {
+            (repair, fetched) = if wanted.to <= commit.next() {
                 self.fetch(here, partition, repair, wanted, progress)
                     .await?
             } else {
                 let why = "they are not committed yet".to_owned();
                 (repair, Err(Setback::Here(why)))
             };
-            if taken.is_err() {
-                progress.repairs.push(repair);
-                return taken;
-            }
         }
-        match repair {
-            SegmentRepair::Patch(patch) => on_disk(progress, move || patch.finish()).await,
-            SegmentRepair::Refill(refill) => {
-                let refilled = Box::new(on_disk(progress, move || refill.finish()).await?);
-                let install = here.repair(|answer| RepairStep::InstallRefilled(refilled, answer));
-                install.await.map_err(Setback::Here)
-            }
-        }
+        Ok((repair, fetched))
     }
 
     /// Asks one replica after the other for the next piece. The repair is lost with the outer
@@ -314,9 +315,10 @@ impl RangeRepairs {
                 return Ok((repair, Ok(())));
             }
         }
-        let setback = match misfit {
-            Some(why) => Setback::Misfit(sources, why),
-            None => Setback::Sources(sources, why),
+        let setback = Setback::Sources {
+            sources,
+            is_misfit: misfit.is_some(),
+            why: misfit.unwrap_or(why),
         };
         Ok((repair, Err(setback)))
     }
@@ -428,6 +430,22 @@ async fn begin_refill(
     let begun = here.repair(|answer| RepairStep::BeginRefill(range.clone(), answer));
     let refill = begun.await.map_err(Setback::Here)?;
     Ok(SegmentRepair::Refill(Box::new(refill)))
+}
+
+/// Puts a repair in place that lacks nothing.
+async fn install(
+    here: &HostedPartition,
+    repair: SegmentRepair,
+    progress: &mut Progress,
+) -> Result<(), Setback> {
+    match repair {
+        SegmentRepair::Patch(patch) => on_disk(progress, move || patch.finish()).await,
+        SegmentRepair::Refill(refill) => {
+            let refilled = Box::new(on_disk(progress, move || refill.finish()).await?);
+            let installed = here.repair(|answer| RepairStep::InstallRefilled(refilled, answer));
+            installed.await.map_err(Setback::Here)
+        }
+    }
 }
 
 /// Closes the active segment if `range` is in it, and returns the replica's commit index.

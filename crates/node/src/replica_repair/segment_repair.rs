@@ -27,6 +27,14 @@ impl SegmentRepair {
         }
     }
 
+    /// Whether it still has a purpose, given all damaged ranges of the log.
+    pub(super) fn is_needed(&self, ranges: &[DamagedRange]) -> bool {
+        match self {
+            Self::Patch(patch) => patch.is_needed(),
+            Self::Refill(refill) => ranges.iter().any(|range| refill.covers(range)),
+        }
+    }
+
     /// Blocks.
     pub(super) fn take(&mut self, frames: &ExportedFrames) -> highwater_storage::Result<()> {
         match self {
