@@ -9,6 +9,7 @@ use highwater_proto::{ApiError, BrokerId, Reason, v1};
 use tonic::Code;
 
 use crate::Error;
+use crate::attempt::{Attempt, Attempts, attempt};
 use crate::cluster::{Cluster, Repeat, Slot, within};
 use crate::line::Line;
 
@@ -47,15 +48,15 @@ impl Cluster {
     /// Makes a request to the broker that coordinates `group`, following hints and trying again if
     /// that is safe, until `time` has passed. An unresponsive broker leaves time to ask another
     /// one.
-    pub(crate) async fn ask_coordinator<T, F>(
+    pub(crate) async fn ask_coordinator<T: Send + 'static, F>(
         &self,
         group: &str,
         repeat: Repeat,
         time: Duration,
-        call: impl Fn(Line) -> F,
+        call: impl Fn(Line) -> F + Sync,
     ) -> Result<T, Error>
     where
-        F: Future<Output = Result<T, ApiError>>,
+        F: Future<Output = Result<T, ApiError>> + Send,
     {
         let call = |line, _| call(line);
         self.ask_waiting_coordinator(group, repeat, time, Duration::ZERO, &Slot::default(), call)
@@ -64,72 +65,88 @@ impl Cluster {
 
     /// The same for a long poll, which the coordinator may hold for `wait`. `call` receives the
     /// wait allowed in each attempt.
-    pub(crate) async fn ask_waiting_coordinator<T, F>(
+    pub(crate) async fn ask_waiting_coordinator<T: Send + 'static, F>(
         &self,
         group: &str,
         repeat: Repeat,
         time: Duration,
         wait: Duration,
         slot: &Slot,
-        call: impl Fn(Line, Duration) -> F,
+        call: impl Fn(Line, Duration) -> F + Sync,
     ) -> Result<T, Error>
     where
-        F: Future<Output = Result<T, ApiError>>,
+        F: Future<Output = Result<T, ApiError>> + Send,
     {
-        let give_up_at = Instant::now() + time;
-        let backoff = self.settings.backoff.within(time);
-        let mut next = self.coordinators.get(group);
-        let mut hints = 0;
-        let mut failed = None;
-        for failures in 1.. {
-            let address = match next.take() {
-                Some(address) => address,
-                None => self.address_behind(failed.as_deref()).await?,
-            };
-            let left = give_up_at.saturating_duration_since(Instant::now());
-            let (wait, limit) = repeat.share_with_wait(left, wait);
-            let asked = within(limit, &address, async {
-                Ok(call(self.channel_for(&address, slot)?, wait).await?)
-            });
-            let error = match asked.await {
-                Ok(answer) => {
-                    self.coordinators.set(group, Some(&address));
-                    return Ok(answer);
+        let call = |line, wait| attempt(call(line, wait));
+        let attempts = self.try_coordinator(group, repeat, time, wait, slot, &call);
+        Ok(attempts.await?.take())
+    }
+
+    fn try_coordinator<'a, 'f: 'a>(
+        &'a self,
+        group: &'a str,
+        repeat: Repeat,
+        time: Duration,
+        wait: Duration,
+        slot: &'a Slot,
+        call: &'a (dyn Fn(Line, Duration) -> Attempt<'f> + Sync),
+    ) -> Attempts<'a> {
+        Box::pin(async move {
+            let give_up_at = Instant::now() + time;
+            let backoff = self.settings.backoff.within(time);
+            let mut next = self.coordinators.get(group);
+            let mut hints = 0;
+            let mut failed = None;
+            for failures in 1.. {
+                let address = match next.take() {
+                    Some(address) => address,
+                    None => self.address_behind(failed.as_deref()).await?,
+                };
+                let left = give_up_at.saturating_duration_since(Instant::now());
+                let (wait, limit) = repeat.share_with_wait(left, wait);
+                let asked = within(limit, &address, async {
+                    Ok(call(self.channel_for(&address, slot)?, wait).await?)
+                });
+                let error = match asked.await {
+                    Ok(answer) => {
+                        self.coordinators.set(group, Some(&address));
+                        return Ok(answer);
+                    }
+                    Err(Error::Api(error)) => error,
+                    Err(error) => return Err(error),
+                };
+                self.coordinators.set(group, None);
+                let may_repeat = error.is_definite() || repeat == Repeat::Safe;
+                if !is_passing(&error) || !may_repeat {
+                    return Err(Error::Api(error));
                 }
-                Err(Error::Api(error)) => error,
-                Err(error) => return Err(error),
-            };
-            self.coordinators.set(group, None);
-            let may_repeat = error.is_definite() || repeat == Repeat::Safe;
-            if !is_passing(&error) || !may_repeat {
-                return Err(Error::Api(error));
+                let left = give_up_at.saturating_duration_since(Instant::now());
+                let hinted = tokio::time::timeout(left, self.hinted(&error)).await;
+                next = hinted.ok().flatten().filter(|hinted| *hinted != address);
+                failed = Some(address);
+                if next.is_some() && hints < HINTS_AT_ONCE {
+                    hints += 1;
+                    continue;
+                }
+                hints = 0;
+                let wait = backoff.wait_after(&error, failures, crate::random::number());
+                if Instant::now() + wait > give_up_at {
+                    return Err(Error::Api(error));
+                }
+                tokio::time::sleep(wait).await;
             }
-            let left = give_up_at.saturating_duration_since(Instant::now());
-            let hinted = tokio::time::timeout(left, self.hinted(&error)).await;
-            next = hinted.ok().flatten().filter(|hinted| *hinted != address);
-            failed = Some(address);
-            if next.is_some() && hints < HINTS_AT_ONCE {
-                hints += 1;
-                continue;
-            }
-            hints = 0;
-            let wait = backoff.wait_after(&error, failures, crate::random::number());
-            if Instant::now() + wait > give_up_at {
-                return Err(Error::Api(error));
-            }
-            tokio::time::sleep(wait).await;
-        }
-        Err(Error::Closed)
+            Err(Error::Closed)
+        })
     }
 
     /// Collects a list from all coordinators, trying again until the request timeout has passed.
     /// Items of a coordinator that moves meanwhile may be listed twice.
-    pub(crate) async fn ask_all_coordinators<T, F>(
+    pub(crate) async fn ask_all_coordinators<T: Send + 'static, F>(
         &self,
-        call: impl Fn(Line) -> F,
+        call: impl Fn(Line) -> F + Sync,
     ) -> Result<Vec<T>, Error>
     where
-        F: Future<Output = Result<Listed<T>, tonic::Status>>,
+        F: Future<Output = Result<Listed<T>, tonic::Status>> + Send,
     {
         let give_up_at = Instant::now() + self.settings.request_timeout;
         let mut failures = 0;
@@ -151,9 +168,12 @@ impl Cluster {
     }
 
     /// Asks one broker, and then the brokers that it names for the other coordinators.
-    async fn try_all_coordinators<T, F>(&self, call: impl Fn(Line) -> F) -> Result<Vec<T>, Error>
+    async fn try_all_coordinators<T: Send + 'static, F>(
+        &self,
+        call: impl Fn(Line) -> F + Sync,
+    ) -> Result<Vec<T>, Error>
     where
-        F: Future<Output = Result<Listed<T>, tonic::Status>>,
+        F: Future<Output = Result<Listed<T>, tonic::Status>> + Send,
     {
         let (mut items, mut missing) = self.ask(Repeat::Safe, &call).await?;
         let brokers: BTreeSet<u32> = missing.iter().filter_map(|share| share.broker_id).collect();

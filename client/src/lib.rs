@@ -48,6 +48,7 @@
 pub mod access;
 mod address;
 mod admin;
+mod attempt;
 mod client;
 mod cluster;
 mod connector;

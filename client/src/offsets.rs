@@ -7,6 +7,7 @@ use highwater_proto::{ApiError, Offset, Reason, v1};
 use v1::offset_spec::Spec;
 use v1::offsets_service_client::OffsetsServiceClient;
 
+use crate::attempt::{Attempt, Attempts, attempt};
 use crate::cluster::Cluster;
 use crate::line::Line;
 use crate::retry::wants_metadata;
@@ -110,50 +111,62 @@ async fn list(
 
 /// Sends an idempotent request to the partition's leader, following the leader if it moves, until
 /// the request timeout has passed.
-pub(crate) async fn at_leader<T, F>(
+pub(crate) async fn at_leader<T: Send + 'static, F>(
     cluster: &Cluster,
     topic: &str,
     partition: u32,
-    call: impl Fn(Line) -> F,
+    call: impl Fn(Line) -> F + Sync,
 ) -> Result<T, Error>
 where
-    F: Future<Output = Result<T, ApiError>>,
+    F: Future<Output = Result<T, ApiError>> + Send,
 {
-    if partition >= cluster.topic(topic).await?.partitions() {
-        cluster.refresh(&[topic.to_owned()]).await?;
-    }
-    let give_up_at = Instant::now() + cluster.settings.request_timeout;
-    let mut failures = 0;
-    loop {
-        let error = match leader(cluster, topic, partition) {
-            Ok(channel) => match call(channel).await {
-                Ok(answer) => return Ok(answer),
+    let call = |line| attempt(call(line));
+    Ok(try_leader(cluster, topic, partition, &call).await?.take())
+}
+
+fn try_leader<'a, 'f: 'a>(
+    cluster: &'a Cluster,
+    topic: &'a str,
+    partition: u32,
+    call: &'a (dyn Fn(Line) -> Attempt<'f> + Sync),
+) -> Attempts<'a> {
+    Box::pin(async move {
+        if partition >= cluster.topic(topic).await?.partitions() {
+            cluster.refresh(&[topic.to_owned()]).await?;
+        }
+        let give_up_at = Instant::now() + cluster.settings.request_timeout;
+        let mut failures = 0;
+        loop {
+            let error = match leader(cluster, topic, partition) {
+                Ok(channel) => match call(channel).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => error,
+                },
                 Err(error) => error,
-            },
-            Err(error) => error,
-        };
-        failures += 1;
-        let failed_at = Instant::now();
-        cluster.hint(topic, partition, &error);
-        let backoff = cluster.settings.backoff;
-        let wait = backoff.wait_after(&error, failures, crate::random::number());
-        let absent = error.code() == tonic::Code::NotFound && failures > 1;
-        if absent || !error.is_retriable() || Instant::now() + wait > give_up_at {
-            return Err(Error::Partition {
-                topic: topic.into(),
-                partition,
-                source: error,
-            });
+            };
+            failures += 1;
+            let failed_at = Instant::now();
+            cluster.hint(topic, partition, &error);
+            let backoff = cluster.settings.backoff;
+            let wait = backoff.wait_after(&error, failures, crate::random::number());
+            let absent = error.code() == tonic::Code::NotFound && failures > 1;
+            if absent || !error.is_retriable() || Instant::now() + wait > give_up_at {
+                return Err(Error::Partition {
+                    topic: topic.into(),
+                    partition,
+                    source: error,
+                });
+            }
+            tokio::time::sleep(wait).await;
+            if wants_metadata(&error)
+                && let Err(error) = cluster
+                    .refresh_unless_since(&[topic.to_owned()], failed_at)
+                    .await
+            {
+                tracing::debug!(%error, "cannot refresh metadata");
+            }
         }
-        tokio::time::sleep(wait).await;
-        if wants_metadata(&error)
-            && let Err(error) = cluster
-                .refresh_unless_since(&[topic.to_owned()], failed_at)
-                .await
-        {
-            tracing::debug!(%error, "cannot refresh metadata");
-        }
-    }
+    })
 }
 
 /// The connection to the partition's leader.

@@ -8,6 +8,7 @@ use highwater_proto::{ApiError, Reason};
 
 use super::Cluster;
 use crate::Error;
+use crate::attempt::{Attempt, Attempts, attempt};
 use crate::line::{self, Line};
 use crate::retry::Backoff;
 
@@ -61,56 +62,71 @@ pub(super) fn is_stranger(error: &ApiError) -> bool {
 impl Cluster {
     /// Makes a request that any broker can answer: tries them in turn, repeatedly if that is safe,
     /// until the request timeout has passed.
-    pub(crate) async fn ask<T, F>(
+    pub(crate) async fn ask<T: Send + 'static, F>(
         &self,
         repeat: Repeat,
-        call: impl Fn(Line) -> F,
+        call: impl Fn(Line) -> F + Sync,
     ) -> Result<T, Error>
     where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         self.ask_with(self.settings.backoff, repeat, call).await
     }
 
     /// The same with a custom backoff.
-    pub(crate) async fn ask_with<T, F>(
+    pub(crate) async fn ask_with<T: Send + 'static, F>(
         &self,
         backoff: Backoff,
         repeat: Repeat,
-        call: impl Fn(Line) -> F,
+        call: impl Fn(Line) -> F + Sync,
     ) -> Result<T, Error>
     where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
-        let give_up_at = Instant::now() + self.settings.request_timeout;
-        let addresses = self.own_addresses().await?;
-        for (failures, address) in (1_u32..).zip(addresses.iter().cycle()) {
-            let limit = repeat.share(give_up_at.saturating_duration_since(Instant::now()));
-            let asked = within(limit, address, async {
-                Ok(call(self.channel(address)?).await?)
-            });
-            let error = match asked.await {
-                Ok(response) => {
-                    self.set_answered(address);
-                    return Ok(response.into_inner());
+        let call = |line| {
+            let response = call(line);
+            attempt(async { Ok(response.await?.into_inner()) })
+        };
+        Ok(self.try_brokers(backoff, repeat, &call).await?.take())
+    }
+
+    fn try_brokers<'a, 'f: 'a>(
+        &'a self,
+        backoff: Backoff,
+        repeat: Repeat,
+        call: &'a (dyn Fn(Line) -> Attempt<'f> + Sync),
+    ) -> Attempts<'a> {
+        Box::pin(async move {
+            let give_up_at = Instant::now() + self.settings.request_timeout;
+            let addresses = self.own_addresses().await?;
+            for (failures, address) in (1_u32..).zip(addresses.iter().cycle()) {
+                let limit = repeat.share(give_up_at.saturating_duration_since(Instant::now()));
+                let asked = within(limit, address, async {
+                    Ok(call(self.channel(address)?).await?)
+                });
+                let error = match asked.await {
+                    Ok(answer) => {
+                        self.set_answered(address);
+                        return Ok(answer);
+                    }
+                    Err(Error::Api(error)) => error,
+                    Err(error) => return Err(error),
+                };
+                // If the wrong server answers, try each other address once.
+                let is_over = (error.is_foreign() || is_stranger(&error))
+                    && failures as usize >= addresses.len();
+                let may_repeat = error.is_definite() || repeat == Repeat::Safe;
+                let again = error.is_retriable() && may_repeat && !is_over;
+                // A topic or group that does not exist is an answer, even if it may appear later.
+                let absent = error.code() == tonic::Code::NotFound;
+                let wait = backoff.wait_after(&error, failures, crate::random::number());
+                if !again || absent || Instant::now() + wait > give_up_at {
+                    return Err(Error::Api(error));
                 }
-                Err(Error::Api(error)) => error,
-                Err(error) => return Err(error),
-            };
-            // If the wrong server answers, try each other address once.
-            let is_over =
-                (error.is_foreign() || is_stranger(&error)) && failures as usize >= addresses.len();
-            let may_repeat = error.is_definite() || repeat == Repeat::Safe;
-            let again = error.is_retriable() && may_repeat && !is_over;
-            // A topic or group that does not exist is an answer, even if it may appear later.
-            let absent = error.code() == tonic::Code::NotFound;
-            let wait = backoff.wait_after(&error, failures, crate::random::number());
-            if !again || absent || Instant::now() + wait > give_up_at {
-                return Err(Error::Api(error));
+                tokio::time::sleep(wait).await;
             }
-            tokio::time::sleep(wait).await;
-        }
-        Err(Error::config("addresses", "at least one is needed"))
+            Err(Error::config("addresses", "at least one is needed"))
+        })
     }
 
     /// All brokers of this cluster, beginning with the one that answered last: it is reachable, and

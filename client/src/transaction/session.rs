@@ -181,7 +181,7 @@ impl Session {
     }
 
     /// Repeats a request until the coordinator accepts or refuses it.
-    async fn ask<R: Clone, F: Future<Output = Answer>>(
+    async fn ask<R: Clone + Sync, F: Future<Output = Answer> + Send>(
         &self,
         request: &R,
         call: fn(Line, tonic::Request<R>) -> F,

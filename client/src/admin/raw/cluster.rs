@@ -38,7 +38,7 @@ impl RawAdmin<'_> {
     /// Asks the brokers of this cluster only.
     async fn ask_for_metadata(
         self,
-        request: impl Fn() -> tonic::Request<v1::GetMetadataRequest>,
+        request: impl Fn() -> tonic::Request<v1::GetMetadataRequest> + Sync,
     ) -> Result<v1::ClusterMetadata, Error> {
         let asked = self.cluster.ask(Repeat::Safe, |line| {
             let request = request();
