@@ -180,6 +180,9 @@ impl Run {
             layers = layers.flag("--insecure", "insecure", "true");
         }
         let effective = layers.load()?;
+        if !cfg!(feature = "otlp") {
+            effective.refuse_traces()?;
+        }
         if let Some(note) = effective.config().log.read_level().note {
             eprintln!("note: log.level: {note}");
         }

@@ -6,13 +6,17 @@
 
 use anyhow::Context as _;
 use highwater_config::Config;
-use highwater_net::CALL_TARGET;
+use highwater_net::{CALL_TARGET, trace_calls};
+use http::{HeaderMap, HeaderName};
 use opentelemetry::KeyValue;
+use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::WithExportConfig as _;
 use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
-use tracing::{Subscriber, warn};
+use tracing::{Span, Subscriber, warn};
+use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::registry::LookupSpan;
@@ -50,6 +54,7 @@ impl Exporter {
             .with_resource(resource)
             .with_sampler(sampler)
             .build();
+        trace_calls(join_trace);
         Ok(Self { provider })
     }
 
@@ -70,5 +75,24 @@ impl Exporter {
         if let Err(error) = self.provider.shutdown() {
             warn!(%error, "some spans were not exported");
         }
+    }
+}
+
+fn join_trace(span: &Span, headers: &HeaderMap) {
+    let caller = TraceContextPropagator::new().extract(&Carrier(headers));
+    // Fails only where no exporter listens any more.
+    let _set = span.set_parent(caller);
+}
+
+/// The headers of a call, for the propagator.
+struct Carrier<'a>(&'a HeaderMap);
+
+impl Extractor for Carrier<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key)?.to_str().ok()
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.keys().map(HeaderName::as_str).collect()
     }
 }

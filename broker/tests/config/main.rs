@@ -149,6 +149,19 @@ fn values_in_force_are_printed_with_their_sources_and_can_be_fed_back() {
     }
 }
 
+#[test]
+#[cfg(not(feature = "otlp"))]
+fn a_broker_that_cannot_export_traces_refuses_a_collector() {
+    let line = "config print --set otlp.endpoint=http://127.0.0.1:4317";
+    let case = Case {
+        arguments: line.split(' ').map(str::to_owned).collect(),
+        ..Case::default()
+    };
+    let refusal = "--- exit 1\nerror: --set: `otlp.endpoint` is \"http://127.0.0.1:4317\": it must \
+                   be empty, unless the broker is built with the feature `otlp`\n";
+    assert_eq!(run(&case), refusal);
+}
+
 /// Splits the file at its headings.
 fn parse(text: &str) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();

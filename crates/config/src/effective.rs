@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use serde_json::json;
 
 use super::Config;
-use super::error::Source;
+use super::error::{Error, Problem, Source};
 use super::keys::{self, Key};
 
 /// A valid configuration, made by [`Layers::load`](super::Layers::load).
@@ -44,6 +44,22 @@ impl Effective {
     #[must_use]
     pub fn source(&self, key: &str) -> Source {
         self.sources.get(key).cloned().unwrap_or(Source::Default)
+    }
+
+    /// Checks that no traces are asked for, in a program that cannot export them.
+    ///
+    /// # Errors
+    /// `otlp.endpoint` is set.
+    pub fn refuse_traces(&self) -> Result<(), Error> {
+        let (key, endpoint) = ("otlp.endpoint", &self.config.otlp.endpoint);
+        let problem = (!endpoint.is_empty()).then(|| Problem::Value {
+            place: self.source(key),
+            key: key.to_owned(),
+            value: format!("{endpoint:?}"),
+            reason: "it must be empty, unless the broker is built with the feature `otlp`"
+                .to_owned(),
+        });
+        Error::of(Vec::from_iter(problem)).map_or(Ok(()), Err)
     }
 
     /// Every key with its value, as the TOML file that would set them, and the source of each as a

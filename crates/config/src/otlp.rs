@@ -24,7 +24,7 @@ impl OtlpConfig {
         check.that(
             "otlp.endpoint",
             format_args!("{:?}", self.endpoint),
-            self.endpoint.is_empty() || (cfg!(feature = "otlp") && is_url),
+            self.endpoint.is_empty() || is_url,
             "empty, or a URL such as http://127.0.0.1:4317 where the broker was built with the \
              feature `otlp`",
         );

@@ -23,8 +23,7 @@ mod socket_table;
 mod stall;
 
 pub use authentication::Authentication;
-#[cfg(feature = "otlp")]
-pub use call_span::CALL_TARGET;
+pub use call_span::{CALL_TARGET, trace_calls};
 pub use connection::{Connection, ConnectionInfo};
 pub use gate::{GateLayer, caller, explain};
 pub use listener::{Connections, HalfOpenLimits, Listener, ListenerName};
