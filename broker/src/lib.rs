@@ -56,8 +56,6 @@
 
 mod server;
 
-#[doc(hidden)] // For our own simulator.
-pub use highwater_cluster::peer::duplicates;
 pub use highwater_cluster::trusted_clock;
 pub use highwater_config as config;
 pub use highwater_config::Config;

@@ -15,8 +15,6 @@
 //!
 //! [`ordeal`] is all of it together, for as long as one likes, with an operator who follows the
 //! manual.
-//!
-//! [`sim`] is another thing: a whole cluster in one thread, repeated by its seed.
 
 pub mod checker;
 pub mod cluster;
@@ -27,7 +25,6 @@ pub mod network;
 pub mod ordeal;
 pub mod page_cache;
 pub mod process;
-pub mod sim;
 mod skip;
 mod socket_owner;
 pub mod stamp;

@@ -123,6 +123,19 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "highwater-simulator",
+        &[
+            "highwater-cluster",
+            "highwater-consensus",
+            "highwater-coordinator",
+            "highwater-machines",
+            "highwater-partition",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-topic",
+        ],
+    ),
+    (
         "highwater-tests",
         &[
             "highwater-auth",

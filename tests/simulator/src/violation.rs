@@ -1,0 +1,145 @@
+//! What must never happen, and how a run tells that it did.
+
+use std::fmt;
+
+use super::schedule::Time;
+
+/// A promise that a run checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Check {
+    /// What was acknowledged is found at its offset, unchanged, on every replica.
+    NoAckedLoss,
+    /// At the instant of an acknowledgement a majority holds the batch in its durable image.
+    AckIsDurable,
+    /// No replica forgets a term that it spoke of, over any crash.
+    TermsOnlyGrow,
+    /// A replica votes for one candidate per term.
+    OneVotePerTerm,
+    /// Replicas hold the same below the high watermark.
+    ReplicasAgree,
+    /// What leaders show of high watermark and log start never goes back.
+    MarksOnlyGrow,
+    /// What is read below a high watermark stays.
+    NoUncommittedRead,
+    /// A group has one leader per term.
+    OneLeaderPerTerm,
+    /// The process at a broker's address is listened to, and nothing of a clone reaches Raft.
+    OneProcessPerBroker,
+    /// What is sent after an acknowledgement comes behind it.
+    RealTimeOrder,
+    /// A producer's batches stand in order of sequence, without a gap.
+    ProducerOrder,
+    /// Every batch that is found was sent, to that partition.
+    NoPhantom,
+    /// A batch is stored once, however often it was sent.
+    StoredOnce,
+    /// No offset of a cached partition is given to a second batch, whatever is lost.
+    OffsetGivenOnce,
+    /// An acknowledged batch of a cached partition stays while a voter holds it.
+    MostCompleteWins,
+    /// What was definitely refused is not found.
+    FailedMeansFailed,
+    /// A transaction is visible in all of its partitions or in none, as reported to its producer.
+    Atomicity,
+    /// The last stable offset reaches the high watermark.
+    NoHangingTransaction,
+    /// Compaction keeps the last record of each key, unchanged, and brings no deleted key back.
+    LastValueKept,
+    /// A replica whose disk did not fail keeps running.
+    HealthyReplicasGoOn,
+    /// A producer meets only errors that it can expect.
+    ExpectedErrors,
+    /// No record expires before its topic's `retention.ms` has passed by the true time.
+    KeptForItsTime,
+    /// A log that was durable is there after any restart, and its directory opens.
+    LogsComeBack,
+    /// When the faults are over every group takes writes and every replica catches up.
+    Liveness,
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NoAckedLoss => "no acked loss",
+            Self::AckIsDurable => "an ack is durable on a majority",
+            Self::TermsOnlyGrow => "terms never go back",
+            Self::OneVotePerTerm => "one vote per term",
+            Self::ReplicasAgree => "replicas agree",
+            Self::MarksOnlyGrow => "high watermark and log start never go back",
+            Self::NoUncommittedRead => "no uncommitted read",
+            Self::OneLeaderPerTerm => "one leader per term",
+            Self::OneProcessPerBroker => "a broker is the process at its address",
+            Self::RealTimeOrder => "real-time order",
+            Self::ProducerOrder => "producer order",
+            Self::NoPhantom => "no phantom",
+            Self::StoredOnce => "stored once",
+            Self::OffsetGivenOnce => "an offset is given once",
+            Self::MostCompleteWins => "the most complete replica wins",
+            Self::FailedMeansFailed => "failed means failed",
+            Self::Atomicity => "transactions are atomic",
+            Self::NoHangingTransaction => "no hanging transaction",
+            Self::LastValueKept => "compaction keeps the last value",
+            Self::HealthyReplicasGoOn => "a healthy replica goes on",
+            Self::ExpectedErrors => "a producer meets only errors that it can expect",
+            Self::KeptForItsTime => "records stay for their time, whatever a clock says",
+            Self::LogsComeBack => "a durable log comes back",
+            Self::Liveness => "writes resume and replicas converge",
+        })
+    }
+}
+
+/// A promise that was broken.
+#[derive(Clone, Debug)]
+pub struct Violation {
+    /// Which.
+    pub check: Check,
+    /// What was seen.
+    pub detail: String,
+}
+
+/// What the steps of a run answer.
+pub(super) type Checked<T = ()> = Result<T, Violation>;
+
+/// A broken promise.
+pub(super) fn broken<T>(check: Check, detail: impl Into<String>) -> Checked<T> {
+    Err(Violation {
+        check,
+        detail: detail.into(),
+    })
+}
+
+/// A run that ended with a violation, and what it takes to look into it.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// Repeats the run.
+    pub seed: u64,
+    /// When it happened.
+    pub time: Time,
+    /// What happened.
+    pub violation: Violation,
+    /// What the seed made of the cluster.
+    pub plan: String,
+    /// The last events before it, oldest first.
+    pub last_events: Vec<String>,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for event in &self.last_events {
+            writeln!(f, "  {event}")?;
+        }
+        writeln!(f, "{}", self.plan)?;
+        writeln!(
+            f,
+            "seed {} at {} s: {}: {}",
+            self.seed, self.time, self.violation.check, self.violation.detail
+        )?;
+        write!(
+            f,
+            "repeat it with: cargo run -p highwater-simulator -- --seed {} --verbose",
+            self.seed
+        )
+    }
+}
+
+impl std::error::Error for Failure {}

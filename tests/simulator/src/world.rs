@@ -1,0 +1,586 @@
+//! The simulated cluster: one loop that takes the next event, lets it happen, and checks what came
+//! of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_consensus::{DiskRead, Members, NewFile, PeerMessage, ReplicaId};
+use highwater_partition::PartitionRole;
+
+use super::ageing::Ageing;
+use super::attempt::Attempt;
+use super::bug::Bug;
+use super::caching::{CACHED_GROUP, Caching};
+use super::chance::Chance;
+use super::clones::{Clones, Origin};
+use super::committer::Committer;
+use super::compaction::{Cleaning, Compaction};
+use super::ledger::Ledger;
+use super::log_copy::Pulling;
+use super::membership::Move;
+use super::network::Network;
+use super::node::{Node, Placed};
+use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan};
+use super::process::Turned;
+use super::producer::{AttemptId, Producer};
+use super::range_repair::RangeRepairs;
+use super::replica_repair;
+use super::schedule::{MS, Schedule, Time};
+use super::trace::Trace;
+use super::traffic::Told;
+use super::transactions::Transactions;
+use super::violation::{Check, Checked, broken};
+use super::witness::Witness;
+
+/// The most events at one instant in a run that makes progress.
+const MOST_AT_ONCE: u32 = 10_000;
+
+/// Something that happens at a time. What happens to a broker's process names its life.
+#[derive(Debug)]
+pub(super) enum Event {
+    Turn(NodeId, u64),
+    Tick(NodeId, u64),
+    Deliver(NodeId, Origin, Box<PeerMessage>),
+    BeginSync(NodeId, u64),
+    EndSync(NodeId, u64),
+    Heartbeat(NodeId, u64, u64),
+    Checkpoint(NodeId, u64),
+    DiskRead(NodeId, u64, Box<DiskRead>),
+    NewFile(NodeId, u64, NewFile),
+    Pull(NodeId, u64, Box<Pulling>),
+    Upkeep(NodeId, u64),
+    Clean(NodeId, u64, Box<Cleaning>),
+    LookForDirt,
+    Restart(NodeId),
+    /// The next tick of the clone with this run id.
+    StepClone(u64),
+    EndShortage(NodeId),
+    /// A pause is over.
+    Resume(NodeId),
+    Produce(usize),
+    Resend(usize),
+    Request(NodeId, AttemptId),
+    Hear(AttemptId, Told),
+    Timeout(AttemptId),
+    Commit,
+    Transact,
+    ProduceCached,
+    Read,
+    Trim,
+    Move,
+    RepairReplicas,
+    Beat,
+    Peril,
+    LosePower,
+    Repair,
+    EndTrouble,
+    Judge,
+}
+
+/// See the module's documentation.
+pub(super) struct World {
+    pub(super) plan: Plan,
+    pub(super) bug: Option<Bug>,
+    pub(super) schedule: Schedule<Event>,
+    pub(super) trace: Trace,
+    pub(super) nodes: Vec<Node>,
+    pub(super) placed: Vec<Placed>,
+    pub(super) moves: Vec<Move>,
+    /// Moves that began.
+    pub(super) moved: u64,
+    /// The replicas that have lost durable data, whether or not that was detected.
+    pub(super) damaged: BTreeSet<ReplicaId>,
+    pub(super) range_repairs: RangeRepairs,
+    pub(super) network: Network,
+    pub(super) producers: Vec<Producer>,
+    /// The client that commits offsets, if there is a coordinator.
+    pub(super) committer: Option<Committer>,
+    pub(super) transactions: Transactions,
+    pub(super) attempts: BTreeMap<AttemptId, Attempt>,
+    pub(super) next_attempt: AttemptId,
+    pub(super) next_batch: u64,
+    pub(super) ledger: Ledger,
+    pub(super) witness: Witness,
+    /// Draws for clients, perils, small delays, and damage: apart, so that a change of one leaves
+    /// the others alone.
+    pub(super) clients: Chance,
+    pub(super) fate: Chance,
+    pub(super) jitter: Chance,
+    pub(super) rot: Chance,
+    pub(super) ageing: Ageing,
+    pub(super) compaction: Compaction,
+    pub(super) caching: Caching,
+    pub(super) clones: Clones,
+    /// When the trouble was over, once it is.
+    pub(super) calm_since: Option<Time>,
+    pub(super) is_done: bool,
+}
+
+impl World {
+    pub(super) fn new(seed: u64, options: super::Options) -> Self {
+        let super::Options {
+            prints,
+            bug,
+            is_plain,
+            caches,
+            clones,
+        } = options;
+        let mut chance = Chance::new(seed);
+        let mut plan = Plan::draw(&mut chance);
+        if is_plain {
+            plan.transactional.clear();
+            plan.compacts = false;
+        }
+        if caches || bug == Some(Bug::LostTailForgotten) {
+            plan.add_cached(&mut chance);
+        }
+        if clones || bug == Some(Bug::CloneAdmitted) {
+            // Twice, because many clones end before they have spoken.
+            plan.perils.extend([Peril::Cloning; 2]);
+        }
+        let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
+        let mut world = Self {
+            nodes: nodes.collect(),
+            placed: place(&plan),
+            moves: Vec::new(),
+            moved: 0,
+            damaged: BTreeSet::new(),
+            range_repairs: RangeRepairs::default(),
+            network: Network::new(plan.network, chance.split()),
+            producers: Vec::new(),
+            committer: None,
+            transactions: Transactions::new(Chance::new(!seed)),
+            attempts: BTreeMap::new(),
+            next_attempt: 0,
+            next_batch: 0,
+            ledger: Ledger::default(),
+            witness: Witness::default(),
+            clients: chance.split(),
+            fate: chance.split(),
+            jitter: chance.split(),
+            rot: chance.split(),
+            // Runs without retention stay what they were before there was any.
+            ageing: Ageing::new(chance.clone().split().split()),
+            compaction: Compaction::new(Chance::new(!seed)),
+            caching: Caching::new(Chance::new(!seed)),
+            clones: Clones::new(Chance::new(!seed)),
+            schedule: Schedule::new(),
+            trace: Trace::new(prints),
+            calm_since: None,
+            is_done: false,
+            plan,
+            bug,
+        };
+        for at in 0..world.plan.nodes {
+            world.schedule.after(0, Event::Restart(NodeId(at)));
+        }
+        world.add_clients();
+        world.schedule.after(world.plan.peril_gap, Event::Peril);
+        world.schedule.after(world.plan.trouble, Event::EndTrouble);
+        world.begin_repair();
+        world.add_committer(chance.split());
+        world.begin_ageing();
+        world.begin_transactions();
+        world.look_for_dirt();
+        world.produce_cached();
+        world
+    }
+
+    /// Runs to the end, or to the first broken promise.
+    pub(super) fn run(&mut self) -> Checked {
+        let (mut time, mut at_once) = (self.now(), 0);
+        while !self.is_done {
+            let Some(event) = self.schedule.next() else {
+                return broken(Check::Liveness, "nothing is left to happen");
+            };
+            at_once = if self.now() == time { at_once + 1 } else { 0 };
+            time = self.now();
+            if at_once > MOST_AT_ONCE {
+                return broken(Check::Liveness, format!("time stands still at {event:?}"));
+            }
+            self.happen(event)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn now(&self) -> Time {
+        self.schedule.now()
+    }
+
+    pub(super) fn note(&mut self, event: std::fmt::Arguments<'_>) {
+        self.trace.note(self.schedule.now(), event);
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
+    fn happen(&mut self, event: Event) -> Checked {
+        match event {
+            Event::Turn(node, life)
+            | Event::Tick(node, life)
+            | Event::BeginSync(node, life)
+            | Event::EndSync(node, life)
+            | Event::Heartbeat(node, life, _)
+            | Event::Checkpoint(node, life)
+            | Event::Upkeep(node, life)
+            | Event::Clean(node, life, _)
+            | Event::DiskRead(node, life, _)
+            | Event::NewFile(node, life, _)
+            | Event::Pull(node, life, _) => self.happen_to(node, life, event),
+            Event::Deliver(node, ..) | Event::Request(node, _) if self.is_paused(node) => {
+                self.nodes[node.0].unread.push(event);
+                Ok(())
+            }
+            Event::Resume(node) => {
+                self.resume(node);
+                Ok(())
+            }
+            Event::Deliver(node, from, message) => {
+                if self.admits(node, from)? {
+                    self.deliver(node, *message);
+                }
+                Ok(())
+            }
+            Event::StepClone(run) => {
+                self.step_clone(run);
+                Ok(())
+            }
+            Event::Request(node, attempt) => {
+                self.request(node, attempt);
+                Ok(())
+            }
+            Event::Restart(node) => self.restart(node),
+            Event::Produce(producer) => {
+                self.produce(producer);
+                Ok(())
+            }
+            Event::Resend(producer) => {
+                self.send_batches(producer);
+                Ok(())
+            }
+            Event::Hear(attempt, told) => {
+                self.hear(attempt, told);
+                Ok(())
+            }
+            Event::Timeout(attempt) => {
+                self.time_out(attempt);
+                Ok(())
+            }
+            Event::Commit => {
+                self.commit();
+                Ok(())
+            }
+            Event::Transact => {
+                self.transact();
+                Ok(())
+            }
+            Event::ProduceCached => {
+                self.produce_cached();
+                Ok(())
+            }
+            Event::Read => self.read(),
+            Event::LookForDirt => {
+                self.look_for_dirt();
+                Ok(())
+            }
+            Event::Trim => {
+                self.trim();
+                Ok(())
+            }
+            Event::Move => {
+                self.step_moves();
+                Ok(())
+            }
+            Event::RepairReplicas => {
+                self.repair_replicas();
+                Ok(())
+            }
+            Event::Beat => {
+                self.beat();
+                Ok(())
+            }
+            Event::Peril => self.peril(),
+            Event::LosePower => {
+                if self.calm_since.is_none() {
+                    self.note(format_args!("the power of all goes"));
+                    self.lose_power();
+                }
+                Ok(())
+            }
+            Event::Repair => {
+                self.note(format_args!("the network is whole again"));
+                self.network.repair();
+                Ok(())
+            }
+            Event::EndShortage(node) => {
+                self.end_shortage(node);
+                Ok(())
+            }
+            Event::EndTrouble => self.end_trouble(),
+            Event::Judge => self.judge(),
+        }
+    }
+
+    pub(super) fn is_paused(&self, node: NodeId) -> bool {
+        self.now() < self.nodes[node.0].paused_until
+    }
+
+    /// Has a process read what reached it while it was paused, unless it is paused again.
+    pub(super) fn resume(&mut self, id: NodeId) {
+        if self.is_paused(id) {
+            return;
+        }
+        for event in std::mem::take(&mut self.nodes[id.0].unread) {
+            self.schedule.after(0, event);
+        }
+    }
+
+    /// Breaks the connections of a process that is gone: what it had not read is lost, and its
+    /// clients hear that.
+    pub(super) fn disconnect(&mut self, id: NodeId) {
+        for event in std::mem::take(&mut self.nodes[id.0].unread) {
+            if let Event::Request(_, attempt) = event {
+                self.schedule.after(MS, Event::Hear(attempt, Told::Unknown));
+            }
+        }
+    }
+
+    /// What happens to a process, unless it is gone; a paused one meets it later.
+    fn happen_to(&mut self, id: NodeId, life: u64, event: Event) -> Checked {
+        let node = &self.nodes[id.0];
+        if node.life != life || node.process.is_none() {
+            return Ok(());
+        }
+        if self.is_paused(id) {
+            let until = node.paused_until;
+            self.schedule.at(until, event);
+            return Ok(());
+        }
+        match event {
+            Event::Tick(..) => {
+                self.tick(id);
+                Ok(())
+            }
+            Event::BeginSync(..) => self.begin_sync(id),
+            Event::EndSync(..) => self.end_sync(id),
+            Event::Heartbeat(_, _, syncs) => self.heartbeat(id, syncs),
+            Event::Checkpoint(..) => self.step_checkpoint(id),
+            Event::DiskRead(_, _, read) => {
+                self.finish_aside(id, || read.run());
+                Ok(())
+            }
+            Event::NewFile(_, _, file) => {
+                self.finish_aside(id, || file.run());
+                Ok(())
+            }
+            Event::Clean(_, _, cleaning) => self.step_cleaning(id, *cleaning),
+            Event::Pull(_, _, pulling) => self.step_pull(id, *pulling),
+            Event::Upkeep(..) => {
+                self.keep_up(id);
+                Ok(())
+            }
+            _ => self.turn(id),
+        }
+    }
+
+    fn tick(&mut self, id: NodeId) {
+        let node = &mut self.nodes[id.0];
+        let event = Event::Tick(id, node.life);
+        self.schedule.after(node.tick_interval, event);
+        if let Some(process) = &mut node.process
+            && process.wants_ticks
+        {
+            process.tick();
+            self.plan_turn(id);
+        }
+    }
+
+    fn deliver(&mut self, id: NodeId, message: PeerMessage) {
+        if let Some(process) = &mut self.nodes[id.0].process {
+            process.message(message);
+            self.plan_turn(id);
+        }
+    }
+
+    /// Lets the shard have a turn soon, together with what comes until then.
+    pub(super) fn plan_turn(&mut self, id: NodeId) {
+        let node = &mut self.nodes[id.0];
+        let Some(process) = &mut node.process else {
+            return;
+        };
+        if !std::mem::replace(&mut process.is_turn_planned, true) {
+            let soon = self.jitter.within(5..=60);
+            self.schedule.after(soon, Event::Turn(id, node.life));
+        }
+    }
+
+    pub(super) fn turn(&mut self, id: NodeId) -> Checked {
+        let now = self.now();
+        let node = &mut self.nodes[id.0];
+        let clock = node.clock(now);
+        let Some(process) = &mut node.process else {
+            return Ok(());
+        };
+        let Turned {
+            report,
+            answers,
+            failed_starts,
+        } = process.turn(clock);
+        let is_syncing = process.sync.is_some();
+        let wants_checkpoint = process.wants_checkpoint();
+        if let Some((replica, reason)) = failed_starts.first()
+            && node.is_full
+        {
+            // Its next process tries again.
+            node.is_excused = true;
+            self.trace.note(
+                now,
+                format_args!("{id} has no room for replica {}: {reason}", replica.0),
+            );
+        } else if let Some((replica, reason)) = failed_starts.first()
+            && !node.is_excused
+        {
+            let detail = format!("{id} cannot start replica {}: {reason}", replica.0);
+            return broken(Check::HealthyReplicasGoOn, detail);
+        }
+        self.look_at_replicas(id)?;
+        self.check_ages(id)?;
+        for message in report.messages {
+            self.send(id, message)?;
+        }
+        for read in report.disk_reads {
+            self.begin_disk_read(id, read);
+        }
+        for file in report.new_files {
+            self.begin_new_file(id, file);
+        }
+        for pull in report.pulls {
+            self.begin_pull(id, pull);
+        }
+        for (tag, outcome) in answers {
+            self.caching.answered(tag, &outcome)?;
+            self.answered(id, tag, outcome)?;
+        }
+        if report.needs_sync && !is_syncing {
+            self.begin_sync(id)?;
+        }
+        if report.has_more {
+            self.plan_turn(id);
+        }
+        if wants_checkpoint {
+            self.plan_checkpoint(id);
+        }
+        Ok(())
+    }
+
+    /// What the replicas of a broker show after a turn.
+    fn look_at_replicas(&mut self, id: NodeId) -> Checked {
+        let node = &self.nodes[id.0];
+        let Some(process) = &node.process else {
+            return Ok(());
+        };
+        let mut news = Vec::new();
+        for (group, hosted) in process.hosted() {
+            let shared = &hosted.shared;
+            match shared.role() {
+                PartitionRole::Serving { term } => {
+                    if self.witness.leads(*group, term, hosted.replica)? {
+                        news.push((*group, hosted.replica, term));
+                    }
+                    let marks = (shared.high_watermark(), shared.log_start());
+                    self.witness.showed(*group, term, marks)?;
+                }
+                PartitionRole::Opening { term } => {
+                    if self.witness.leads(*group, term, hosted.replica)? {
+                        news.push((*group, hosted.replica, term));
+                    }
+                }
+                PartitionRole::Quarantined if !node.is_excused => {
+                    let status = process.shard.status(*group);
+                    let failure = status.and_then(|status| status.failure);
+                    if self.damaged.contains(&hosted.replica)
+                        && failure.as_ref().is_some_and(replica_repair::is_of_damage)
+                    {
+                        continue;
+                    }
+                    let reason = failure.map_or_else(String::new, |failure| failure.reason);
+                    return broken(
+                        Check::HealthyReplicasGoOn,
+                        format!("{id} quarantined replica {}: {reason}", hosted.replica.0),
+                    );
+                }
+                PartitionRole::Following { .. } | PartitionRole::Quarantined => {}
+            }
+        }
+        for (group, replica, term) in news {
+            self.note(format_args!(
+                "{id} group {} replica {} leads term {term}",
+                group.0, replica.0
+            ));
+            if group == CACHED_GROUP {
+                self.check_cached_leader(id, term)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, from: NodeId, message: PeerMessage) -> Checked {
+        self.witness.said(&message)?;
+        let Some(to) = self.node_of(message.to()) else {
+            return Ok(());
+        };
+        let raft = &message.message;
+        self.trace.note(
+            self.schedule.now(),
+            format_args!(
+                "{from} says {:?} {}->{} term {} at {}/{} commit {} +{}{}",
+                raft.get_msg_type(),
+                raft.from,
+                raft.to,
+                raft.term,
+                raft.index,
+                raft.log_term,
+                raft.commit,
+                raft.entries.len(),
+                if raft.reject { " no" } else { "" }
+            ),
+        );
+        self.transmit(self.origin(from), to, &message);
+        self.plant_in_message(to, &message);
+        Ok(())
+    }
+
+    /// Hands a message to the network.
+    pub(super) fn transmit(&mut self, from: Origin, to: NodeId, message: &PeerMessage) {
+        for delay in self.network.delays(from.node, to) {
+            let copy = Box::new(message.clone());
+            self.schedule.after(delay, Event::Deliver(to, from, copy));
+        }
+    }
+
+    /// The broker of a replica.
+    pub(super) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
+        let placed = self.placed.iter().find(|placed| placed.replica == replica);
+        placed.map(|placed| placed.node)
+    }
+}
+
+/// The first replicas of every group.
+fn place(plan: &Plan) -> Vec<Placed> {
+    let of_group = |group: &super::plan::GroupPlan| {
+        let members = Members::of_voters(group.replicas.iter().map(|(replica, _)| *replica));
+        let (id, segment_bytes) = (group.group, group.segment_bytes);
+        group
+            .replicas
+            .clone()
+            .into_iter()
+            .map(move |(replica, node)| Placed {
+                group: id,
+                replica,
+                node,
+                first_members: members.clone(),
+                segment_bytes,
+                is_coordinator: id.0 == COORDINATOR_GROUP,
+                is_aside: false,
+                is_removed: false,
+            })
+    };
+    plan.all_groups().flat_map(of_group).collect()
+}
