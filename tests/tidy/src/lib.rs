@@ -1,5 +1,6 @@
 //! Rules of the workspace that no compiler checks: crate edges, layers, purity, names, lengths,
 //! licences, links.
+#![cfg(test)]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ("highwater-auth", &[]),
     ("highwater-kafka", &[]),
     ("highwater-testscript", &[]),
+    ("highwater-tidy", &[]),
     (
         "highwater-consensus",
         &[
@@ -385,8 +387,9 @@ const LICENCES: &[&str] = &[
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the tests crate stands in the workspace")
+        .ancestors()
+        .nth(2)
+        .expect("this crate stands in the workspace's tests")
         .to_path_buf()
 }
 
@@ -517,7 +520,7 @@ fn unsafe_stands_only_at_the_operating_system() {
     const ALLOWED: &[&str] = &["storage/src/fs/mmap.rs", "storage/src/fs/write_back.rs"];
     let wrong: Vec<_> = sources()
         .into_iter()
-        .filter(|(name, _)| !ALLOWED.contains(&&**name) && name != "tests/tests/tidy.rs")
+        .filter(|(name, _)| !ALLOWED.contains(&&**name) && name != "tests/tidy/src/lib.rs")
         .filter(|(_, text)| {
             text.lines().any(|line| {
                 !is_comment(line)
