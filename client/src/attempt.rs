@@ -1,4 +1,4 @@
-//! Calls whose types are erased, so that each retry loop is compiled once and not for every request.
+//! Calls whose types are erased, so that a retry loop is compiled once for all requests.
 
 use std::any::Any;
 use std::future::Future;

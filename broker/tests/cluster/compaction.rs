@@ -8,7 +8,7 @@ use v1::fetch_service_client::FetchServiceClient;
 use v1::offsets_service_client::OffsetsServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 
-use crate::cluster::{Client, Cluster, look_again, named, within};
+use crate::cluster::brokers::{Client, Cluster, look_again, named, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_back() {

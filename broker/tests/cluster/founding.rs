@@ -1,6 +1,6 @@
 //! How a cluster begins, grows and begins again.
 
-use crate::cluster::{Cluster, look_again, within};
+use crate::cluster::brokers::{Cluster, look_again, within};
 
 /// Waits until a broker shows so many brokers, and returns the cluster that it belongs to.
 async fn cluster_of(cluster: &Cluster, id: u32, brokers: usize) -> bytes::Bytes {

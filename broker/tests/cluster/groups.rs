@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_proto::{ApiError, Reason, v1};
 
-use crate::cluster::{Client, Cluster, look_again, named, within};
+use crate::cluster::brokers::{Client, Cluster, look_again, named, within};
 
 /// Asks the broker that coordinates the group, wherever that is.
 async fn ask<T, F>(cluster: &Cluster, mut question: impl FnMut(Client) -> F) -> T

@@ -4,7 +4,7 @@ use highwater_proto::{ApiError, Reason, v1};
 use serde_json::Value;
 use tonic::transport::Endpoint;
 
-use crate::cluster::{Client, Cluster, look_again, within};
+use crate::cluster::brokers::{Client, Cluster, look_again, within};
 
 async fn decommission(client: &Client, broker_id: u32) -> Result<Vec<v1::PlannedMove>, ApiError> {
     let request = v1::DecommissionBrokerRequest {

@@ -2,7 +2,7 @@
 
 use highwater_proto::{Reason, v1};
 
-use crate::cluster::{Cluster, look_again, named, within};
+use crate::cluster::brokers::{Cluster, look_again, named, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_moves_with_its_records() {

@@ -2,7 +2,7 @@
 
 use highwater_proto::v1;
 
-use crate::cluster::{Cluster, within};
+use crate::cluster::brokers::{Cluster, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_outlive_any_one_broker() {

@@ -10,9 +10,9 @@ use tokio_stream::StreamExt as _;
 use v1::offset_spec::Spec;
 use v1::produce_item::Payload;
 
-use crate::good_traffic::GoodTraffic;
-use crate::raw_call::{call, framed};
-use crate::test_broker::{TestBroker, batch, batch_of, fetch_from, named, outcome};
+use crate::grpc::good_traffic::GoodTraffic;
+use crate::grpc::raw_call::{call, framed};
+use crate::grpc::test_broker::{TestBroker, batch, batch_of, fetch_from, named, outcome};
 
 const NOW_AND_TWO_HOURS: i64 = 7_200_000;
 /// A producer id that the broker gave out for the tests is below this.

@@ -9,7 +9,7 @@ use highwater_proto::{ProducerEpoch, ProducerId, Reason, Sequence, v1};
 use tokio_stream::StreamExt as _;
 use v1::produce_item::Payload;
 
-use crate::test_broker::{Outcome, TestBroker, batch, named, outcome};
+use crate::grpc::test_broker::{Outcome, TestBroker, batch, named, outcome};
 
 /// More than is looked into where it arrives.
 const LARGE: usize = 300 << 10;
@@ -143,7 +143,7 @@ async fn batches_of_a_producer_stay_in_order_behind_one_that_takes_long_to_look_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_consumers_would_not_decompress_are_refused() {
-    let mut config = crate::test_broker::config();
+    let mut config = crate::grpc::test_broker::config();
     (
         config.produce.max_decompressed_bytes,
         config.fetch.max_decompressed_bytes,

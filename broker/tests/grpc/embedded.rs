@@ -9,7 +9,7 @@ use tonic::Code;
 use tonic::transport::Endpoint;
 use v1::cluster_service_client::ClusterServiceClient;
 
-use crate::test_broker::{TestBroker, batch, config};
+use crate::grpc::test_broker::{TestBroker, batch, config};
 
 /// A broker in memory that nobody reaches from outside.
 fn hidden() -> BrokerBuilder {

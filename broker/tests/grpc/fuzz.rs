@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use prost::Message;
 use tokio::runtime::Runtime;
 
-use crate::raw_call::{begin, call, framed};
-use crate::test_broker::{TestBroker, batch, fetch_from, named};
+use crate::grpc::raw_call::{begin, call, framed};
+use crate::grpc::test_broker::{TestBroker, batch, fetch_from, named};
 
 /// The method whose answer has no end.
 const WATCH: &str = "/highwater.v1.ClusterService/WatchMetadata";

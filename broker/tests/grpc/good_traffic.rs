@@ -7,7 +7,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::test_broker::{TestBroker, batch, named, outcome};
+use crate::grpc::test_broker::{TestBroker, batch, named, outcome};
 
 const TOPIC: &str = "good";
 /// Batches sent and not answered yet.

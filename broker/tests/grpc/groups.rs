@@ -6,7 +6,7 @@ use highwater_proto::{ApiError, Reason, v1};
 use tonic::Code;
 use v1::groups_service_client::GroupsServiceClient;
 
-use crate::test_broker::{TestBroker, config, named};
+use crate::grpc::test_broker::{TestBroker, config, named};
 
 fn small() -> Config {
     let mut config = config();
@@ -349,7 +349,7 @@ async fn clients_do_not_see_where_groups_are_kept() {
     let refused = broker.admin().delete_topic(delete).await.unwrap_err();
     assert_eq!(refused.code(), Code::NotFound);
     let fetched = broker.fetch(v1::FetchRequest {
-        partitions: vec![crate::test_broker::fetch_from(hidden, 0, 0)],
+        partitions: vec![crate::grpc::test_broker::fetch_from(hidden, 0, 0)],
         max_bytes: 1,
         ..Default::default()
     });

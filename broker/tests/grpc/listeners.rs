@@ -6,7 +6,7 @@ use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 use v1::cluster_service_client::ClusterServiceClient;
 
-use crate::metrics::get_at;
+use crate::grpc::metrics::get_at;
 
 async fn connect(address: impl std::fmt::Display) -> ClusterServiceClient<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();

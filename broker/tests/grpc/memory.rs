@@ -8,8 +8,8 @@ use v1::subscribe_request::Request as Asked;
 
 use highwater_proto::v1;
 
-use crate::raw_call::{framed, send};
-use crate::test_broker::{TestBroker, fetch_from};
+use crate::grpc::raw_call::{framed, send};
+use crate::grpc::test_broker::{TestBroker, fetch_from};
 
 const VALUE_BYTES: usize = 900_000;
 

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_stream::StreamExt as _;
 
-use crate::test_broker::{TestBroker, batch, fetch_from, named};
+use crate::grpc::test_broker::{TestBroker, batch, fetch_from, named};
 
 /// Status and body of a page.
 async fn get(broker: &TestBroker, path: &str) -> (u16, String) {
@@ -149,7 +149,7 @@ async fn the_metrics_tell_what_was_done() {
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_says_what_is_wrong() {
     let disk = highwater_storage::fs::SimFs::new(1);
-    let mut config = crate::test_broker::config();
+    let mut config = crate::grpc::test_broker::config();
     config.storage.min_free_bytes = 64 << 20;
     disk.set_capacity_bytes(256 << 20);
     let broker = TestBroker::start_on(config, std::sync::Arc::new(disk.clone())).await;

@@ -9,7 +9,7 @@ use highwater_storage::fs::{Fault, FsOperation, SimFs};
 use tokio_stream::StreamExt as _;
 use v1::offset_spec::Spec;
 
-use crate::test_broker::{
+use crate::grpc::test_broker::{
     TestBroker, batch, batch_of, config, fetch_from, named, outcome, values_of,
 };
 

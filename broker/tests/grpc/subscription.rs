@@ -7,7 +7,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use v1::subscribe_request::Request as Asked;
 
-use crate::test_broker::{TestBroker, config, fetch_from, values_of};
+use crate::grpc::test_broker::{TestBroker, config, fetch_from, values_of};
 
 pub(crate) struct Subscriber {
     requests: mpsc::Sender<v1::SubscribeRequest>,

@@ -7,8 +7,8 @@ use highwater_proto::{ApiError, Reason, v1};
 use tokio::sync::Notify;
 use tokio_stream::StreamExt as _;
 
-use crate::good_traffic::GoodTraffic;
-use crate::test_broker::{TestBroker, named};
+use crate::grpc::good_traffic::GoodTraffic;
+use crate::grpc::test_broker::{TestBroker, named};
 
 /// More than HTTP/2 lets wait unread on a connection, and than a stream may have waiting.
 const MESSAGES: usize = 40_000;

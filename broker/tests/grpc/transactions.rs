@@ -7,8 +7,8 @@ use v1::groups_service_client::GroupsServiceClient;
 use v1::transaction_owner::Owner;
 use v1::transactions_service_client::TransactionsServiceClient;
 
-use crate::subscription::{Subscriber, credit};
-use crate::test_broker::{TestBroker, batch, fetch_from, named, outcome, values_of};
+use crate::grpc::subscription::{Subscriber, credit};
+use crate::grpc::test_broker::{TestBroker, batch, fetch_from, named, outcome, values_of};
 
 /// Longer than any test.
 const TIMEOUT_MS: u32 = 600_000;

@@ -7,8 +7,8 @@ use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::connection::Connection;
-use crate::records::*;
+use crate::kafka::connection::Connection;
+use crate::kafka::records::*;
 
 /// Memory for two of the largest requests.
 fn small() -> BrokerBuilder {

@@ -7,8 +7,8 @@ use highwater_kafka::messages::*;
 use highwater_proto::batch::{BatchHeader, Compression};
 use uuid::Uuid;
 
-use crate::connection::Connection;
-use crate::records::*;
+use crate::kafka::connection::Connection;
+use crate::kafka::records::*;
 
 /// Offset and timestamp.
 async fn offset_at(client: &mut Connection, timestamp: i64) -> (i64, i64) {

@@ -4,7 +4,7 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
 use highwater_proto::v1;
 
-use crate::records::*;
+use crate::kafka::records::*;
 
 pub(crate) fn about(name: &str, allow_auto_topic_creation: bool) -> MetadataRequest {
     let topic = MetadataRequestTopic {

@@ -9,8 +9,8 @@ use highwater_proto::batch::Records;
 use highwater_proto::{ApiError, Reason, v1};
 use tempfile::TempDir;
 
-use crate::connection::Connection;
-use crate::records::*;
+use crate::kafka::connection::Connection;
+use crate::kafka::records::*;
 
 async fn start() -> (TempDir, Broker) {
     let data = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use highwater_kafka::messages::*;
 use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression, Header, NewRecord};
 use highwater_proto::v1;
 
-use crate::records::*;
+use crate::kafka::records::*;
 
 const CODECS: [Compression; 5] = [
     Compression::None,
@@ -119,7 +119,7 @@ async fn a_forgotten_producer_goes_on_with_its_sequence_also_past_the_largest() 
 #[tokio::test]
 async fn no_batch_overtakes_a_first_one_that_was_refused() {
     let broker = builder().start().await.unwrap();
-    let mut client = crate::connection::Connection::to(&broker).await;
+    let mut client = crate::kafka::connection::Connection::to(&broker).await;
     assert_eq!(
         client.append(idempotent(7, 1)).await,
         Err(ErrorCode::UnknownTopicOrPartition)

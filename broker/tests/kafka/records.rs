@@ -10,7 +10,7 @@ use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, ProducerStamp
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence, v1};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::connection::Connection;
+use crate::kafka::connection::Connection;
 
 pub(crate) fn builder() -> BrokerBuilder {
     Broker::builder().in_memory().kafka_address("127.0.0.1:0")

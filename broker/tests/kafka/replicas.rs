@@ -9,8 +9,8 @@ use highwater_kafka::messages::*;
 use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 
-use crate::connection::Connection;
-use crate::records::*;
+use crate::kafka::connection::Connection;
+use crate::kafka::records::*;
 
 /// So many brokers, each in the rack of its number.
 pub(crate) async fn start_brokers(

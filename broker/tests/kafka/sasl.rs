@@ -10,8 +10,8 @@ use highwater_kafka::{ApiKey, ErrorCode};
 use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::connection::Connection;
-use crate::records::{batch, builder, create, long_poll};
+use crate::kafka::connection::Connection;
+use crate::kafka::records::{batch, builder, create, long_poll};
 
 const KEY: Issuer = Issuer("key");
 const HOUR_MS: u32 = 3_600_000;

@@ -11,8 +11,8 @@ use highwater_proto::batch::{ProducerStamp, set_transactional};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::connection::Connection;
-use crate::records::{self, batch, eventually, fetched, produce, produced};
+use crate::kafka::connection::Connection;
+use crate::kafka::records::{self, batch, eventually, fetched, produce, produced};
 
 struct Producer {
     client: Connection,

@@ -13,7 +13,7 @@ use highwater_tests::workload::router::Router;
 use highwater_tests::workload::{Load, PATIENCE};
 use tonic::{Response, Status};
 
-use crate::scene::{BROKERS, Scene, wait_for_acks_in};
+use crate::cluster::scene::{BROKERS, Scene, wait_for_acks_in};
 
 fn earliest(scene: &Scene, router: &mut Router, place: Place) -> Option<Offset> {
     scene.runtime.block_on(router.earliest(place)).ok()

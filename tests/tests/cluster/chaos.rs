@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{BROKERS, Scene, lingering, rounds, wait_for_acks_in};
+use crate::cluster::scene::{BROKERS, Scene, lingering, rounds, wait_for_acks_in};
 
 /// What is wrong with a broker.
 #[derive(Clone, Copy, Debug)]

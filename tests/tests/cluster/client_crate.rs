@@ -5,7 +5,7 @@ use highwater_tests::workload::client_run::{ClientRun, MAX_ON_THEIR_WAY};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{BROKERS, Scene, calm, lingering, rounds};
+use crate::cluster::scene::{BROKERS, Scene, calm, lingering, rounds};
 
 /// When so many records are acknowledged, every partition has its leader again.
 const MORE_THAN_ON_THEIR_WAY: u64 = 2 * MAX_ON_THEIR_WAY as u64;

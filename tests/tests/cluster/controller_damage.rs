@@ -10,9 +10,9 @@ use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
 use highwater_tests::process::Broker;
 use highwater_tests::workload::api::Api;
 
-use crate::damage::{assert_equal_replicas, replicas};
-use crate::recover::{lost_with, recover};
-use crate::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
+use crate::cluster::damage::{assert_equal_replicas, replicas};
+use crate::cluster::recover::{lost_with, recover};
+use crate::cluster::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
 
 /// The reasons of a broker's health findings.
 pub(crate) fn reasons(scene: &Scene, broker: u32) -> BTreeSet<String> {

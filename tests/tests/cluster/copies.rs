@@ -11,8 +11,8 @@ use highwater_tests::process::{Broker, Finished, START_TIMEOUT};
 use highwater_tests::workload::api::Api;
 use highwater_tests::workload::read_all;
 
-use crate::controller_damage::{offline_recover, reasons};
-use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
+use crate::cluster::controller_damage::{offline_recover, reasons};
+use crate::cluster::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// Stops all brokers and copies their data directories. The copies have other ports, and seeds that
 /// name only each other.

@@ -15,10 +15,10 @@ use highwater_tests::workload::api::{Api, Failure, named};
 use highwater_tests::workload::{Load, places};
 use v1::fetched_partition::Data;
 
-use crate::behind::commit;
-use crate::controller_damage::reasons;
-use crate::recover::findings;
-use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
+use crate::cluster::behind::commit;
+use crate::cluster::controller_damage::reasons;
+use crate::cluster::recover::findings;
+use crate::cluster::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// The findings about replicas that are not whole.
 pub(crate) const ILL: [&str; 4] = [

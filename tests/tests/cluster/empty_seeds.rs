@@ -5,9 +5,9 @@ use std::fs;
 use highwater_client::{Admin, Client, Reassignment, Record, StartOffset};
 use highwater_tests::cluster::Cluster;
 
-use crate::controller_damage::{offline_recover, reasons};
-use crate::recover::recover;
-use crate::scene::{Scene, setup};
+use crate::cluster::controller_damage::{offline_recover, reasons};
+use crate::cluster::recover::recover;
+use crate::cluster::scene::{Scene, setup};
 
 /// The seeds. Broker 4 came later.
 const SEEDS: [u32; 3] = [1, 2, 3];

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_tests::cluster::Cluster;
 use highwater_tests::workload::api::Api;
 
-use crate::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
+use crate::cluster::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
 
 /// Long enough for brokers that would not wait for the others.
 const TOO_EARLY: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! A leader whose process stands still: SIGSTOP.
 
-use crate::scene::{Scene, lingering, rounds, wait_for_acks_in};
+use crate::cluster::scene::{Scene, lingering, rounds, wait_for_acks_in};
 
 #[test]
 fn a_frozen_leader_is_replaced_and_acknowledges_nothing_when_it_thaws() {

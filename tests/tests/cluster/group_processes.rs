@@ -15,7 +15,7 @@ use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::scene::{BROKERS, Scene, rounds};
+use crate::cluster::scene::{BROKERS, Scene, rounds};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";

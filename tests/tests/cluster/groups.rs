@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::scene::{BROKERS, Scene, rounds};
+use crate::cluster::scene::{BROKERS, Scene, rounds};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_tests::process::Broker;
 
-use crate::scene::{Scene, calm, setup, wait_for_acks_in};
+use crate::cluster::scene::{Scene, calm, setup, wait_for_acks_in};
 
 /// Long enough to be taken in, or refused.
 const REFUSED_WITHIN: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use highwater_tests::workload::api::named;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{BROKERS, Scene, calm, rounds, wait_for_acks_in};
+use crate::cluster::scene::{BROKERS, Scene, calm, rounds, wait_for_acks_in};
 
 #[test]
 fn nothing_acknowledged_is_lost_or_doubled_when_brokers_are_killed() {

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{Scene, calm, rounds, setup, wait_for_acks_in};
+use crate::cluster::scene::{Scene, calm, rounds, setup, wait_for_acks_in};
 
 const TOPIC: &str = "events";
 /// One more than replicas, so that there is somewhere to go.

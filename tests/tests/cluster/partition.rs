@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::scene::{Scene, lingering, rounds, wait_for_acks_in};
+use crate::cluster::scene::{Scene, lingering, rounds, wait_for_acks_in};
 
 #[test]
 fn a_leader_that_is_cut_off_is_replaced_and_acknowledges_nothing_more() {

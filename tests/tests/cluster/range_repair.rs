@@ -13,9 +13,9 @@ use highwater_tests::process::Setup;
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::PATIENCE;
 
-use crate::damage::{ILL, assert_equal_replicas, held, replicas};
-use crate::recover::{client, findings};
-use crate::scene::{BROKERS, Scene, setup};
+use crate::cluster::damage::{ILL, assert_equal_replicas, held, replicas};
+use crate::cluster::recover::{client, findings};
+use crate::cluster::scene::{BROKERS, Scene, setup};
 
 /// Records of a kilobyte each: enough for several segments.
 const RECORDS: usize = 300;

@@ -14,8 +14,8 @@ use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::Api;
 
-use crate::damage::{held, lose_unapplied_entries, without_checkpoints};
-use crate::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
+use crate::cluster::damage::{held, lose_unapplied_entries, without_checkpoints};
+use crate::cluster::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// Replicas of each partition: one is not a majority, while two of three brokers are a majority of
 /// the controller.

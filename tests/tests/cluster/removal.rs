@@ -4,7 +4,7 @@ use highwater_client::{Admin, Reassignment};
 use highwater_tests::cluster::Cluster;
 use highwater_tests::workload::PATIENCE;
 
-use crate::scene::{Scene, setup};
+use crate::cluster::scene::{Scene, setup};
 
 /// Exit status of a broker that the cluster has removed.
 const REMOVED_STATUS: i32 = 3;

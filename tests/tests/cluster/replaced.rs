@@ -8,9 +8,9 @@ use highwater_storage::fs::RealFs;
 use highwater_storage::{Config, Starts, Store};
 use highwater_tests::stamp::Place;
 
-use crate::controller_damage::reasons;
-use crate::damage::{assert_equal_replicas, replicas};
-use crate::scene::{BROKERS, Scene, calm, wait_for_acks_in};
+use crate::cluster::controller_damage::reasons;
+use crate::cluster::damage::{assert_equal_replicas, replicas};
+use crate::cluster::scene::{BROKERS, Scene, calm, wait_for_acks_in};
 
 /// Starts that an older version noted for a directory that it took for a copy of the lost one.
 const TOO_MANY_STARTS: u64 = 9;

@@ -1,6 +1,6 @@
 //! Each broker stopped in order and started again, while it is under load.
 
-use crate::scene::{Scene, calm, wait_for_acks_in};
+use crate::cluster::scene::{Scene, calm, wait_for_acks_in};
 
 #[test]
 fn a_rolling_restart_loses_nothing() {

@@ -9,7 +9,7 @@ use highwater_tests::workload::api::{Api, Failure};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{BROKERS, Scene, rounds, setup};
+use crate::cluster::scene::{BROKERS, Scene, rounds, setup};
 
 /// Topics that are made in each round; every other one is deleted again.
 const TOPICS_PER_ROUND: u32 = 6;

@@ -12,8 +12,8 @@ use std::process::Command;
 use highwater_client::{Client, Offset, Record, StartOffset};
 use rustix::process::Signal;
 
-use crate::group_processes::{Member, addresses};
-use crate::scene::{BROKERS, Scene, rounds};
+use crate::cluster::group_processes::{Member, addresses};
+use crate::cluster::scene::{BROKERS, Scene, rounds};
 
 const WORKERS: u32 = 3;
 const PARTITIONS: u32 = 4;

@@ -6,10 +6,10 @@ use std::fs;
 use highwater_client::{Admin, Client, OfflinePartition, Offset, Producer, Reassignment, Record};
 use highwater_tests::stamp::Place;
 
-use crate::controller_damage::offline_recover;
-use crate::damage::held;
-use crate::recover::{client, findings, lost, name_as_lost, recover};
-use crate::scene::{BROKERS, Scene};
+use crate::cluster::controller_damage::offline_recover;
+use crate::cluster::damage::held;
+use crate::cluster::recover::{client, findings, lost, name_as_lost, recover};
+use crate::cluster::scene::{BROKERS, Scene};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 3;

@@ -6,8 +6,8 @@ use highwater_broker::Broker;
 use highwater_client::access::NewUser;
 use highwater_client::{Client, NewTopic};
 
-use crate::TOPIC;
-use crate::language::{GO, Language, PYTHON};
+use crate::examples::TOPIC;
+use crate::examples::language::{GO, Language, PYTHON};
 
 async fn logs_in(language: Language) {
     let Some(program) = language.program() else {

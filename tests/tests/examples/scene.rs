@@ -13,7 +13,7 @@ use highwater_tests::process::Setup;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::runtime::Runtime;
 
-use crate::language::Program;
+use crate::examples::language::Program;
 
 const BROKERS: u32 = 3;
 const PARTITIONS: u32 = 4;

@@ -4,7 +4,7 @@ use highwater_tests::workload::client_run::ClientRun;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{Scene, rounds, setup};
+use crate::faults::scene::{Scene, rounds, setup};
 
 #[test]
 fn the_client_crate_delivers_each_record_once_and_in_order_over_kills() {

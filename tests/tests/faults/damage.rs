@@ -16,7 +16,7 @@ use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::named;
 use highwater_tests::workload::read_once;
 
-use crate::scene::{Scene, setup};
+use crate::faults::scene::{Scene, setup};
 
 /// What is waited for takes less than this, or never comes.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -13,7 +13,7 @@ use highwater_tests::process::Setup;
 use highwater_tests::skip;
 use highwater_tests::workload::{Load, Sizes, WriterKind, read_all};
 
-use crate::scene::{Scene, setup};
+use crate::faults::scene::{Scene, setup};
 
 const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 48 * MIB;

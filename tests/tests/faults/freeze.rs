@@ -4,7 +4,7 @@ use highwater_proto::Reason;
 use highwater_tests::history::SendOutcome;
 use rustix::process::Signal;
 
-use crate::scene::{Scene, setup};
+use crate::faults::scene::{Scene, setup};
 
 #[test]
 fn a_frozen_broker_times_requests_out_and_then_goes_on() {

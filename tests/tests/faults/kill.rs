@@ -9,7 +9,7 @@ use highwater_tests::workload::Load;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{Scene, rounds, setup};
+use crate::faults::scene::{Scene, rounds, setup};
 
 /// A topic whose segments are small, so that they roll all the time.
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "65536");

@@ -2,7 +2,7 @@
 
 use highwater_client::{Client, Record};
 
-use crate::scene::{Scene, setup};
+use crate::faults::scene::{Scene, setup};
 
 const OPEN_FILES: usize = 256;
 const PARTITIONS: u32 = 400;

@@ -7,7 +7,7 @@ use highwater_tests::history::ReadOutcome;
 use highwater_tests::page_cache::OnDisk;
 use highwater_tests::workload::{PATIENCE, read_once};
 
-use crate::scene::{Scene, setup};
+use crate::faults::scene::{Scene, setup};
 
 /// Produces records one by one, and returns their offsets.
 fn produce(scene: &Scene, count: usize) -> Vec<u64> {

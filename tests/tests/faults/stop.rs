@@ -1,6 +1,6 @@
 //! Orderly stops, and who may use a data directory.
 
-use crate::scene::{Scene, setup};
+use crate::faults::scene::{Scene, setup};
 
 #[test]
 fn a_stop_under_load_loses_nothing() {

@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::scene::{Scene, rounds, setup};
+use crate::faults::scene::{Scene, rounds, setup};
 
 const NAMES: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 const CONFIG: &str = "retention.ms";

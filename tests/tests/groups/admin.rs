@@ -2,7 +2,7 @@
 
 use highwater_client::{GroupState, Offset};
 
-use crate::stage::{GROUP, Stage, TOPIC, receive, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, receive, until};
 
 #[tokio::test]
 async fn an_admin_sees_what_a_topic_holds() {

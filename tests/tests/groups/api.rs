@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::StreamExt;
 use highwater_client::{GroupPartition, MemberDescription, Offset, Record, StartOffset};
 
-use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
 
 fn partition(number: u32) -> GroupPartition {
     GroupPartition {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use highwater_client::{ConsumedRecord, Offset, Processed, StartOffset};
 use tokio::sync::{AcquireError, Semaphore};
 
-use crate::stage::{Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, until};
+use crate::groups::stage::{
+    Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, until,
+};
 
 #[tokio::test]
 async fn a_partition_is_drained_before_it_is_given_away() {

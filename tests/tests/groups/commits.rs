@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use highwater_client::{Committed, Error, Offset, Rebalance};
 
-use crate::stage::{Diary, SHORT, Stage, in_time, places, receive, until};
+use crate::groups::stage::{Diary, SHORT, Stage, in_time, places, receive, until};
 
 #[tokio::test]
 async fn the_next_owner_goes_on_where_the_listener_committed_what_is_revoked() {

@@ -10,7 +10,7 @@ use highwater_client::{
     StartOffset,
 };
 
-use crate::stage::{Stage, TOPIC, in_time, places, receive, until};
+use crate::groups::stage::{Stage, TOPIC, in_time, places, receive, until};
 
 async fn reader(stage: &Stage, start: StartOffset) -> Consumer {
     stage
@@ -217,7 +217,7 @@ async fn a_named_producer_continues_where_its_predecessor_committed() {
     old.send(line("two")).await.unwrap();
 
     let mut new = builder().named("tailer").await.unwrap();
-    let waiting = crate::misuse::told(&stage.client, "waiting for its position");
+    let waiting = crate::groups::misuse::told(&stage.client, "waiting for its position");
     let (position, ()) = tokio::join!(new.last_stored(), async {
         in_time("the report", waiting).await;
         open.abort().await.unwrap();

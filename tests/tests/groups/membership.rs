@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use highwater_client::Reason;
 
-use crate::identity::RawMember;
-use crate::stage::{
+use crate::groups::identity::RawMember;
+use crate::groups::stage::{
     Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, turn_until, until,
 };
 

@@ -11,7 +11,7 @@ use highwater_client::{
     TopicPartition,
 };
 
-use crate::stage::{GROUP, SHORT, Stage, TOPIC, in_time};
+use crate::groups::stage::{GROUP, SHORT, Stage, TOPIC, in_time};
 
 type Program = fn(&Stage) -> LocalBoxFuture<'_, Result<()>>;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_client::{GroupConsumer, Offset, StartOffset};
 
-use crate::stage::{Stage, TOPIC, places, receive, turn_until};
+use crate::groups::stage::{Stage, TOPIC, places, receive, turn_until};
 
 /// A broker with four records in one partition, and a member that commits by itself, but at the end
 /// and before it gives something away.

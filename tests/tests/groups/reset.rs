@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use highwater_client::{GroupConsumerBuilder, Offset, OffsetReset, Reason, Record, StartOffset};
 
-use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until};
 
 fn group(stage: &Stage, reset: OffsetReset) -> GroupConsumerBuilder {
     let consumer = stage.client.consumer().offset_reset(reset);

@@ -9,7 +9,7 @@ use highwater_broker::Broker;
 use highwater_client::{Client, NewTopic, Record};
 use rusqlite::Connection;
 
-use crate::stage::until;
+use crate::groups::stage::until;
 
 /// Payments that are sent before each kill.
 const ROUND: i64 = 1_000;

@@ -5,8 +5,8 @@ use highwater_client::{
     TopicPartition,
 };
 
-use crate::stage::{GROUP, Stage, TOPIC, in_time};
-use crate::transactions::open;
+use crate::groups::stage::{GROUP, Stage, TOPIC, in_time};
+use crate::groups::transactions::open;
 
 fn stage_named(name: &str) -> highwater_client::Stage {
     highwater_client::Stage {

@@ -9,7 +9,7 @@ use highwater_client::{
     TransactionalProducer,
 };
 
-use crate::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
 
 const OUTPUT: &str = "invoices";
 

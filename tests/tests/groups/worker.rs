@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_client::{ConsumedRecord, ProcessingError, StartOffset};
 use tokio::sync::Notify;
 
-use crate::stage::{Diary, Stage, in_time};
+use crate::groups::stage::{Diary, Stage, in_time};
 
 const DEAD: &str = "orders-failed";
 

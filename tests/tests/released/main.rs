@@ -16,3 +16,4 @@ mod protos;
 mod releases;
 mod tasks;
 mod transactions;
+mod upgrade;

@@ -9,8 +9,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic_prost::ProstCodec;
 
-use crate::stage::{builder, create_ada, end_of, endpoint, get, log_in, refusal, wait_for_text};
-use crate::tls::round_trip;
+use crate::security::stage::{
+    builder, create_ada, end_of, endpoint, get, log_in, refusal, wait_for_text,
+};
+use crate::security::tls::round_trip;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

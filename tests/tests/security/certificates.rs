@@ -13,10 +13,10 @@ use rcgen::{
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::stage::{
+use crate::security::stage::{
     alter_ada, create_ada, eventually, failed_login, get, refusal, wait_for_text, with_methods,
 };
-use crate::tls::{Authority, problem, round_trip, showing, write};
+use crate::security::tls::{Authority, problem, round_trip, showing, write};
 
 struct Company {
     files: TempDir,

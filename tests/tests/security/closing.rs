@@ -12,8 +12,8 @@ use rcgen::SanType;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-use crate::stage::{create_ada, get, refusal, wait_for_text, with_methods};
-use crate::tls::{Authority, problem, showing, write};
+use crate::security::stage::{create_ada, get, refusal, wait_for_text, with_methods};
+use crate::security::tls::{Authority, problem, showing, write};
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Phase {

@@ -11,7 +11,7 @@ use highwater_tests::cluster::Cluster;
 use highwater_tests::process::Setup;
 use tonic::transport::Endpoint;
 
-use crate::stage::{WithHeader, eventually};
+use crate::security::stage::{WithHeader, eventually};
 
 const REFUSED: &str = "TOPIC_AUTHORIZATION_FAILED";
 
@@ -22,7 +22,10 @@ impl Ada {
     fn at(cluster: &Cluster, broker: u32) -> Self {
         let address = format!("http://{}", cluster.broker(broker).address());
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
-        Self(WithHeader(channel, crate::passwords::BASIC.to_owned()))
+        Self(WithHeader(
+            channel,
+            crate::security::passwords::BASIC.to_owned(),
+        ))
     }
 
     async fn write(&self) -> Result<(), String> {

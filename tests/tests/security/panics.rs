@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use highwater_client::access::{Mechanism, NewUser, Secret, User, Verifier};
 use highwater_client::{Client, Credentials, Tls};
 
-use crate::stage::{builder, create_ada, log_in};
+use crate::security::stage::{builder, create_ada, log_in};
 
 const SECRET: &str = "correct-horse";
 

@@ -8,11 +8,11 @@ use highwater_proto::v1::alter_user_request::{Action, Delete, SetPassword};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::stage::{
+use crate::security::stage::{
     HOUR_MS, WithHeader, alter_ada, builder, create_ada, end_of, eventually, log_in, refusal,
     verifiers, with_methods,
 };
-use crate::tls::round_trip;
+use crate::security::tls::round_trip;
 
 /// `ada:old`
 pub(crate) const BASIC: &str = "Basic YWRhOm9sZA==";

@@ -10,8 +10,8 @@ use highwater_client::{
     Admin, Client, Credentials, Error, NewTopic, Producer, Reason, Record, StartOffset,
 };
 
-use crate::stage::{builder, get, log_in, with_methods};
-use crate::tls::{Authority, showing, write};
+use crate::security::stage::{builder, get, log_in, with_methods};
+use crate::security::tls::{Authority, showing, write};
 
 /// A broker with the topic `orders`, its administrator, and a client of `ada`, who has no rights.
 async fn start() -> (Broker, Admin, Client) {

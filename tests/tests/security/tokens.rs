@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::stage::{
+use crate::security::stage::{
     HOUR_MS, WithHeader, builder, end_of, endpoint, eventually, failed_login, log_in, refusal,
     wait_for_text,
 };
@@ -164,7 +164,7 @@ async fn any_listed_issuer_and_audience_passes_and_refusals_are_audited_with_the
         let token = &mut config.auth.token;
         (token.issuer, token.audience) = ("v1, v2".into(), "a,b".into());
         (token.groups_claim, token.required_scopes) = ("groups".into(), "events".into());
-        let keys = crate::tls::write(files.path(), "keys", &FIRST.key_set());
+        let keys = crate::security::tls::write(files.path(), "keys", &FIRST.key_set());
         token.keys = keys.display().to_string();
         config.audit.file.clone_from(&audit);
     });

@@ -31,8 +31,8 @@ use highwater_proto::{ApiError, Reason, v1};
 use tonic::transport::{Channel, Endpoint};
 use v1::access_service_client::AccessServiceClient;
 
-use crate::connection::Connection;
-use crate::records::*;
+use crate::kafka::connection::Connection;
+use crate::kafka::records::*;
 
 const TOPIC: Resource<'_> = Resource::Topic("t");
 const GROUP: Resource<'_> = Resource::Group("g");

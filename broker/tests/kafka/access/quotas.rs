@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt as _;
 
 use super::*;
-use crate::metadata::about;
+use crate::kafka::metadata::about;
 
 const ADA: &[(&str, Option<&str>)] = &[("user", Some("ada"))];
 /// A rate at which one of anything is a debt of hours.

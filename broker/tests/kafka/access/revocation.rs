@@ -5,7 +5,7 @@ use std::cell::Cell;
 use futures::future::join_all;
 
 use super::*;
-use crate::replicas::start_brokers;
+use crate::kafka::replicas::start_brokers;
 
 /// Clients of each kind on each broker; `HIGHWATER_REVOCATION_CLIENTS` sets another number.
 const CLIENTS: usize = 2;

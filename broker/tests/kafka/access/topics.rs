@@ -3,7 +3,7 @@
 use highwater_access::Operation::{Create, Delete, Describe, DescribeConfigs};
 
 use super::*;
-use crate::metadata::about;
+use crate::kafka::metadata::about;
 
 const REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 const ANY_TOPIC: Resource<'_> = Resource::Topic("*");

@@ -11,7 +11,7 @@ use highwater_kafka::messages::*;
 use highwater_proto::v1;
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 
-use crate::connection::Connection;
+use crate::kafka::connection::Connection;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

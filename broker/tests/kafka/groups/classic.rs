@@ -262,7 +262,7 @@ async fn a_restart_answers_parked_joins_and_keeps_the_rebalance() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_keeps_its_generation_when_its_coordinator_stops() {
-    let mut brokers = crate::replicas::cluster().await;
+    let mut brokers = crate::kafka::replicas::cluster().await;
     let find = async |brokers: &[Broker]| {
         let port = coordinator(&mut Connection::to(&brokers[0]).await)
             .await

@@ -13,8 +13,8 @@ use highwater_kafka::messages::*;
 use highwater_proto::v1::groups_service_client::GroupsServiceClient;
 use tonic::transport::Channel;
 
-use crate::connection::Connection;
-use crate::records::{self, eventually};
+use crate::kafka::connection::Connection;
+use crate::kafka::records::{self, eventually};
 
 /// Longer than any test.
 const TIMEOUT_MS: i32 = 600_000;

@@ -14,9 +14,9 @@ use v1::placement_service_client::PlacementServiceClient;
 use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::Producer;
-use crate::connection::Connection;
-use crate::records::{create, eventually, grpc};
-use crate::replicas::{start_brokers, until_up};
+use crate::kafka::connection::Connection;
+use crate::kafka::records::{create, eventually, grpc};
+use crate::kafka::replicas::{start_brokers, until_up};
 
 /// The first partition of this topic coordinates `g`. If there is a second, that coordinates `x`.
 const COORDINATORS: &str = "__consumer_groups";

@@ -8,7 +8,7 @@ use highwater_client::{Client, Error, Moves, NewTopic, Record, StartOffset};
 use highwater_tests::workload::PATIENCE;
 use tokio::runtime::Runtime;
 
-use crate::scene::Scene;
+use crate::upgrade::scene::Scene;
 
 const TOPIC: &str = "letters";
 /// Some segments full.

@@ -1,7 +1,5 @@
 //! Kafka's protocol on the wire, against brokers inside the test.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic")]
-
 mod access;
 mod administration;
 mod bad_input;

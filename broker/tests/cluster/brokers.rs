@@ -19,7 +19,7 @@ use v1::groups_service_client::GroupsServiceClient;
 use v1::placement_service_client::PlacementServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 
-use crate::reserved_port::ReservedPort;
+use crate::cluster::reserved_port::ReservedPort;
 
 /// What is waited for takes less than this, or never comes.
 const PATIENCE: Duration = Duration::from_secs(60);

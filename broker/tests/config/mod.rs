@@ -6,8 +6,6 @@
 //! stands what was printed. With `UPDATE_TRANSCRIPTS=1` in the environment the file is rewritten
 //! with what was printed.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::path::Path;
 use std::process::Command;
 

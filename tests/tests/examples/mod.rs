@@ -4,8 +4,6 @@
 //! A language that is not there, or whose packages are not (`examples/setup` gets them), is
 //! skipped, and the test says why. Nothing is downloaded here.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 mod language;
 mod login;
 mod scene;

@@ -1,10 +1,6 @@
 //! Several brokers as one cluster, in one process, over real connections.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test ends where something unexpected happens"
-)]
 
-mod cluster;
+mod brokers;
 mod compaction;
 mod founding;
 mod groups;

@@ -1,7 +1,5 @@
 //! TLS and logins, between the client crate and brokers.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic")]
-
 mod before_login;
 mod certificates;
 mod closing;

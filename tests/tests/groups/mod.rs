@@ -1,7 +1,5 @@
 //! Consumer groups as a program sees them, with the client crate and a broker in one process.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 mod admin;
 mod api;
 mod by_key;

@@ -1,10 +1,8 @@
 //! A cluster is upgraded from a release to this build while programs use it, one broker after the
 //! other, and goes back again.
 //!
-//! `tests/tests/upgrade/run` builds the programs of the releases and runs this. Where they are
-//! already, `RELEASES` names their folder; without it the tests are skipped, and say so.
-
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
+//! `tests/tests/released/upgrade/run` builds the programs of the releases and runs this. Where
+//! they are already, `RELEASES` names their folder; without it the tests are skipped, and say so.
 
 mod readers;
 mod scene;
@@ -33,7 +31,9 @@ const SECOND_RELEASE: &str = "0f0b87e1";
 fn released_cluster(release: &str) -> Option<Scene> {
     let releases = std::env::var_os("RELEASES");
     if releases.is_none() {
-        highwater_tests::skip("no programs of a release: tests/tests/upgrade/run builds them");
+        highwater_tests::skip(
+            "no programs of a release: tests/tests/released/upgrade/run builds them",
+        );
     }
     releases.map(|folder| Scene::new(Path::new(&folder).join(release)))
 }

@@ -5,8 +5,6 @@
 //! cut. The load notes everything that its clients see, and the checker judges it at the end.
 //! `HIGHWATER_TEST_ROUNDS` sets how often the tests do again what they are about.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 mod behind;
 mod chaos;
 mod client_crate;

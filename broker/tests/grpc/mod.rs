@@ -1,8 +1,4 @@
 //! A whole broker, asked over gRPC.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test ends where something unexpected happens"
-)]
 
 mod bad_input;
 mod compressed;

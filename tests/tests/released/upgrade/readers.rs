@@ -13,8 +13,8 @@ use highwater_tests::workload::PATIENCE;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::TOPIC;
-use crate::scene::Scene;
+use crate::upgrade::TOPIC;
+use crate::upgrade::scene::Scene;
 
 pub(crate) const GROUPS: [&str; 2] = [TODAY, RELEASED];
 const TODAY: &str = "today";

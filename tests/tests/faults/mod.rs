@@ -4,8 +4,6 @@
 //! clients see, and the checker judges it at the end. `HIGHWATER_TEST_ROUNDS` sets how often the
 //! broker is killed in the tests that do so in a loop.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
-
 mod client_crate;
 mod damage;
 mod disk_full;
