@@ -52,6 +52,9 @@ pub use real::RealFs;
 pub use sendfile::FileRegion;
 pub use sim::{CrashMode, Fault, Image, SimFs};
 
+/// What files are padded and filled with.
+pub(crate) static ZEROS: [u8; 128 << 10] = [0; _];
+
 /// The result of an operation on files.
 pub type Result<T> = std::result::Result<T, Error>;
 

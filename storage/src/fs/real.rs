@@ -14,14 +14,11 @@ use super::discard::Discard;
 use super::mmap::FileMap;
 use super::spares::Spares;
 use super::write_back::{Dirty, WriteBack};
-use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
+use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result, ZEROS};
 use crate::{SlowKind, SlowLog};
 
 /// Slices per `pwritev`; the kernel's own limit.
 const MAX_SLICES_PER_WRITE: usize = 1024;
-
-/// Bytes written at a time where the file system cannot allocate.
-static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
 /// A directory of the operating system.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use super::supply::{JournalFile, Supply};
 use super::turn::{Ticket, Turn};
 use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result, Scope};
-use crate::fs::{self, Fs};
+use crate::fs::{self, Fs, ZEROS};
 use crate::log::{Frontier, sync_or_poison};
 use crate::mutex::lock;
 use crate::poison::Poison;
@@ -26,8 +26,6 @@ const SMALL_GROUP_BYTES: u64 = 16 << 10;
 const SPARE_BUFFERS: usize = 64;
 /// The largest buffer kept; an unusually large turn must not hold its memory for ever.
 const SPARE_BUFFER_BYTES: usize = 4 << 20;
-
-static ZEROS: [u8; ZERO_AHEAD_LEN] = [0; ZERO_AHEAD_LEN];
 
 /// Draws random numbers.
 pub(crate) type Random = Arc<Mutex<dyn FnMut() -> u64 + Send>>;
@@ -434,7 +432,9 @@ impl Current {
             return Ok(());
         }
         let left = second_header_position(open.file.len()) - from;
-        let len = usize::try_from(left).unwrap_or(usize::MAX).min(ZEROS.len());
+        let len = usize::try_from(left)
+            .unwrap_or(usize::MAX)
+            .min(ZERO_AHEAD_LEN);
         open.initialized = from + len as u64;
         match open.file.write_all_at(&ZEROS[..len], from) {
             // There may still be room for the group itself.

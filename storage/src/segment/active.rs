@@ -7,10 +7,9 @@ use super::error::Result;
 use super::file::Segment;
 use super::sealed::SealedSegment;
 use super::{SegmentEnd, SegmentSpec};
-use crate::config::{BLOCK_BYTES, BLOCK_LEN};
+use crate::config::BLOCK_BYTES;
 use crate::frame::{self, Decoded, EncodedFrame, FrameHeader};
-
-static ZEROS: [u8; BLOCK_LEN] = [0; _];
+use crate::fs::ZEROS;
 
 /// A segment that takes frames at its end. There is one writer.
 #[derive(Debug)]
