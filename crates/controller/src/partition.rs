@@ -182,6 +182,15 @@ impl Partition {
         !self.lost.contains(&replica.id) && !lost.contains(&replica.broker)
     }
 
+    /// Whether a majority of `replicas` remains when those on the `lost` brokers are given up.
+    pub fn keeps_majority(
+        &self,
+        replicas: &[ReplicaAssignment],
+        lost: &BTreeSet<BrokerId>,
+    ) -> bool {
+        replicas.iter().filter(|at| self.keeps(at, lost)).count() * 2 > replicas.len()
+    }
+
     /// The replicas that it has or will have.
     pub fn coming(&self) -> &[ReplicaAssignment] {
         match &self.reassignment {

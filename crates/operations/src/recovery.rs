@@ -139,8 +139,20 @@ impl Recovery {
         recover: RecoverPartition,
     ) -> Result<(), ApiError> {
         caller.may(Permission::Alter, Resource::Cluster)?;
-        self.check(&recover)?;
-        self.check_voters(&recover).await?;
+        if recover.lost.len() > MAX_BROKERS {
+            let message = format!("`lost_broker_ids` names more than {MAX_BROKERS} brokers");
+            return Err(ApiError::new(Reason::InvalidRequest, message));
+        }
+        let (image, index) = (self.partitions.cluster.image(), recover.partition);
+        let topic = image
+            .any_topic_named(&recover.topic)
+            .ok_or_else(|| unknown_topic(&recover.topic))?;
+        let partition = topic.partition(index).ok_or_else(|| {
+            let message = format!("topic {} has no partition {index}", topic.name);
+            ApiError::new(Reason::UnknownTopicOrPartition, message)
+        })?;
+        self.check(&recover, topic, partition)?;
+        self.check_voters(&recover, topic, partition).await?;
         self.check_lost(&recover).await?;
         let told = recover.clone();
         let has_transactions = self.has_open_transactions(&told).await;
@@ -316,20 +328,13 @@ impl Recovery {
 
     /// Checks that this broker holds the replica to recover from and that the partition is
     /// leaderless.
-    fn check(&self, recover: &RecoverPartition) -> Result<(), ApiError> {
-        if recover.lost.len() > MAX_BROKERS {
-            let message = format!("`lost_broker_ids` names more than {MAX_BROKERS} brokers");
-            return Err(ApiError::new(Reason::InvalidRequest, message));
-        }
-        let index = recover.partition;
-        let image = self.partitions.cluster.image();
-        let topic = image
-            .any_topic_named(&recover.topic)
-            .ok_or_else(|| unknown_topic(&recover.topic))?;
-        let partition = topic.partition(index).ok_or_else(|| {
-            let message = format!("topic {} has no partition {index}", topic.name);
-            ApiError::new(Reason::UnknownTopicOrPartition, message)
-        })?;
+    fn check(
+        &self,
+        recover: &RecoverPartition,
+        topic: &Topic,
+        partition: &Partition,
+    ) -> Result<(), ApiError> {
+        let (image, index) = (self.partitions.cluster.image(), recover.partition);
         let beginner = image.beginner(topic, partition);
         let beginner = beginner.filter(|at| at.broker == self.partitions.me());
         let survivor = partition.replica_on(self.partitions.me()).copied();
@@ -354,26 +359,28 @@ impl Recovery {
     /// Checks what the controller cannot know if a majority of the placed replicas remains: that a
     /// reassigned partition lacks a majority of the voters that it has now, as its new replicas
     /// count only once they are promoted, or that a cached one elects nobody.
-    async fn check_voters(&self, recover: &RecoverPartition) -> Result<(), ApiError> {
-        let (image, index) = (self.partitions.cluster.image(), recover.partition);
-        let in_doubt = image.any_topic_named(&recover.topic).and_then(|topic| {
-            let partition = topic
-                .partition(index)
-                .filter(|at| at.reassignment.is_some() || topic.config.write_caching)?;
-            let here = Arc::clone(self.partitions.hosted.load().replica(topic.id, index)?);
-            Some((topic, partition, here))
-        });
-        let Some((topic, partition, here)) = in_doubt else {
+    async fn check_voters(
+        &self,
+        recover: &RecoverPartition,
+        topic: &Topic,
+        partition: &Partition,
+    ) -> Result<(), ApiError> {
+        let index = recover.partition;
+        let is_in_doubt = (partition.reassignment.is_some() || topic.config.write_caching)
+            && partition.keeps_majority(&partition.replicas, &recover.lost);
+        let here = self
+            .partitions
+            .hosted
+            .load()
+            .replica(topic.id, index)
+            .cloned();
+        let Some(here) = here.filter(|_| is_in_doubt) else {
             return Ok(());
         };
         let kept = partition
             .everybody()
             .filter(|at| partition.keeps(at, &recover.lost));
         let kept: Vec<_> = kept.map(|at| at.id).collect();
-        let old = &partition.replicas;
-        if old.iter().filter(|at| kept.contains(&at.id)).count() * 2 <= old.len() {
-            return Ok(());
-        }
         let election = self.partitions.election(topic.id, index, partition);
         if topic.config.write_caching && election.is_some_and(|election| election.is_stuck()) {
             return Ok(());

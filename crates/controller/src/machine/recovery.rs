@@ -116,13 +116,13 @@ impl ControllerMachine {
         let left = partition.replicas.iter().filter(is_left).count();
         // While its voters change, it needs a majority of the new ones too. Only the survivor knows
         // whether they vote yet, and its broker has checked that.
-        let lacks_target = partition.reassignment.as_ref().is_some_and(|moving| {
-            moving.target.iter().filter(is_left).count() * 2 <= moving.target.len()
-        });
+        let keeps_majority = |replicas| partition.keeps_majority(replicas, &command.lost);
+        let moving = partition.reassignment.as_ref();
+        let lacks_target = moving.is_some_and(|moving| !keeps_majority(&moving.target));
         // After a power loss a cached partition may need all its replicas. The survivor's broker
         // has checked that it elects nobody.
         let lacks_cached = topic.config.write_caching && left < partition.replicas.len();
-        if left * 2 > partition.replicas.len() && !lacks_target && !lacks_cached {
+        if keeps_majority(&partition.replicas) && !lacks_target && !lacks_cached {
             return cannot(format!(
                 "{left} of {} replicas remain. That is a majority, so no recovery is needed",
                 partition.replicas.len()
