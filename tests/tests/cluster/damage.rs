@@ -332,6 +332,9 @@ fn damaged_coordinators_of_groups_become_whole_and_the_groups_go_on() {
     }
     scene.cluster.start(victim).unwrap();
     scene.wait_for("a cluster that is well", || {
+        for finding in findings(&scene, "LOG_DAMAGED") {
+            assert!(!finding.message.contains("repair"), "{finding:?}");
+        }
         // Unlike the findings, a scrub tells of the damage from the start on.
         let scrubbed = scene
             .runtime

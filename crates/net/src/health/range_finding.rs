@@ -128,3 +128,51 @@ impl From<RangeFinding<'_>> for HealthFinding {
         finding(state, "SEGMENT_DAMAGED", message)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use highwater_storage::{DamageKind, MissingFrames, Offset, RaftIndex};
+
+    use super::*;
+
+    fn told(prospect: &Prospect) -> (HealthState, String) {
+        let missing = MissingFrames {
+            from: RaftIndex(7),
+            to: RaftIndex(9),
+            from_offset: Offset(500),
+            to_offset: Offset(800),
+        };
+        let range = DamagedRange {
+            missing,
+            kind: DamageKind::Gap,
+            reason: "a segment is gone".into(),
+        };
+        let found = RangeFinding {
+            topic: "t",
+            partition: PartitionIndex(2),
+            range: &range,
+            range_count: 1,
+            prospect,
+            setback: "the disk is full",
+            repair_command: "repair",
+        };
+        found.outlook()
+    }
+
+    #[test]
+    fn records_that_others_may_hold_are_saved_before_the_last_resort() {
+        let (state, advice) = told(&Prospect::Scattered(vec![BrokerId(2), BrokerId(3)]));
+        assert_eq!(state, HealthState::Critical);
+        let (first, last) = advice.split_once("The last resort").unwrap();
+        assert!(first.contains("Brokers 2, 3 may still hold"), "{advice}");
+        assert!(first.contains("consume t -p 2 -o 500 -n 300`"), "{advice}");
+        assert!(last.ends_with("`repair --include-replicated`"), "{advice}");
+    }
+
+    #[test]
+    fn a_move_that_holds_up_the_rebuild_is_to_be_cancelled() {
+        let (state, advice) = told(&Prospect::AwaitChange);
+        assert_eq!(state, HealthState::Warning);
+        assert!(advice.ends_with("`highwater cluster cancel`"), "{advice}");
+    }
+}
