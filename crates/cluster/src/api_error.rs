@@ -377,12 +377,13 @@ mod tests {
 
     #[test]
     fn messages_of_refusals_say_what_to_do() {
-        for refusal in [
-            Refusal::NotLeader { leader: None },
-            Refusal::Busy { limit: "mailbox" },
-            Refusal::DiskFull,
+        for (refusal, advice) in [
+            (Refusal::NotLeader { leader: None }, "ask its leader"),
+            (Refusal::Busy { limit: "mailbox" }, "Try again shortly"),
+            (Refusal::DiskFull, "free space, or delete or trim topics"),
         ] {
             let error = of_raft(&refusal);
+            assert!(error.message.ends_with(advice), "{error}");
             assert!(
                 error.is_retriable() && error.retry_after.is_some(),
                 "{error}"

@@ -77,7 +77,8 @@ fn missing_and_wrong_claims_are_named() {
             assert_eq!(with_claim(name, value), Err(Error::Claim(name.into())));
         }
     }
-    assert!(with_claim("iss", json!("https://issuer.test.example")).is_err());
+    let longer = with_claim("iss", json!("https://issuer.test.example"));
+    assert_eq!(longer, Err(Error::Claim("iss".into())));
     assert!(with_claim("aud", json!(["other", AUDIENCE])).is_ok());
 }
 
@@ -89,7 +90,8 @@ fn groups_come_from_nested_and_dotted_claims() {
         with_claim("realm.roles", json!("ops")).unwrap().groups,
         ["ops"]
     );
-    assert!(with_claim("realm.roles", json!([1])).is_err());
+    let numbers = with_claim("realm.roles", json!([1]));
+    assert_eq!(numbers, Err(Error::Claim("realm.roles".into())));
 }
 
 #[test]
@@ -102,7 +104,8 @@ fn clocks_may_differ_by_the_skew() {
     assert!(with_claim("nbf", json!(1030)).is_ok());
     assert_eq!(with_claim("nbf", json!(1600)), Err(Error::NotYetValid(600)));
     assert!(with_claim("exp", json!(1e300)).is_ok());
-    assert!(with_claim("exp", json!(-1e300)).is_err());
+    let ancient = with_claim("exp", json!(-1e300));
+    assert!(matches!(ancient, Err(Error::Expired(_))), "{ancient:?}");
 }
 
 #[test]

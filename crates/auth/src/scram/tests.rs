@@ -78,7 +78,9 @@ fn a_recorded_exchange_cannot_be_replayed() {
     let recorded = messages(b"right", &verifiers);
     let first = ClientFirst::parse(recorded[0].as_bytes()).unwrap();
     let server = Server::new(first, &verifiers[0], "another");
-    assert!(server.verify(recorded[2].as_bytes(), &verifiers).is_err());
+    let refusal = server.verify(recorded[2].as_bytes(), &verifiers).err();
+    let foreign = "the final SCRAM message does not belong to this exchange";
+    assert_eq!(refusal.map(|refusal| refusal.0), Some(foreign));
 }
 
 #[test]
