@@ -4,6 +4,7 @@ mod chance;
 mod classic;
 mod room;
 mod stage;
+mod stored;
 mod transactions;
 
 use std::path::Path;
