@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use highwater_proto::TopicIdPartition;
 
-use super::classic::{Phase, consumer};
+use super::classic::{Phase, consumer_protocol};
 use super::command::{Commit, CommitItem, DeleteOffsets, FetchOffsets, KafkaCommit};
 use super::error::Error;
 use super::event::Change;
-use super::group::Group;
-use super::member::Epoch;
+use super::group::{Epoch, Group};
 
 /// Decides which offsets of a commit are accepted, and why the others are not.
 ///
@@ -153,9 +152,11 @@ pub(super) fn delete(
 ) -> Result<(Option<Change>, Vec<Option<Error>>), Error> {
     let group = group.ok_or(Error::UnknownGroup)?;
     let read: BTreeSet<_> = match &group.classic {
-        Some(classic) => consumer::subscribed(classic, &delete.catalog).ok_or(Error::NotEmpty {
-            members: group.member_count(),
-        })?,
+        Some(classic) => {
+            consumer_protocol::subscribed(classic, &delete.catalog).ok_or(Error::NotEmpty {
+                members: group.member_count(),
+            })?
+        }
         None => {
             let topics = group
                 .records

@@ -3,7 +3,7 @@
 use highwater_consensus::machine::Refusal;
 use highwater_proto::Reason;
 
-use super::member::Epoch;
+use super::group::Epoch;
 
 /// Why a coordinator refused a command. All but [`Refusal::Indefinite`] are definite: the command
 /// wrote nothing.

@@ -7,7 +7,8 @@ use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::classic::group::Change as ClassicChange;
 use super::command::CommitItem;
-use super::member::{CurrentAssignment, Epoch, Member};
+use super::consumer::member::{CurrentAssignment, Member};
+use super::group::Epoch;
 use super::offsets::CommittedOffset;
 use super::transaction::Owner;
 use super::transaction::table::Change as TransactionChange;

@@ -1,13 +1,32 @@
 //! The members of one group and their assignments.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::classic::group::ClassicGroup;
+use super::consumer::member::{CurrentAssignment, MemberRecord};
 use super::event::Change;
-use super::member::{CurrentAssignment, Epoch, MemberRecord};
+
+/// A counter of a group's changes, starting at 0. A member's epoch is the group epoch at which it
+/// was last assigned partitions or, over Kafka's protocol, finished revoking some.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Epoch(pub u64);
+
+impl Epoch {
+    /// The next epoch.
+    pub(super) fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
+impl fmt::Display for Epoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 /// The membership of one group.
 ///

@@ -6,18 +6,8 @@
 //! leader keeps. "The leader" in this crate is that Raft leader, unless the text is about the
 //! member that leads a classic group.
 //!
-//! The protocol is that of KIP-848. Each change of members, subscriptions or topics gives the group
-//! a new *target* assignment, computed immediately by an [`Assignor`]. Each member converges on its
-//! target through its own heartbeats, without waiting for unaffected members:
-//!
-//! - A member is told to revoke partitions that are not in its target. No other member gets them
-//!   until it confirms that, or is fenced.
-//! - Free partitions of its target are assigned to it after it has revoked the others.
-//! - Whenever a member is assigned partitions, it gets a new *member epoch* from a monotonic
-//!   counter of the group. This identifies heartbeats and commits that predate an assignment.
-//! - A commit is accepted for a partition that the member has owned at least since the epoch in the
-//!   commit. So it is never rejected just because a heartbeat overtook it, and a fenced member's
-//!   commits are always rejected.
+//! A group is of one of two kinds: a *consumer* group, whose protocol is that of KIP-848, or a
+//! [`classic`] one.
 //!
 //! A member whose session times out, or that does not revoke partitions within its rebalance
 //! timeout, is removed by an event that the leader proposes. These timers are not replicated. A new
@@ -29,8 +19,6 @@
 //! Committed offsets are keyed by topic id, so a recreated topic starts without any. They outlive
 //! the members, and expire once the group has been empty for the retention time.
 //!
-//! Kafka's clients speak the same protocol in another [`Dialect`], or the older [`classic`] one.
-//!
 //! The same coordinators decide each [`transaction`].
 
 mod assignor;
@@ -38,16 +26,14 @@ mod catalog;
 pub mod classic;
 mod command;
 mod commit;
-mod dialect;
+mod consumer;
 mod error;
 mod event;
 mod group;
 mod group_update;
 mod heard;
-mod heartbeat;
 mod leader_notes;
 mod machine;
-mod member;
 mod offsets;
 mod published;
 mod replica;
@@ -70,12 +56,12 @@ pub use command::{
     Command, Commit, CommitItem, DeleteOffsets, ExpiredMember, Expiry, FetchOffsets, Heartbeat,
     HeartbeatKind, KafkaCommit, Response,
 };
-pub use dialect::{Dialect, Omitted};
+pub use consumer::dialect::{Dialect, Omitted};
 pub use error::Error;
+pub use group::Epoch;
 pub use heard::Heard;
 pub use leader_notes::RemovedMember;
 pub use machine::{CoordinatorMachine, Limits};
-pub use member::Epoch;
 pub use offsets::CommittedOffset;
 pub use published::CoordinatorView;
 pub use replica::CoordinatorReplica;

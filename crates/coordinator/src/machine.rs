@@ -18,17 +18,18 @@ use super::classic::rebalance::Rebalance;
 use super::command::{
     Command, CommitItem, ExpiredMember, Expiry, FetchOffsets, Heartbeat, HeartbeatKind, Response,
 };
+use super::consumer::member::MemberRecord;
+use super::consumer::{dialect, heartbeat, target};
 use super::error::Error;
 use super::event::{Change, Event};
 use super::group::Group;
 use super::group_update::GroupUpdate;
-use super::member::MemberRecord;
 use super::offsets::Offsets;
 use super::snapshot::{self, BadSnapshot};
 use super::state::State;
 use super::transaction::table::Table;
 use super::transaction::{Owner, Transaction};
-use super::{commit, dialect, heartbeat, subscription, view, wire};
+use super::{commit, subscription, view, wire};
 
 /// Maximum groups changed by one entry during a scan of all groups, so that entries stay small
 /// enough to replicate fast.
@@ -415,10 +416,10 @@ impl CoordinatorMachine {
                 continue;
             }
             let mut update = GroupUpdate::new(id, Some(group));
-            if !update.resolve_with(&mut resolver) {
+            if !target::resolve_with(&mut update, &mut resolver) {
                 continue;
             }
-            update.retarget(Some(catalog));
+            target::retarget(&mut update, Some(catalog));
             events.extend(update.into_events());
             changed += 1;
             if changed == GROUPS_PER_ENTRY {

@@ -7,8 +7,8 @@ use highwater_proto::TopicIdPartition;
 use prost::Message as _;
 
 use super::classic::group::{Change, ClassicGroup};
+use super::consumer::member::{CurrentAssignment, Member, MemberRecord};
 use super::group::Group;
-use super::member::{CurrentAssignment, Member, MemberRecord};
 use super::transaction::{Owner, Transaction};
 
 /// A tag and a length, or a tag and a number of 32 bits.

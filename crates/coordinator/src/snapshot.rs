@@ -7,12 +7,12 @@ use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
 use prost::Message;
 
-use super::classic;
+use super::consumer::member::{CurrentAssignment, Member, MemberRecord};
 use super::group::Group;
-use super::member::{CurrentAssignment, Member, MemberRecord};
 use super::offsets::Offsets;
 use super::state::{Entry, State};
 use super::wire as codec;
+use super::{classic, consumer};
 
 /// Version of a snapshot with a classic group, which older brokers would silently drop.
 pub(super) const CLASSIC_VERSION: u32 = 2;
@@ -30,9 +30,9 @@ pub struct BadSnapshot {
 /// Encodes the state. Equal states give equal bytes.
 pub(super) fn encode(state: &State) -> Bytes {
     let encode_record = |record: &MemberRecord| wire::CoordinatedMemberState {
-        member: Some(codec::encode_member(&record.member)),
-        target: Some(codec::encode_target("", record.target.iter())),
-        held: Some(codec::encode_held("", &record.held)),
+        member: Some(consumer::wire::encode_member(&record.member)),
+        target: Some(consumer::wire::encode_target("", record.target.iter())),
+        held: Some(consumer::wire::encode_held("", &record.held)),
     };
     let encode_group = |(id, entry): (&Arc<str>, &Entry)| {
         let group = &entry.group;
@@ -125,8 +125,9 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
 }
 
 fn add_member(group: &mut Group, wire: wire::CoordinatedMemberState) -> Result<(), String> {
-    let member: Member = codec::decode_member(wire.member.ok_or("a member's record is missing")?)?;
-    let held: CurrentAssignment = codec::decode_held(wire.held.unwrap_or_default())?;
+    let member: Member =
+        consumer::wire::decode_member(wire.member.ok_or("a member's record is missing")?)?;
+    let held: CurrentAssignment = consumer::wire::decode_held(wire.held.unwrap_or_default())?;
     let target = codec::decode_indexes(wire.target.unwrap_or_default().partitions)?;
     let id = Arc::clone(&member.id);
     let mut own = |partition: TopicIdPartition| {

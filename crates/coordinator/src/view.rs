@@ -9,10 +9,10 @@ use highwater_proto::TopicIdPartition;
 use super::assignor::Assignor;
 use super::catalog::Catalog;
 use super::classic::{self, Generation, Phase};
-use super::group::Group;
-use super::group_update::assignor_of;
+use super::consumer::target::assignor_of;
+use super::consumer::view::describe_member;
+use super::group::{Epoch, Group};
 use super::leader_notes::RemovedMember;
-use super::member::{Epoch, MemberRecord};
 use super::state::Entry;
 use super::subscription::Subscription;
 
@@ -193,40 +193,6 @@ pub(super) fn describe(id: &Arc<str>, group: &Group, catalog: &Catalog) -> Group
         members,
         empty_since_ms: group.empty_since_ms,
         removed: Vec::new(),
-    }
-}
-
-fn describe_member(record: &MemberRecord) -> MemberView {
-    let (member, held) = (&record.member, &record.held);
-    let state = if held.is_away {
-        MemberState::Away
-    } else if !held.revoking.is_empty()
-        || held.assigned.keys().any(|has| !record.target.contains(has))
-    {
-        MemberState::Revoking
-    } else if record.is_settled() {
-        MemberState::Stable
-    } else {
-        MemberState::Waiting
-    };
-    MemberView {
-        id: Arc::clone(&member.id),
-        instance: member.instance.clone(),
-        client_id: member.client_id.clone(),
-        client_host: member.client_host.clone(),
-        rack: member.rack.clone(),
-        epoch: held.epoch,
-        state,
-        subscription: member.subscription.clone(),
-        assigned: held.assigned.keys().copied().collect(),
-        revoking: held.revoking.keys().copied().collect(),
-        target: record.target.iter().copied().collect(),
-        session_timeout_ms: member.session_timeout_ms,
-        assignor: member.assignor,
-        rebalance_timeout_ms: member.rebalance_timeout_ms,
-        clock: None,
-        paused: Vec::new(),
-        classic: None,
     }
 }
 

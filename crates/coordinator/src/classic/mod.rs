@@ -17,7 +17,7 @@
 //! the next member that joins, and keeps its offsets.
 
 mod command;
-pub(crate) mod consumer;
+pub(crate) mod consumer_protocol;
 pub(crate) mod deadlines;
 pub(crate) mod group;
 mod join;

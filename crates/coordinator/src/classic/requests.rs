@@ -7,9 +7,9 @@ use super::group::{Change, Phase};
 use super::join;
 use super::rebalance::Rebalance;
 use crate::command::Expiry;
+use crate::consumer::heartbeat;
 use crate::error::Error;
 use crate::group_update::GroupUpdate;
-use crate::heartbeat;
 use crate::machine::Limits;
 
 /// Decides a request and adds the events to `update`, which must be discarded on error.

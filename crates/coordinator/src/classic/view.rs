@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::consumer;
+use super::consumer_protocol;
 use super::group::{ClassicGroup, Member, Phase};
 use crate::catalog::Catalog;
-use crate::member::Epoch;
+use crate::group::Epoch;
 use crate::subscription::Subscription;
 use crate::view::{ClassicBytes, MemberState, MemberView};
 
@@ -28,7 +28,7 @@ fn describe(group: &ClassicGroup, member: &Member, catalog: &Catalog) -> MemberV
         Phase::Preparing if member.is_awaited => MemberState::Revoking,
         _ => MemberState::Waiting,
     };
-    let assigned = consumer::assignment(group, member, catalog);
+    let assigned = consumer_protocol::assignment(group, member, catalog);
     let assigned = assigned
         .filter(|_| generation.is_assigned)
         .unwrap_or_default();
@@ -43,7 +43,7 @@ fn describe(group: &ClassicGroup, member: &Member, catalog: &Catalog) -> MemberV
         state,
         subscription: Subscription {
             readable: None,
-            names: consumer::subscription(group, member).unwrap_or_default(),
+            names: consumer_protocol::subscription(group, member).unwrap_or_default(),
             regex: None,
         },
         target: assigned.clone(),

@@ -8,7 +8,7 @@ use highwater_proto::TopicId;
 
 use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::catalog::Catalog;
-use crate::classic::{Phase, consumer};
+use crate::classic::{Phase, consumer_protocol};
 use crate::command::Response;
 use crate::event::{Change, Event};
 use crate::offsets::Offsets;
@@ -72,7 +72,7 @@ impl CoordinatorMachine {
         if !is_due {
             return None;
         }
-        let mut kept: BTreeSet<_> = consumer::subscribed(group, catalog)?;
+        let mut kept: BTreeSet<_> = consumer_protocol::subscribed(group, catalog)?;
         kept.extend(offsets.topics_committed_after(until_ms));
         // The catalog may be behind, so a topic that it lacks may be subscribed to.
         let topics = offsets.iter().map(|(partition, _)| partition.topic);

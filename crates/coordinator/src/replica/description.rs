@@ -9,10 +9,10 @@ use super::CoordinatorReplica;
 use crate::catalog::Catalog;
 use crate::classic::Profile;
 use crate::command::{Command, ExpiredMember, Expiry, Response};
+use crate::consumer::member::MemberRecord;
 use crate::error::Error;
 use crate::heard::{Heard, SoftUpdate};
 use crate::leader_notes::RemovedMember;
-use crate::member::MemberRecord;
 use crate::view::MemberState;
 
 /// Maximum removed members listed in a group description.

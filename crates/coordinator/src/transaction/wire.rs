@@ -15,7 +15,7 @@ use super::{
     Transaction,
 };
 use crate::command::{Commit, CommitItem};
-use crate::member::Epoch;
+use crate::group::Epoch;
 use crate::wire::{decode_indexes, decode_offset, encode_indexes, encode_offset};
 
 const PHASES: [(Phase, WirePhase); 7] = [

@@ -5,22 +5,23 @@ use std::sync::Arc;
 
 use highwater_proto::TopicIdPartition;
 
-use super::command::{Expiry, Heartbeat, HeartbeatKind, Response};
 use super::dialect::Dialect;
-use super::error::Error;
-use super::event::Change;
-use super::group::Group;
-use super::group_update::GroupUpdate;
-use super::machine::Limits;
-use super::member::{CurrentAssignment, Epoch, Member, MemberRecord};
-use super::subscription::Resolver;
-use super::tasks::Tasks;
+use super::member::{CurrentAssignment, Member, MemberRecord};
+use super::target;
+use crate::command::{Expiry, Heartbeat, HeartbeatKind, Response};
+use crate::error::Error;
+use crate::event::Change;
+use crate::group::{Epoch, Group};
+use crate::group_update::GroupUpdate;
+use crate::machine::Limits;
+use crate::subscription::Resolver;
+use crate::tasks::Tasks;
 
 /// Handles a heartbeat and adds the events to `update`, which must be discarded on error.
 ///
 /// # Errors
 /// Why the member is refused.
-pub(super) fn decide(
+pub(crate) fn decide(
     update: &mut GroupUpdate,
     heartbeat: &Heartbeat,
     limits: &Limits,
@@ -36,7 +37,7 @@ pub(super) fn decide(
         HeartbeatKind::Leave => {
             find(update.group(), heartbeat)?;
             remove(update, &heartbeat.member, now_ms);
-            update.retarget(Some(&heartbeat.catalog));
+            target::retarget(update, Some(&heartbeat.catalog));
             return Ok(Response::Done);
         }
         HeartbeatKind::LeaveForAWhile => {
@@ -75,7 +76,7 @@ fn leave_for_a_while(update: &mut GroupUpdate, heartbeat: &Heartbeat) -> Result<
 }
 
 /// Removes members whose timeout still applies, then recomputes the target once.
-pub(super) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], now_ms: i64) {
+pub(crate) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], now_ms: i64) {
     let mut has_removed = false;
     for (member, expiry) in expired {
         let is_over = update
@@ -91,7 +92,7 @@ pub(super) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], n
         }
     }
     if has_removed {
-        update.retarget(None);
+        target::retarget(update, None);
     }
 }
 
@@ -171,7 +172,7 @@ fn join(
         assignor: heartbeat.assignor,
         tasks: tasks_of(heartbeat),
     };
-    let mut must_retarget = update.resolve_subscriptions(&heartbeat.catalog);
+    let mut must_retarget = target::resolve_subscriptions(update, &heartbeat.catalog);
     match (replaced, update.group().record(&member.id)) {
         (Some(old), _) => {
             must_retarget |= needs_new_target(&old.member, &member);
@@ -184,15 +185,15 @@ fn join(
                 ..known.held.as_ref().clone()
             };
             set_held(update, &heartbeat.member, held);
-            update.set_member(member);
+            target::set_member(update, member);
         }
         (None, None) => {
             must_retarget = true;
-            update.set_member(member);
+            target::set_member(update, member);
         }
     }
     if must_retarget {
-        update.retarget(Some(&heartbeat.catalog));
+        target::retarget(update, Some(&heartbeat.catalog));
     }
     Ok(())
 }
@@ -220,7 +221,7 @@ fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>
 fn take_over(update: &mut GroupUpdate, old: &MemberRecord, member: Member, now_ms: i64) {
     let id = Arc::clone(&member.id);
     remove(update, &old.member.id, now_ms);
-    update.set_member(member);
+    target::set_member(update, member);
     if !old.target.is_empty() {
         update.record(Change::TargetSet {
             member: id,
@@ -248,11 +249,14 @@ fn tasks_of(heartbeat: &Heartbeat) -> Tasks {
 fn note_copies(update: &mut GroupUpdate, member: &Member, heartbeat: &Heartbeat) {
     let tasks = member.tasks.with_copies(&heartbeat.task_lags);
     if tasks != member.tasks {
-        update.set_member(Member {
-            tasks,
-            ..member.clone()
-        });
-        update.retarget(Some(&heartbeat.catalog));
+        target::set_member(
+            update,
+            Member {
+                tasks,
+                ..member.clone()
+            },
+        );
+        target::retarget(update, Some(&heartbeat.catalog));
     }
 }
 
@@ -301,9 +305,9 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
         ..before.as_ref().clone()
     };
     let must_retarget = needs_new_target(&before, &member);
-    update.set_member(member);
-    if update.resolve_subscriptions(&heartbeat.catalog) || must_retarget {
-        update.retarget(Some(&heartbeat.catalog));
+    target::set_member(update, member);
+    if target::resolve_subscriptions(update, &heartbeat.catalog) || must_retarget {
+        target::retarget(update, Some(&heartbeat.catalog));
     }
     Ok(())
 }

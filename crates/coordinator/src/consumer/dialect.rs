@@ -1,8 +1,8 @@
 //! How the heartbeats of Kafka's KIP-848 clients differ from those of Highwater's own.
 
-use super::command::{Heartbeat, HeartbeatKind};
-use super::error::Error;
-use super::group::Group;
+use crate::command::{Heartbeat, HeartbeatKind};
+use crate::error::Error;
+use crate::group::Group;
 
 /// The kind of client that sends a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Omitted {
 }
 
 /// Fills in the fields that a Kafka client left out.
-pub(super) fn complete(group: &Group, heartbeat: &mut Heartbeat) -> Result<(), Error> {
+pub(crate) fn complete(group: &Group, heartbeat: &mut Heartbeat) -> Result<(), Error> {
     let Dialect::Kafka(omitted) = heartbeat.dialect else {
         return Ok(());
     };

@@ -1,0 +1,115 @@
+//! Consumer groups and their changes as the protobuf messages of `coordinator_events.proto`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_access::Scope;
+use highwater_access::wire::Wire as _;
+use highwater_proto::TopicIdPartition;
+use highwater_proto::internal::v1 as wire;
+
+use super::member::{CurrentAssignment, Member};
+use crate::assignor::Assignor;
+use crate::group::Epoch;
+use crate::subscription::Subscription;
+use crate::tasks::Tasks;
+use crate::wire::{decode_topic, encode_indexes, encode_topic, partition};
+
+pub(crate) fn encode_member(member: &Member) -> wire::CoordinatedMember {
+    let text = |text: &Option<String>| text.clone().unwrap_or_default();
+    wire::CoordinatedMember {
+        member_id: member.id.to_string(),
+        instance_id: member.instance.as_deref().unwrap_or_default().to_owned(),
+        rack: text(&member.rack),
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        session_timeout_ms: member.session_timeout_ms,
+        topic_names: member.subscription.names.iter().cloned().collect(),
+        readable: member.subscription.readable.as_deref().map(Scope::encode),
+        topic_regex: text(&member.subscription.regex),
+        assignor: member
+            .assignor
+            .map(|assignor| assignor.name().to_owned())
+            .unwrap_or_default(),
+        // Older brokers refuse such a member, because they do not know its assignor.
+        tasks: member.tasks.encode(),
+        topic_ids: member.topics.iter().map(|id| encode_topic(*id)).collect(),
+    }
+}
+
+pub(crate) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, String> {
+    let text = |text: String| (!text.is_empty()).then_some(text);
+    let assignor = text(member.assignor).map(|name| {
+        let unknown = |()| format!("there is no assignor {name}");
+        name.parse::<Assignor>().map_err(unknown)
+    });
+    let readable = member.readable.map(Scope::decode).transpose();
+    Ok(Member {
+        id: member.member_id.into(),
+        instance: text(member.instance_id).map(Arc::from),
+        rack: text(member.rack),
+        client_id: member.client_id,
+        client_host: member.client_host,
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        session_timeout_ms: member.session_timeout_ms,
+        subscription: Subscription {
+            readable: readable.map_err(|error| error.to_string())?.map(Arc::new),
+            names: member.topic_names.into_iter().collect(),
+            regex: text(member.topic_regex),
+        },
+        assignor: assignor.transpose()?,
+        tasks: Tasks::decode(member.tasks.unwrap_or_default())?,
+        topics: member
+            .topic_ids
+            .iter()
+            .map(|id| decode_topic(id))
+            .collect::<Result<_, _>>()?,
+    })
+}
+
+pub(crate) fn encode_target<'a>(
+    member: &str,
+    target: impl Iterator<Item = &'a TopicIdPartition>,
+) -> wire::MemberTargetSet {
+    wire::MemberTargetSet {
+        member_id: member.to_owned(),
+        partitions: encode_indexes(target),
+    }
+}
+
+pub(crate) fn encode_held(member: &str, held: &CurrentAssignment) -> wire::MemberHeldSet {
+    let encode = |held: &BTreeMap<TopicIdPartition, Epoch>| {
+        let one = |(partition, since): (&TopicIdPartition, &Epoch)| wire::HeldPartition {
+            topic_id: encode_topic(partition.topic),
+            partition: partition.index.0,
+            since_epoch: since.0,
+        };
+        held.iter().map(one).collect()
+    };
+    wire::MemberHeldSet {
+        member_id: member.to_owned(),
+        epoch: held.epoch.0,
+        known_epoch: held.known_epoch.0,
+        is_away: held.is_away,
+        assigned: encode(&held.assigned),
+        revoking: encode(&held.revoking),
+    }
+}
+
+pub(crate) fn decode_held(set: wire::MemberHeldSet) -> Result<CurrentAssignment, String> {
+    let decode = |held: Vec<wire::HeldPartition>| {
+        let one = |held: wire::HeldPartition| {
+            let partition = partition(&held.topic_id, held.partition)?;
+            Ok((partition, Epoch(held.since_epoch)))
+        };
+        held.into_iter().map(one).collect::<Result<_, String>>()
+    };
+    Ok(CurrentAssignment {
+        epoch: Epoch(set.epoch),
+        known_epoch: Epoch(set.known_epoch),
+        is_away: set.is_away,
+        assigned: decode(set.assigned)?,
+        revoking: decode(set.revoking)?,
+    })
+}
