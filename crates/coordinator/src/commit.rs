@@ -1,14 +1,11 @@
 //! Committing, fetching and deleting offsets.
 
-use std::collections::BTreeSet;
-
-use highwater_proto::TopicIdPartition;
-
 use super::classic::{Phase, consumer_protocol};
 use super::command::{Commit, CommitItem, DeleteOffsets, FetchOffsets, KafkaCommit};
+use super::consumer;
 use super::error::Error;
 use super::event::Change;
-use super::group::{Epoch, Group};
+use super::group::{Group, Kind};
 
 /// Decides which offsets of a commit are accepted, and why the others are not.
 ///
@@ -39,43 +36,18 @@ pub(super) fn check_all(group: Option<&Group>, commit: &Commit) -> Result<(), Er
 }
 
 fn refusals(group: Option<&Group>, commit: &Commit) -> Result<Vec<Option<Error>>, Error> {
-    let refusals: Vec<_> = match &commit.member {
-        None => {
-            let members = group.map_or(0, Group::member_count);
-            if members > 0 {
-                return Err(Error::NotEmpty { members });
-            }
-            commit.items.iter().map(|_| None).collect()
+    match (&commit.member, group.map(|group| &group.kind)) {
+        (Some((member, epoch)), Some(Kind::Consumer(group))) => {
+            consumer::commit::refusals(group, member, *epoch, &commit.items)
         }
-        Some((member, epoch)) => {
-            let record = group
-                .and_then(|group| group.record(member))
-                .ok_or(Error::UnknownMember)?;
-            if record.held.is_away {
-                return Err(Error::Away);
+        (Some(_), Some(Kind::Classic(_)) | None) => Err(Error::UnknownMember),
+        (None, Some(Kind::Consumer(_) | Kind::Classic(_)) | None) => {
+            match group.map_or(0, Group::member_count) {
+                0 => Ok(vec![None; commit.items.len()]),
+                members => Err(Error::NotEmpty { members }),
             }
-            if *epoch > record.held.epoch {
-                return Err(Error::FencedEpoch {
-                    asked: *epoch,
-                    current: record.held.epoch,
-                });
-            }
-            let refusal = |since: Option<Epoch>| match since {
-                None => Some(Error::NotAssigned),
-                Some(since) if since > *epoch => Some(Error::StaleEpoch {
-                    asked: *epoch,
-                    since,
-                }),
-                Some(_) => None,
-            };
-            commit
-                .items
-                .iter()
-                .map(|item| refusal(record.held.since(item.partition)))
-                .collect()
         }
-    };
-    Ok(refusals)
+    }
 }
 
 /// Checks the member for which a Kafka producer commits in a transaction. It need not name one, and
@@ -113,28 +85,16 @@ pub(super) fn decide_for_kafka(
 }
 
 fn check_kafka_member(group: &Group, commit: &KafkaCommit) -> Result<(), Error> {
-    if let Some(classic) = &group.classic {
-        classic.member_in(&commit.identity, commit.generation)?;
-        return match classic.phase() {
-            Phase::Completing => Err(Error::Rebalancing),
-            _ => Ok(()),
-        };
+    match &group.kind {
+        Kind::Consumer(group) => consumer::commit::check_kafka_member(group, commit),
+        Kind::Classic(group) => {
+            group.member_in(&commit.identity, commit.generation)?;
+            match group.phase() {
+                Phase::Completing => Err(Error::Rebalancing),
+                _ => Ok(()),
+            }
+        }
     }
-    let record = group.record(&commit.identity.member);
-    let held = &record.ok_or(Error::UnknownMember)?.held;
-    if held.is_away {
-        return Err(Error::Away);
-    }
-    let asked = Epoch(u64::try_from(commit.generation).unwrap_or(0));
-    let partitions = commit.items.iter().map(|item| &item.partition);
-    let has_held_all = partitions
-        .chain(&commit.cleared)
-        .all(|partition| held.since(*partition).is_some_and(|since| since <= asked));
-    if asked == held.epoch || (asked < held.epoch && has_held_all) {
-        return Ok(());
-    }
-    let since = held.epoch;
-    Err(Error::StaleEpoch { asked, since })
 }
 
 fn committed(items: impl Iterator<Item = CommitItem>, at_ms: i64) -> Option<Change> {
@@ -151,28 +111,22 @@ pub(super) fn delete(
     delete: DeleteOffsets,
 ) -> Result<(Option<Change>, Vec<Option<Error>>), Error> {
     let group = group.ok_or(Error::UnknownGroup)?;
-    let read: BTreeSet<_> = match &group.classic {
-        Some(classic) => {
-            consumer_protocol::subscribed(classic, &delete.catalog).ok_or(Error::NotEmpty {
-                members: group.member_count(),
-            })?
+    let partitions = delete.partitions.iter();
+    let refusal = |is_read: bool| is_read.then_some(Error::Subscribed);
+    let refusals: Vec<_> = match &group.kind {
+        Kind::Consumer(group) => {
+            let is_read = consumer::commit::is_read_by(group);
+            partitions.map(|one| refusal(is_read(one))).collect()
         }
-        None => {
-            let topics = group
-                .records
-                .values()
-                .flat_map(|record| &record.member.topics);
-            topics.copied().collect()
+        Kind::Classic(group) => {
+            let members = group.members.len();
+            let read = consumer_protocol::subscribed(group, &delete.catalog);
+            let read = read.ok_or(Error::NotEmpty { members })?;
+            partitions
+                .map(|one| refusal(read.contains(&one.topic)))
+                .collect()
         }
     };
-    let is_read = |partition: &TopicIdPartition| {
-        read.contains(&partition.topic) || group.owners.contains_key(partition)
-    };
-    let refusals: Vec<_> = delete
-        .partitions
-        .iter()
-        .map(|partition| is_read(partition).then_some(Error::Subscribed))
-        .collect();
     let valid = delete.partitions.into_iter().zip(&refusals);
     let removed: Vec<_> = valid
         .filter(|(_, refusal)| refusal.is_none())
@@ -190,21 +144,8 @@ pub(super) fn check_fetcher(group: Option<&Group>, fetch: &FetchOffsets) -> Resu
     let Some((member, epoch)) = &fetch.member else {
         return Ok(());
     };
-    if group.is_some_and(|group| group.classic.is_some()) {
-        return Ok(());
+    match &group.ok_or(Error::UnknownMember)?.kind {
+        Kind::Consumer(group) => consumer::commit::check_fetcher(group, member, *epoch),
+        Kind::Classic(_) => Ok(()),
     }
-    let record = group
-        .and_then(|group| group.record(member))
-        .ok_or(Error::UnknownMember)?;
-    let held = &record.held;
-    if held.is_away {
-        return Err(Error::Away);
-    }
-    if *epoch > held.epoch || *epoch < held.known_epoch {
-        return Err(Error::FencedEpoch {
-            asked: *epoch,
-            current: held.epoch,
-        });
-    }
-    Ok(())
 }

@@ -1,13 +1,13 @@
 //! The events in a coordinator's log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::classic::group::Change as ClassicChange;
 use super::command::CommitItem;
-use super::consumer::member::{CurrentAssignment, Member};
+use super::consumer::group::Change as ConsumerChange;
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
 use super::transaction::Owner;
@@ -30,20 +30,6 @@ pub(super) enum Change {
         catalog_version: u64,
         topics: BTreeMap<TopicId, u32>,
     },
-    /// Adds a member or updates its metadata.
-    MemberSet(Arc<Member>),
-    /// Removes a member at this time.
-    MemberRemoved { member: Arc<str>, at_ms: i64 },
-    /// Sets a member's target assignment.
-    TargetSet {
-        member: Arc<str>,
-        target: Arc<BTreeSet<TopicIdPartition>>,
-    },
-    /// Sets a member's current assignment.
-    HeldSet {
-        member: Arc<str>,
-        held: Arc<CurrentAssignment>,
-    },
     /// Offsets, committed at this time.
     OffsetsCommitted {
         at_ms: i64,
@@ -56,6 +42,8 @@ pub(super) enum Change {
     OffsetsExpired { committed_until_ms: i64 },
     /// Deletes the group and its offsets.
     Removed,
+    /// A member of a consumer group changes.
+    Consumer(ConsumerChange),
     /// A classic group changes at this time.
     Classic { at_ms: i64, change: ClassicChange },
     /// A transaction or its staged offsets change.
@@ -67,7 +55,7 @@ impl Change {
     pub(super) fn timestamp_ms(&self) -> Option<i64> {
         match self {
             Self::OffsetsCommitted { at_ms, .. }
-            | Self::MemberRemoved { at_ms, .. }
+            | Self::Consumer(ConsumerChange::MemberRemoved { at_ms, .. })
             | Self::Classic { at_ms, .. } => Some(*at_ms),
             _ => None,
         }
@@ -102,15 +90,18 @@ impl Change {
     pub(super) fn affects_membership(&self) -> bool {
         match self {
             Self::EpochSet { .. }
-            | Self::MemberSet(_)
-            | Self::MemberRemoved { .. }
-            | Self::TargetSet { .. }
-            | Self::HeldSet { .. }
+            | Self::Consumer(_)
             | Self::OffsetsExpired { .. }
             | Self::Classic { .. }
             | Self::Removed => true,
             Self::OffsetsCommitted { .. } | Self::Transaction(_) | Self::OffsetsRemoved(_) => false,
         }
+    }
+}
+
+impl From<ConsumerChange> for Change {
+    fn from(change: ConsumerChange) -> Self {
+        Self::Consumer(change)
     }
 }
 

@@ -41,7 +41,8 @@ impl GroupUpdate {
     }
 
     /// Applies a change to the working copy and adds its event.
-    pub(super) fn record(&mut self, change: Change) {
+    pub(super) fn record(&mut self, change: impl Into<Change>) {
+        let change = change.into();
         Arc::make_mut(&mut self.group)
             .apply(&change)
             .expect("a decision records valid changes");

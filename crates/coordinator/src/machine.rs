@@ -18,11 +18,10 @@ use super::classic::rebalance::Rebalance;
 use super::command::{
     Command, CommitItem, ExpiredMember, Expiry, FetchOffsets, Heartbeat, HeartbeatKind, Response,
 };
-use super::consumer::member::MemberRecord;
-use super::consumer::{dialect, heartbeat, target};
+use super::consumer::{heartbeat, target};
 use super::error::Error;
 use super::event::{Change, Event};
-use super::group::Group;
+use super::group::{Group, Kind};
 use super::group_update::GroupUpdate;
 use super::offsets::Offsets;
 use super::snapshot::{self, BadSnapshot};
@@ -135,27 +134,16 @@ impl CoordinatorMachine {
     pub(super) fn sessions(&self) -> Vec<(Arc<str>, Arc<str>, u32)> {
         let mut sessions = Vec::new();
         for (id, group) in self.groups() {
-            for record in group.records.values() {
-                let member = &record.member;
-                sessions.push((
-                    Arc::clone(id),
-                    Arc::clone(&member.id),
-                    member.session_timeout_ms,
-                ));
-            }
-        }
-        for (id, group) in self.classic_groups() {
-            for member in group.members.keys().chain(group.pending.keys()) {
-                let timeout_ms = group.session_timeout_ms(member);
-                sessions.extend(timeout_ms.map(|ms| (Arc::clone(id), Arc::clone(member), ms)));
+            for (member, timeout_ms) in group.sessions() {
+                sessions.push((Arc::clone(id), Arc::clone(member), timeout_ms));
             }
         }
         sessions
     }
 
-    /// A member's record, including pending proposals.
-    pub(super) fn record(&self, group: &str, member: &str) -> Option<&MemberRecord> {
-        self.view(group)?.record(member)
+    /// A group's kind with its members, including pending proposals.
+    pub(super) fn kind(&self, group: &str) -> Option<&Kind> {
+        self.view(group).map(|group| &group.kind)
     }
 
     /// The latest time of an offset commit or member removal that this replica has seen, in
@@ -315,9 +303,7 @@ impl CoordinatorMachine {
             self.check_room()?;
         }
         let mut update = GroupUpdate::new(&heartbeat.group, group);
-        dialect::complete(update.group(), &mut heartbeat)?;
-        subscription::restrict(update.group(), &mut heartbeat);
-        let response = heartbeat::decide(&mut update, &heartbeat, &self.limits, now.0)?;
+        let response = heartbeat::decide(&mut update, &mut heartbeat, &self.limits, now.0)?;
         let decision = self.propose(self.with_aborts(update.into_events(), now.0), response);
         let has_scope = heartbeat
             .subscription
@@ -394,11 +380,12 @@ impl CoordinatorMachine {
         for (id, expired) in by_group {
             if let Some(group) = self.shared(&id) {
                 let mut update = GroupUpdate::new(&id, Some(group));
-                if group.classic.is_some() {
-                    let silent = expired.iter().map(|(member, _)| member);
-                    Rebalance::new(&mut update, now.0).expire(silent, rebalances.contains(&id));
-                } else {
-                    heartbeat::expire(&mut update, &expired, now.0);
+                match &group.kind {
+                    Kind::Consumer(_) => heartbeat::expire(&mut update, &expired, now.0),
+                    Kind::Classic(_) => {
+                        let silent = expired.iter().map(|(member, _)| member);
+                        Rebalance::new(&mut update, now.0).expire(silent, rebalances.contains(&id));
+                    }
                 }
                 events.extend(update.into_events());
             }
@@ -412,7 +399,12 @@ impl CoordinatorMachine {
         let mut changed = 0;
         let mut resolver = subscription::Resolver::new(catalog);
         for (id, group) in self.groups() {
-            if group.records.is_empty() || group.catalog_version >= catalog.version() {
+            let follows_topics = match &group.kind {
+                Kind::Consumer(_) => !group.is_empty(),
+                // Its members watch the topics themselves.
+                Kind::Classic(_) => false,
+            };
+            if !follows_topics || group.catalog_version >= catalog.version() {
                 continue;
             }
             let mut update = GroupUpdate::new(id, Some(group));

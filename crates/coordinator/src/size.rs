@@ -8,7 +8,7 @@ use prost::Message as _;
 
 use super::classic::group::{Change, ClassicGroup};
 use super::consumer::member::{CurrentAssignment, Member, MemberRecord};
-use super::group::Group;
+use super::group::{Group, Kind};
 use super::transaction::{Owner, Transaction};
 
 /// A tag and a length, or a tag and a number of 32 bits.
@@ -22,6 +22,14 @@ const TOPIC_ID: usize = 18;
 pub(super) fn of_group(id: &str, group: &Group) -> usize {
     let topics = group.topics.len() * (SMALL + TOPIC_ID + SMALL);
     SMALL + text(id) + SMALL + 3 * NUMBER + topics
+}
+
+/// What a group's kind stores, including the members.
+pub(super) fn of_kind(kind: &Kind) -> usize {
+    match kind {
+        Kind::Consumer(group) => group.records.values().map(of_record).sum(),
+        Kind::Classic(group) => of_generation(group) + of_classic_members(group),
+    }
 }
 
 /// A member with its current and target assignments.
@@ -55,11 +63,6 @@ pub(super) fn of_transaction(owner: &Owner, transaction: &Transaction) -> usize 
 /// An event that stages offsets in a group, without the offsets.
 pub(super) fn of_staging(group: &str) -> usize {
     2 * SMALL + 3 * NUMBER + text(group)
-}
-
-/// A classic group with its members.
-pub(super) fn of_classic(group: &ClassicGroup) -> usize {
-    of_generation(group) + of_classic_members(group)
 }
 
 /// The members and pending ids of a classic group.

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
 use prost::Message;
 
-use super::consumer::member::{CurrentAssignment, Member, MemberRecord};
-use super::group::Group;
+use super::group::{Group, Kind};
 use super::offsets::Offsets;
 use super::state::{Entry, State};
 use super::wire as codec;
@@ -29,45 +27,44 @@ pub struct BadSnapshot {
 
 /// Encodes the state. Equal states give equal bytes.
 pub(super) fn encode(state: &State) -> Bytes {
-    let encode_record = |record: &MemberRecord| wire::CoordinatedMemberState {
-        member: Some(consumer::wire::encode_member(&record.member)),
-        target: Some(consumer::wire::encode_target("", record.target.iter())),
-        held: Some(consumer::wire::encode_held("", &record.held)),
-    };
-    let encode_group = |(id, entry): (&Arc<str>, &Entry)| {
-        let group = &entry.group;
-        wire::CoordinatedGroup {
-            group_id: id.to_string(),
-            epoch: Some(codec::encode_epoch(
-                group.epoch,
-                group.catalog_version,
-                &group.topics,
-            )),
-            empty_since_ms: group.empty_since_ms,
-            members: group.records.values().map(encode_record).collect(),
-            offsets: entry.offsets.iter().map(codec::encode_committed).collect(),
-            classic: group.classic.as_ref().map(classic::wire::encode_group),
-        }
-    };
-    let mut entries = state.groups.values();
-    let has_classic = entries.any(|entry| entry.group.classic.is_some());
     let transactions: Vec<_> = state
         .transactions
         .events()
         .map(|event| codec::encode_event(&event))
         .collect();
+    let versions = state.groups.values().map(|entry| match entry.group.kind {
+        Kind::Consumer(_) => codec::VERSION,
+        Kind::Classic(_) => CLASSIC_VERSION,
+    });
+    let of_transactions = (!transactions.is_empty()).then_some(LEVEL_3_VERSION);
     let snapshot = wire::CoordinatorSnapshot {
-        version: if !transactions.is_empty() {
-            LEVEL_3_VERSION
-        } else if has_classic {
-            CLASSIC_VERSION
-        } else {
-            codec::VERSION
-        },
+        version: versions
+            .chain(of_transactions)
+            .fold(codec::VERSION, u32::max),
         groups: state.groups.iter().map(encode_group).collect(),
         transactions,
     };
     snapshot.encode_to_vec().into()
+}
+
+fn encode_group((id, entry): (&Arc<str>, &Entry)) -> wire::CoordinatedGroup {
+    let group = &entry.group;
+    let (members, classic) = match &group.kind {
+        Kind::Consumer(group) => (consumer::wire::encode_group(group), None),
+        Kind::Classic(group) => (Vec::new(), Some(classic::wire::encode_group(group))),
+    };
+    wire::CoordinatedGroup {
+        group_id: id.to_string(),
+        epoch: Some(codec::encode_epoch(
+            group.epoch,
+            group.catalog_version,
+            &group.topics,
+        )),
+        empty_since_ms: group.empty_since_ms,
+        members,
+        offsets: entry.offsets.iter().map(codec::encode_committed).collect(),
+        classic,
+    }
 }
 
 /// Decodes a snapshot. An empty one gives a state without groups.
@@ -103,17 +100,20 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
 fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
     let (epoch, catalog_version, topics) =
         codec::decode_epoch(wire.epoch.ok_or("it has no epoch")?)?;
-    let mut group = Group {
+    let kind = match wire.classic {
+        None => Kind::Consumer(consumer::wire::decode_group(wire.members)?),
+        Some(group) if wire.members.is_empty() => {
+            Kind::Classic(classic::wire::decode_group(group)?)
+        }
+        Some(_) => return Err("it is classic and has KIP-848 members".to_owned()),
+    };
+    let group = Group {
         epoch,
         catalog_version,
         topics: Arc::new(topics),
         empty_since_ms: wire.empty_since_ms,
-        classic: wire.classic.map(classic::wire::decode_group).transpose()?,
-        ..Group::new(0)
+        kind,
     };
-    for member in wire.members {
-        add_member(&mut group, member)?;
-    }
     if group.is_empty() != group.empty_since_ms.is_some() {
         return Err("its member list contradicts whether it is marked as empty".to_owned());
     }
@@ -122,33 +122,4 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
         group: Arc::new(group),
         offsets: offsets.collect::<Result<Offsets, _>>()?,
     })
-}
-
-fn add_member(group: &mut Group, wire: wire::CoordinatedMemberState) -> Result<(), String> {
-    let member: Member =
-        consumer::wire::decode_member(wire.member.ok_or("a member's record is missing")?)?;
-    let held: CurrentAssignment = consumer::wire::decode_held(wire.held.unwrap_or_default())?;
-    let target = codec::decode_indexes(wire.target.unwrap_or_default().partitions)?;
-    let id = Arc::clone(&member.id);
-    let mut own = |partition: TopicIdPartition| {
-        let before = group.owners.insert(partition, Arc::clone(&id));
-        before.map_or(Ok(()), |other| {
-            Err(format!("{partition:?} belongs to {other} and {id}"))
-        })
-    };
-    held.partitions().try_for_each(&mut own)?;
-    if let Some(instance) = &member.instance {
-        group
-            .instances
-            .insert(Arc::clone(instance), Arc::clone(&id));
-    }
-    let record = MemberRecord {
-        member: Arc::new(member),
-        held: Arc::new(held),
-        target: Arc::new(target.into_iter().collect()),
-    };
-    if group.records.insert(Arc::clone(&id), record).is_some() {
-        return Err(format!("member {id} appears twice"));
-    }
-    Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::event::{Change, Event};
-use super::group::Group;
+use super::group::{Group, Kind};
 use super::offsets::Offsets;
 use super::size;
 use super::transaction::table::Table;
@@ -19,9 +19,7 @@ pub(super) struct Entry {
 impl Entry {
     /// Upper bound on its size in a snapshot.
     pub(super) fn bytes(&self, id: &str) -> usize {
-        let records = self.group.records.values().map(size::of_record);
-        let classic = self.group.classic.as_ref().map_or(0, size::of_classic);
-        size::of_group(id, &self.group) + classic + records.sum::<usize>() + self.offsets.bytes()
+        size::of_group(id, &self.group) + size::of_kind(&self.group.kind) + self.offsets.bytes()
     }
 }
 
@@ -146,17 +144,17 @@ impl State {
 
 /// Upper bound on the snapshot size of the part of a group that an event changes.
 fn changed_part_bytes(event: &Event, group: &Group) -> usize {
-    let of_record = |member: &str| group.record(member).map_or(0, size::of_record);
-    let classic = group.classic.as_ref();
     match &event.change {
         Change::EpochSet { .. } => size::of_group(&event.group, group),
-        Change::MemberSet(member) => of_record(&member.id) + classic.map_or(0, size::of_classic),
-        Change::Classic { change, .. } => {
-            classic.map_or(0, |group| size::of_classic_part(group, change))
-        }
-        Change::MemberRemoved { member, .. }
-        | Change::TargetSet { member, .. }
-        | Change::HeldSet { member, .. } => of_record(member),
+        // An event of another kind replaces all that the group's own kind stores.
+        Change::Consumer(change) => match &group.kind {
+            Kind::Consumer(group) => group.record(change.member()).map_or(0, size::of_record),
+            Kind::Classic(_) => size::of_kind(&group.kind),
+        },
+        Change::Classic { change, .. } => match &group.kind {
+            Kind::Classic(group) => size::of_classic_part(group, change),
+            Kind::Consumer(_) => size::of_kind(&group.kind),
+        },
         Change::OffsetsCommitted { .. }
         | Change::OffsetsRemoved(_)
         | Change::OffsetsExpired { .. }

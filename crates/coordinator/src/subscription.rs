@@ -8,8 +8,6 @@ use highwater_proto::{TopicId, whole_name_pattern};
 use regex::{Regex, RegexBuilder};
 
 use super::catalog::Catalog;
-use super::command::{Heartbeat, HeartbeatKind};
-use super::group::Group;
 
 /// Maximum size of a compiled regular expression. A typical one takes a few KiB, but nested
 /// repetitions can grow without bound.
@@ -47,23 +45,6 @@ impl Subscription {
             }
             error => error.to_string(),
         })
-    }
-}
-
-/// Limits a member's regular expression to the topics that it may read. A change of its permissions
-/// counts as a new subscription, even if the heartbeat carries none.
-pub(super) fn restrict(group: &Group, heartbeat: &mut Heartbeat) {
-    if let (None, HeartbeatKind::Stay(_)) = (&heartbeat.subscription, heartbeat.presence)
-        && let Some(record) = group.record(&heartbeat.member)
-        && record.member.subscription.regex.is_some()
-        && record.member.subscription.readable != heartbeat.readable
-    {
-        heartbeat.subscription = Some(record.member.subscription.clone());
-        heartbeat.assignor = record.member.assignor;
-        heartbeat.tasks = record.member.tasks.with_standbys(&BTreeSet::new());
-    }
-    if let Some(wanted) = &mut heartbeat.subscription {
-        wanted.readable = wanted.regex.as_ref().and(heartbeat.readable.clone());
     }
 }
 

@@ -11,7 +11,7 @@ use super::catalog::Catalog;
 use super::classic::{self, Generation, Phase};
 use super::consumer::target::assignor_of;
 use super::consumer::view::describe_member;
-use super::group::{Epoch, Group};
+use super::group::{Epoch, Group, Kind};
 use super::leader_notes::RemovedMember;
 use super::state::Entry;
 use super::subscription::Subscription;
@@ -154,9 +154,13 @@ pub struct GroupSummary {
 }
 
 fn state_of(group: &Group) -> GroupState {
+    let is_stable = match &group.kind {
+        Kind::Consumer(group) => group.is_settled(),
+        Kind::Classic(group) => group.phase() == Phase::Stable,
+    };
     if group.is_empty() {
         GroupState::Empty
-    } else if group.is_settled() && group.classic.iter().all(|it| it.phase() == Phase::Stable) {
+    } else if is_stable {
         GroupState::Stable
     } else {
         GroupState::Reconciling
@@ -164,24 +168,24 @@ fn state_of(group: &Group) -> GroupState {
 }
 
 fn kind_of(group: &Group) -> GroupKind {
-    match &group.classic {
-        Some(classic) => GroupKind::Classic(classic.generation.clone()),
-        None if group.epoch == Epoch(0) => GroupKind::Simple,
-        None => GroupKind::Consumer,
+    match &group.kind {
+        Kind::Consumer(_) if group.epoch == Epoch(0) => GroupKind::Simple,
+        Kind::Consumer(_) => GroupKind::Consumer,
+        Kind::Classic(group) => GroupKind::Classic(group.generation.clone()),
     }
 }
 
 pub(super) fn describe(id: &Arc<str>, group: &Group, catalog: &Catalog) -> GroupView {
-    let (epoch, assignor, members) = match &group.classic {
-        Some(group) => (
+    let (epoch, assignor, members) = match &group.kind {
+        Kind::Consumer(consumer) => (
+            group.epoch,
+            assignor_of(consumer).name().to_owned(),
+            consumer.records.values().map(describe_member).collect(),
+        ),
+        Kind::Classic(group) => (
             classic::view::epoch(group),
             group.generation.protocol.clone(),
             classic::view::members(group, catalog),
-        ),
-        None => (
-            group.epoch,
-            assignor_of(group).name().to_owned(),
-            group.records.values().map(describe_member).collect(),
         ),
     };
     GroupView {

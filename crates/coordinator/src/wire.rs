@@ -2,7 +2,6 @@
 //! are sorted, so that equal events give equal bytes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_proto::internal::v1 as wire;
@@ -12,9 +11,7 @@ use wire::coordinator_event::Event as WireEvent;
 
 use super::classic;
 use super::command::CommitItem;
-use super::consumer::wire::{
-    decode_held, decode_member, encode_held, encode_member, encode_target,
-};
+use super::consumer;
 use super::event::{Change, Event};
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
@@ -51,15 +48,7 @@ pub(super) fn encode_event(event: &Event) -> wire::CoordinatorEvent {
             catalog_version,
             topics,
         } => WireEvent::GroupEpochSet(encode_epoch(*epoch, *catalog_version, topics)),
-        Change::MemberSet(member) => WireEvent::MemberSet(encode_member(member)),
-        Change::MemberRemoved { member, at_ms } => WireEvent::MemberRemoved(wire::MemberRemoved {
-            member_id: member.to_string(),
-            at_ms: *at_ms,
-        }),
-        Change::TargetSet { member, target } => {
-            WireEvent::MemberTargetSet(encode_target(member, target.iter()))
-        }
-        Change::HeldSet { member, held } => WireEvent::MemberHeldSet(encode_held(member, held)),
+        Change::Consumer(change) => consumer::wire::encode_change(change),
         Change::OffsetsCommitted { at_ms, offsets } => {
             WireEvent::OffsetsCommitted(wire::OffsetsCommitted {
                 at_ms: *at_ms,
@@ -97,19 +86,10 @@ pub(super) fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, Strin
                 topics,
             }
         }
-        WireEvent::MemberSet(member) => Change::MemberSet(Arc::new(decode_member(member)?)),
-        WireEvent::MemberRemoved(removed) => Change::MemberRemoved {
-            member: removed.member_id.into(),
-            at_ms: removed.at_ms,
-        },
-        WireEvent::MemberTargetSet(set) => Change::TargetSet {
-            target: Arc::new(decode_indexes(set.partitions)?.into_iter().collect()),
-            member: set.member_id.into(),
-        },
-        WireEvent::MemberHeldSet(set) => Change::HeldSet {
-            member: set.member_id.as_str().into(),
-            held: Arc::new(decode_held(set)?),
-        },
+        event @ (WireEvent::MemberSet(_)
+        | WireEvent::MemberRemoved(_)
+        | WireEvent::MemberTargetSet(_)
+        | WireEvent::MemberHeldSet(_)) => Change::Consumer(consumer::wire::decode_change(event)?),
         WireEvent::OffsetsCommitted(committed) => Change::OffsetsCommitted {
             at_ms: committed.at_ms,
             offsets: committed
@@ -256,11 +236,13 @@ pub(super) fn decode_topic(bytes: &[u8]) -> Result<TopicId, String> {
 #[cfg(test)]
 mod tests {
     use std::fmt::Write as _;
+    use std::sync::Arc;
 
     use uuid::Uuid;
 
     use super::*;
     use crate::assignor::Assignor;
+    use crate::consumer::group::Change as ConsumerChange;
     use crate::consumer::member::{CurrentAssignment, Member};
     use crate::snapshot;
     use crate::state::State;
@@ -314,21 +296,21 @@ mod tests {
                 catalog_version: 9,
                 topics: [(one.topic, 1), (two.topic, 301)].into(),
             },
-            Change::MemberSet(Arc::new(said)),
-            Change::TargetSet {
+            ConsumerChange::MemberSet(Arc::new(said)).into(),
+            Change::Consumer(ConsumerChange::TargetSet {
                 member: Arc::clone(&member),
                 target: Arc::new([one, two].into()),
-            },
-            Change::HeldSet {
+            }),
+            Change::Consumer(ConsumerChange::HeldSet {
                 member: Arc::clone(&member),
                 held: Arc::new(held),
-            },
+            }),
             Change::OffsetsCommitted {
                 at_ms: 5,
                 offsets: vec![offset],
             },
             Change::OffsetsRemoved(vec![two]),
-            Change::MemberRemoved { member, at_ms: 6 },
+            Change::Consumer(ConsumerChange::MemberRemoved { member, at_ms: 6 }),
             Change::OffsetsExpired {
                 committed_until_ms: 4,
             },
@@ -419,6 +401,10 @@ mod tests {
         let mut empty = wire::CoordinatorSnapshot::decode(&bytes[..]).unwrap();
         empty.groups[0].empty_since_ms = Some(1);
         snapshot::decode(&empty.encode_to_vec()).unwrap_err();
+        let mut mixed = wire::CoordinatorSnapshot::decode(&bytes[..]).unwrap();
+        mixed.groups[0].classic = Some(classic::wire::encode_group(&Default::default()));
+        mixed.groups[0].empty_since_ms = Some(1);
+        snapshot::decode(&mixed.encode_to_vec()).unwrap_err();
         let mut shared = wire::CoordinatorSnapshot::decode(&bytes[..]).unwrap();
         let mut other = shared.groups[0].members[0].clone();
         other.member.as_mut().unwrap().member_id = "n".to_owned();

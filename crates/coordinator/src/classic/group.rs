@@ -195,6 +195,12 @@ impl ClassicGroup {
             .filter(|member| member.instance.is_none() || !self.phase().is_joining())
     }
 
+    /// Each member's id and each pending id, with its session timeout.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = (&Arc<str>, u32)> {
+        let ids = self.members.keys().chain(self.pending.keys());
+        ids.filter_map(|id| Some((id, self.session_timeout_ms(id)?)))
+    }
+
     /// The session timeout of a member or a pending id.
     pub(crate) fn session_timeout_ms(&self, id: &str) -> Option<u32> {
         match self.members.get(id) {

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::group::{Change, ClassicGroup, Generation, Phase};
 use crate::event;
+use crate::group::Kind;
 use crate::group_update::GroupUpdate;
 
 /// What a group looks like before its first classic event.
@@ -22,7 +23,10 @@ impl<'a> Rebalance<'a> {
     }
 
     pub(super) fn group(&self) -> &ClassicGroup {
-        self.update.group().classic.as_ref().unwrap_or(&UNUSED)
+        match &self.update.group().kind {
+            Kind::Classic(group) => group,
+            Kind::Consumer(_) => &UNUSED,
+        }
     }
 
     pub(super) fn record(&mut self, change: Change) {

@@ -6,9 +6,9 @@ use super::command::{Action, Answer, Assigned, Identity, SyncGroup};
 use super::group::{Change, Phase};
 use super::join;
 use super::rebalance::Rebalance;
-use crate::command::Expiry;
 use crate::consumer::heartbeat;
 use crate::error::Error;
+use crate::group::Kind;
 use crate::group_update::GroupUpdate;
 use crate::machine::Limits;
 
@@ -19,8 +19,11 @@ pub(crate) fn decide(
     limits: &Limits,
     now_ms: i64,
 ) -> Result<Answer, Error> {
-    if !update.group().records.is_empty() {
-        return decide_for_other_protocol(update, &action, now_ms);
+    match &update.group().kind {
+        Kind::Consumer(group) if !group.records.is_empty() => {
+            return decide_for_consumers(update, &action, now_ms);
+        }
+        Kind::Consumer(_) | Kind::Classic(_) => {}
     }
     let rebalance = &mut Rebalance::new(update, now_ms);
     match action {
@@ -107,35 +110,17 @@ fn leave(rebalance: &mut Rebalance<'_>, identity: &Identity) -> Result<(), Error
 }
 
 /// A group with KIP-848 members serves only LeaveGroup, by which administrators remove members.
-fn decide_for_other_protocol(
+fn decide_for_consumers(
     update: &mut GroupUpdate,
     action: &Action,
     now_ms: i64,
 ) -> Result<Answer, Error> {
-    let members = match action {
-        Action::Leave(members) => members,
+    match action {
+        Action::Leave(members) => Ok(Answer::Left(heartbeat::evict(update, members, now_ms))),
         Action::Join(_) => {
             let problem = "the members do not use the classic protocol";
-            return Err(Error::InconsistentProtocol { problem });
+            Err(Error::InconsistentProtocol { problem })
         }
-        _ => return Err(Error::UnknownMember),
-    };
-    let group = update.group();
-    let find = |identity: &Identity| {
-        let id = match &identity.instance {
-            Some(instance) => group.instances.get(instance),
-            None => group
-                .record(&identity.member)
-                .map(|record| &record.member.id),
-        };
-        let id = id.ok_or(Error::UnknownMember)?;
-        if !identity.member.is_empty() && identity.member != *id {
-            return Err(Error::FencedInstance);
-        }
-        Ok((Arc::clone(id), Expiry::Session))
-    };
-    let found: Vec<_> = members.iter().map(find).collect();
-    let leaving: Vec<_> = found.iter().flatten().cloned().collect();
-    heartbeat::expire(update, &leaving, now_ms);
-    Ok(Answer::Left(found.into_iter().map(Result::err).collect()))
+        _ => Err(Error::UnknownMember),
+    }
 }

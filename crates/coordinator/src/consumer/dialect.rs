@@ -1,8 +1,8 @@
 //! How the heartbeats of Kafka's KIP-848 clients differ from those of Highwater's own.
 
+use super::group::ConsumerGroup;
 use crate::command::{Heartbeat, HeartbeatKind};
 use crate::error::Error;
-use crate::group::Group;
 
 /// The kind of client that sends a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Omitted {
 }
 
 /// Fills in the fields that a Kafka client left out.
-pub(crate) fn complete(group: &Group, heartbeat: &mut Heartbeat) -> Result<(), Error> {
+pub(super) fn complete(group: &ConsumerGroup, heartbeat: &mut Heartbeat) -> Result<(), Error> {
     let Dialect::Kafka(omitted) = heartbeat.dialect else {
         return Ok(());
     };

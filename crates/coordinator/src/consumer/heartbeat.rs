@@ -5,33 +5,44 @@ use std::sync::Arc;
 
 use highwater_proto::TopicIdPartition;
 
-use super::dialect::Dialect;
+use super::dialect::{self, Dialect};
+use super::group::{Change, ConsumerGroup, consumers};
 use super::member::{CurrentAssignment, Member, MemberRecord};
 use super::target;
+use crate::classic::Identity;
 use crate::command::{Expiry, Heartbeat, HeartbeatKind, Response};
 use crate::error::Error;
-use crate::event::Change;
-use crate::group::{Epoch, Group};
+use crate::group::{Epoch, Group, Kind};
 use crate::group_update::GroupUpdate;
 use crate::machine::Limits;
 use crate::subscription::Resolver;
 use crate::tasks::Tasks;
 
-/// Handles a heartbeat and adds the events to `update`, which must be discarded on error.
+/// Completes and handles a heartbeat, and adds the events to `update`, which must be discarded on
+/// error.
 ///
 /// # Errors
 /// Why the member is refused.
 pub(crate) fn decide(
     update: &mut GroupUpdate,
-    heartbeat: &Heartbeat,
+    heartbeat: &mut Heartbeat,
     limits: &Limits,
     now_ms: i64,
 ) -> Result<Response, Error> {
-    match heartbeat.presence {
-        HeartbeatKind::Join if update.group().classic.is_some() && !update.group().is_empty() => {
+    match &update.group().kind {
+        Kind::Consumer(_) => {}
+        Kind::Classic(_) if heartbeat.presence != HeartbeatKind::Join => {
+            return Err(Error::UnknownMember);
+        }
+        Kind::Classic(group) if group.members.is_empty() => {}
+        Kind::Classic(_) => {
             let problem = "the members use Kafka's classic protocol";
             return Err(Error::InconsistentProtocol { problem });
         }
+    }
+    dialect::complete(consumers(update.group()), heartbeat)?;
+    restrict(consumers(update.group()), heartbeat);
+    match heartbeat.presence {
         HeartbeatKind::Join => join(update, heartbeat, limits, now_ms)?,
         HeartbeatKind::Stay(epoch) => stay(update, heartbeat, epoch)?,
         HeartbeatKind::Leave => {
@@ -52,6 +63,23 @@ pub(crate) fn decide(
     let before = Arc::clone(&find(update.group(), heartbeat)?.held);
     reconcile(update, heartbeat, known);
     Ok(answer(update.group(), heartbeat, known, &before))
+}
+
+/// Limits a member's regular expression to the topics that it may read. A change of its permissions
+/// counts as a new subscription, even if the heartbeat carries none.
+fn restrict(group: &ConsumerGroup, heartbeat: &mut Heartbeat) {
+    if let (None, HeartbeatKind::Stay(_)) = (&heartbeat.subscription, heartbeat.presence)
+        && let Some(record) = group.record(&heartbeat.member)
+        && record.member.subscription.regex.is_some()
+        && record.member.subscription.readable != heartbeat.readable
+    {
+        heartbeat.subscription = Some(record.member.subscription.clone());
+        heartbeat.assignor = record.member.assignor;
+        heartbeat.tasks = record.member.tasks.with_standbys(&BTreeSet::new());
+    }
+    if let Some(wanted) = &mut heartbeat.subscription {
+        wanted.readable = wanted.regex.as_ref().and(heartbeat.readable.clone());
+    }
 }
 
 /// Keeps a static member's partitions for its return, except those that are due to others.
@@ -79,8 +107,7 @@ fn leave_for_a_while(update: &mut GroupUpdate, heartbeat: &Heartbeat) -> Result<
 pub(crate) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], now_ms: i64) {
     let mut has_removed = false;
     for (member, expiry) in expired {
-        let is_over = update
-            .group()
+        let is_over = consumers(update.group())
             .record(member)
             .is_some_and(|record| match expiry {
                 Expiry::Session => true,
@@ -96,9 +123,35 @@ pub(crate) fn expire(update: &mut GroupUpdate, expired: &[(Arc<str>, Expiry)], n
     }
 }
 
+/// Removes the members that an administrator names. Returns for each why it was refused, if it was.
+pub(crate) fn evict(
+    update: &mut GroupUpdate,
+    members: &[Identity],
+    now_ms: i64,
+) -> Vec<Option<Error>> {
+    let group = consumers(update.group());
+    let find = |identity: &Identity| {
+        let id = match &identity.instance {
+            Some(instance) => group.instances.get(instance),
+            None => group
+                .record(&identity.member)
+                .map(|record| &record.member.id),
+        };
+        let id = id.ok_or(Error::UnknownMember)?;
+        if !identity.member.is_empty() && identity.member != *id {
+            return Err(Error::FencedInstance);
+        }
+        Ok((Arc::clone(id), Expiry::Session))
+    };
+    let found: Vec<_> = members.iter().map(find).collect();
+    let leaving: Vec<_> = found.iter().flatten().cloned().collect();
+    expire(update, &leaving, now_ms);
+    found.into_iter().map(Result::err).collect()
+}
+
 /// Finds the member that sent a heartbeat, and checks its instance id.
 fn find<'a>(group: &'a Group, heartbeat: &Heartbeat) -> Result<&'a MemberRecord, Error> {
-    let record = group
+    let record = consumers(group)
         .record(&heartbeat.member)
         .ok_or(Error::UnknownMember)?;
     if record.member.instance != heartbeat.instance {
@@ -115,8 +168,7 @@ fn remove(update: &mut GroupUpdate, member: &Arc<str>, at_ms: i64) {
 }
 
 fn set_held(update: &mut GroupUpdate, member: &Arc<str>, held: CurrentAssignment) {
-    if update
-        .group()
+    if consumers(update.group())
         .record(member)
         .is_some_and(|record| *record.held != held)
     {
@@ -148,13 +200,14 @@ fn join(
     if heartbeat.catalog.version() < update.group().catalog_version {
         return Err(Error::MetadataBehind);
     }
-    let known = update.group().record(&heartbeat.member);
+    let group = consumers(update.group());
+    let known = group.record(&heartbeat.member);
     if known.is_some_and(|known| known.member.instance != heartbeat.instance) {
         return Err(Error::FencedInstance);
     }
     let is_known = known.is_some();
-    let replaced = replaced(update.group(), heartbeat)?;
-    if !is_known && replaced.is_none() && update.group().records.len() >= limits.max_members {
+    let replaced = replaced(group, heartbeat)?;
+    if !is_known && replaced.is_none() && group.records.len() >= limits.max_members {
         return Err(Error::GroupFull {
             limit: limits.max_members,
         });
@@ -173,7 +226,7 @@ fn join(
         tasks: tasks_of(heartbeat),
     };
     let mut must_retarget = target::resolve_subscriptions(update, &heartbeat.catalog);
-    match (replaced, update.group().record(&member.id)) {
+    match (replaced, consumers(update.group()).record(&member.id)) {
         (Some(old), _) => {
             must_retarget |= needs_new_target(&old.member, &member);
             take_over(update, &old, member, now_ms);
@@ -199,7 +252,7 @@ fn join(
 }
 
 /// The member replaced by a joining member with the same instance id.
-fn replaced(group: &Group, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>, Error> {
+fn replaced(group: &ConsumerGroup, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>, Error> {
     let Some(instance) = &heartbeat.instance else {
         return Ok(None);
     };
@@ -323,7 +376,7 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
 fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
     let (member, owned) = (&heartbeat.member, &heartbeat.owned);
     let group = update.group();
-    let Some(record) = group.record(member) else {
+    let Some(record) = consumers(group).record(member) else {
         return;
     };
     let mut held = record.held.as_ref().clone();
@@ -342,7 +395,7 @@ fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
     held.known_epoch = held.known_epoch.max(known);
     if held.revoking.is_empty() {
         let is_free = |partition: &&TopicIdPartition| {
-            let owner = group.owners.get(*partition);
+            let owner = consumers(group).owners.get(*partition);
             !held.assigned.contains_key(*partition) && owner.is_none_or(|owner| owner == member)
         };
         let given: Vec<_> = record.target.iter().filter(is_free).copied().collect();
@@ -363,7 +416,7 @@ fn answer(
     known: Epoch,
     before: &CurrentAssignment,
 ) -> Response {
-    let record = group
+    let record = consumers(group)
         .record(&heartbeat.member)
         .expect("whoever joins or stays has a record");
     let held = &record.held;

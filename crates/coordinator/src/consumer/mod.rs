@@ -15,7 +15,9 @@
 //!
 //! Kafka's clients speak the same protocol in another [`Dialect`](crate::Dialect).
 
+pub(crate) mod commit;
 pub(crate) mod dialect;
+pub(crate) mod group;
 pub(crate) mod heartbeat;
 pub(crate) mod member;
 pub(crate) mod target;

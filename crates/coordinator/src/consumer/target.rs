@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use highwater_proto::TopicId;
 
+use super::group::{Change, ConsumerGroup, consumers};
 use super::member::{Member, MemberRecord};
 use crate::assignor::{AssignmentInput, Assignor, MemberSubscription};
 use crate::catalog::Catalog;
-use crate::event::Change;
-use crate::group::Group;
+use crate::event;
 use crate::group_update::GroupUpdate;
 use crate::subscription::Resolver;
 
 /// Adds a member or updates its metadata. Records no event if nothing differs.
 pub(super) fn set_member(update: &mut GroupUpdate, member: Member) {
-    let known = update
-        .group()
+    let known = consumers(update.group())
         .record(&member.id)
         .map(|record| &record.member);
     if known.is_none_or(|known| **known != member) {
@@ -38,7 +37,7 @@ pub(crate) fn resolve_with(update: &mut GroupUpdate, resolver: &mut Resolver<'_>
     }
     let mut has_changed = false;
     let group = update.shared();
-    for record in group.records.values() {
+    for record in consumers(&group).records.values() {
         let topics = resolver.topics(&record.member.subscription);
         if topics != record.member.topics {
             has_changed = true;
@@ -65,8 +64,7 @@ pub(crate) fn retarget(update: &mut GroupUpdate, catalog: Option<&Catalog>) {
         resolve_subscriptions(update, catalog);
     }
     let newest = catalog.filter(|catalog| catalog.version() >= update.group().catalog_version);
-    let wanted: BTreeSet<TopicId> = update
-        .group()
+    let wanted: BTreeSet<TopicId> = consumers(update.group())
         .records
         .values()
         .flat_map(|record| &record.member.topics)
@@ -80,39 +78,37 @@ pub(crate) fn retarget(update: &mut GroupUpdate, catalog: Option<&Catalog>) {
         .iter()
         .filter_map(|id| Some((*id, count(id)?)))
         .collect();
-    update.record(Change::EpochSet {
+    update.record(event::Change::EpochSet {
         epoch: update.group().epoch.next(),
         catalog_version: newest.map_or(update.group().catalog_version, Catalog::version),
         topics,
     });
     let group = update.shared();
+    let records = &consumers(&group).records;
     let input = AssignmentInput {
-        subscriptions: group
-            .records
+        subscriptions: records
             .iter()
             .map(|(id, record)| (Arc::clone(id), subscription(record)))
             .collect(),
         topics: &group.topics,
         catalog,
     };
-    let (targets, mut standbys) = assignor_of(&group).assign(&input);
-    for MemberRecord { member, .. } in group.records.values() {
+    let (targets, mut standbys) = assignor_of(consumers(&group)).assign(&input);
+    for MemberRecord { member, .. } in records.values() {
         let tasks = member
             .tasks
             .with_standbys(&standbys.remove(&member.id).unwrap_or_default());
         if tasks != member.tasks {
-            set_member(
-                update,
-                Member {
-                    tasks,
-                    ..member.as_ref().clone()
-                },
-            );
+            let member = Member {
+                tasks,
+                ..member.as_ref().clone()
+            };
+            set_member(update, member);
         }
     }
     for (member, target) in targets {
-        if group
-            .record(&member)
+        if records
+            .get(&member)
             .is_none_or(|record| *record.target != target)
         {
             let target = Arc::new(target);
@@ -132,7 +128,7 @@ fn subscription(record: &MemberRecord) -> MemberSubscription<'_> {
 }
 
 /// The assignor that most members prefer. A tie goes to the one declared first in [`Assignor`].
-pub(crate) fn assignor_of(group: &Group) -> Assignor {
+pub(crate) fn assignor_of(group: &ConsumerGroup) -> Assignor {
     let mut votes = BTreeMap::<_, usize>::new();
     for assignor in group
         .records

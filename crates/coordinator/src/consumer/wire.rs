@@ -7,15 +7,75 @@ use highwater_access::Scope;
 use highwater_access::wire::Wire as _;
 use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
+use wire::coordinator_event::Event as WireEvent;
 
-use super::member::{CurrentAssignment, Member};
+use super::group::{Change, ConsumerGroup};
+use super::member::{CurrentAssignment, Member, MemberRecord};
 use crate::assignor::Assignor;
 use crate::group::Epoch;
 use crate::subscription::Subscription;
 use crate::tasks::Tasks;
-use crate::wire::{decode_topic, encode_indexes, encode_topic, partition};
+use crate::wire::{decode_indexes, decode_topic, encode_indexes, encode_topic, partition};
 
-pub(crate) fn encode_member(member: &Member) -> wire::CoordinatedMember {
+pub(crate) fn encode_change(change: &Change) -> WireEvent {
+    match change {
+        Change::MemberSet(member) => WireEvent::MemberSet(encode_member(member)),
+        Change::MemberRemoved { member, at_ms } => WireEvent::MemberRemoved(wire::MemberRemoved {
+            member_id: member.to_string(),
+            at_ms: *at_ms,
+        }),
+        Change::TargetSet { member, target } => {
+            WireEvent::MemberTargetSet(encode_target(member, target.iter()))
+        }
+        Change::HeldSet { member, held } => WireEvent::MemberHeldSet(encode_held(member, held)),
+    }
+}
+
+pub(crate) fn decode_change(event: WireEvent) -> Result<Change, String> {
+    Ok(match event {
+        WireEvent::MemberSet(member) => Change::MemberSet(Arc::new(decode_member(member)?)),
+        WireEvent::MemberRemoved(removed) => Change::MemberRemoved {
+            member: removed.member_id.into(),
+            at_ms: removed.at_ms,
+        },
+        WireEvent::MemberTargetSet(set) => Change::TargetSet {
+            target: Arc::new(decode_indexes(set.partitions)?.into_iter().collect()),
+            member: set.member_id.into(),
+        },
+        WireEvent::MemberHeldSet(set) => Change::HeldSet {
+            member: set.member_id.as_str().into(),
+            held: Arc::new(decode_held(set)?),
+        },
+        _ => return Err("the event is not about a consumer".to_owned()),
+    })
+}
+
+pub(crate) fn encode_group(group: &ConsumerGroup) -> Vec<wire::CoordinatedMemberState> {
+    let encode = |record: &MemberRecord| wire::CoordinatedMemberState {
+        member: Some(encode_member(&record.member)),
+        target: Some(encode_target("", record.target.iter())),
+        held: Some(encode_held("", &record.held)),
+    };
+    group.records.values().map(encode).collect()
+}
+
+pub(crate) fn decode_group(
+    members: Vec<wire::CoordinatedMemberState>,
+) -> Result<ConsumerGroup, String> {
+    let mut group = ConsumerGroup::default();
+    for state in members {
+        let member = state.member.ok_or("a member's record is missing")?;
+        let target = decode_indexes(state.target.unwrap_or_default().partitions)?;
+        group.restore(MemberRecord {
+            member: Arc::new(decode_member(member)?),
+            held: Arc::new(decode_held(state.held.unwrap_or_default())?),
+            target: Arc::new(target.into_iter().collect()),
+        })?;
+    }
+    Ok(group)
+}
+
+fn encode_member(member: &Member) -> wire::CoordinatedMember {
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
     wire::CoordinatedMember {
         member_id: member.id.to_string(),
@@ -38,7 +98,7 @@ pub(crate) fn encode_member(member: &Member) -> wire::CoordinatedMember {
     }
 }
 
-pub(crate) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, String> {
+fn decode_member(member: wire::CoordinatedMember) -> Result<Member, String> {
     let text = |text: String| (!text.is_empty()).then_some(text);
     let assignor = text(member.assignor).map(|name| {
         let unknown = |()| format!("there is no assignor {name}");
@@ -68,7 +128,7 @@ pub(crate) fn decode_member(member: wire::CoordinatedMember) -> Result<Member, S
     })
 }
 
-pub(crate) fn encode_target<'a>(
+fn encode_target<'a>(
     member: &str,
     target: impl Iterator<Item = &'a TopicIdPartition>,
 ) -> wire::MemberTargetSet {
@@ -78,7 +138,7 @@ pub(crate) fn encode_target<'a>(
     }
 }
 
-pub(crate) fn encode_held(member: &str, held: &CurrentAssignment) -> wire::MemberHeldSet {
+fn encode_held(member: &str, held: &CurrentAssignment) -> wire::MemberHeldSet {
     let encode = |held: &BTreeMap<TopicIdPartition, Epoch>| {
         let one = |(partition, since): (&TopicIdPartition, &Epoch)| wire::HeldPartition {
             topic_id: encode_topic(partition.topic),
@@ -97,7 +157,7 @@ pub(crate) fn encode_held(member: &str, held: &CurrentAssignment) -> wire::Membe
     }
 }
 
-pub(crate) fn decode_held(set: wire::MemberHeldSet) -> Result<CurrentAssignment, String> {
+fn decode_held(set: wire::MemberHeldSet) -> Result<CurrentAssignment, String> {
     let decode = |held: Vec<wire::HeldPartition>| {
         let one = |held: wire::HeldPartition| {
             let partition = partition(&held.topic_id, held.partition)?;

@@ -9,19 +9,20 @@ use crate::classic::group::ClassicGroup;
 use crate::classic::{Request, requests};
 use crate::command::{KafkaCommit, Response};
 use crate::event::Event;
+use crate::group::{Group, Kind};
 use crate::group_update::GroupUpdate;
 use crate::{commit, size};
 
 impl CoordinatorMachine {
     /// A classic group, including pending proposals.
     pub(crate) fn classic_group(&self, id: &str) -> Option<&ClassicGroup> {
-        self.view(id)?.classic.as_ref()
+        classic(self.view(id)?)
     }
 
     /// All classic groups, including pending proposals.
     pub(crate) fn classic_groups(&self) -> impl Iterator<Item = (&Arc<str>, &ClassicGroup)> {
         self.groups()
-            .filter_map(|(id, group)| Some((id, group.classic.as_ref()?)))
+            .filter_map(|(id, group)| Some((id, classic(group)?)))
     }
 
     pub(super) fn classic_request(&self, request: Request, now: Timestamp) -> Decided {
@@ -30,7 +31,7 @@ impl CoordinatorMachine {
         let answer = requests::decide(&mut update, request.action, &self.limits, now.0)?;
         let bytes = |group: Option<&ClassicGroup>| group.map_or(0, size::of_classic_members);
         let grows = update.has_events()
-            && bytes(update.group().classic.as_ref()) > bytes(self.classic_group(&request.group));
+            && bytes(classic(update.group())) > bytes(self.classic_group(&request.group));
         let decision = self.propose(update.into_events(), Response::Classic(answer));
         if grows {
             self.check_growth(&request.group, &decision)?;
@@ -51,5 +52,12 @@ impl CoordinatorMachine {
             self.check_growth(&group, &decision)?;
         }
         Ok(decision)
+    }
+}
+
+fn classic(group: &Group) -> Option<&ClassicGroup> {
+    match &group.kind {
+        Kind::Classic(group) => Some(group),
+        Kind::Consumer(_) => None,
     }
 }

@@ -9,7 +9,7 @@ use highwater_storage::RaftIndex;
 
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
 use crate::event::{Change, Event};
-use crate::group::Group;
+use crate::group::{Group, Kind};
 use crate::transaction::Owner;
 use crate::transaction::table::{self, Change as TransactionChange};
 use crate::wire;
@@ -162,10 +162,14 @@ impl CoordinatorMachine {
         let decided = projected.and_then(|projected| projected.group);
         let applied = self.applied.get(group).map(|entry| &entry.group);
         match (decided, applied) {
-            (Some(decided), Some(applied)) if decided.classic.is_some() => {
-                decided.is_empty() || decided.classic == applied.classic
+            (Some(decided), Some(applied)) => {
+                let is_equal = match decided.kind {
+                    Kind::Consumer(_) => decided == *applied,
+                    // If it was deleted before these members joined, it has lost its epoch.
+                    Kind::Classic(_) => decided.kind == applied.kind,
+                };
+                is_equal || decided.is_empty()
             }
-            (Some(decided), Some(applied)) => decided.is_empty() || decided == *applied,
             (decided, applied) => {
                 decided.is_none_or(|group| group.is_empty())
                     && applied.is_none_or(|group| group.is_empty())

@@ -11,6 +11,7 @@ use crate::catalog::Catalog;
 use crate::classic::{Phase, consumer_protocol};
 use crate::command::Response;
 use crate::event::{Change, Event};
+use crate::group::Kind;
 use crate::offsets::Offsets;
 
 impl CoordinatorMachine {
@@ -42,9 +43,11 @@ impl CoordinatorMachine {
     /// had no members since then.
     fn expire_unused_group(&self, id: &str, offsets: &Offsets, until_ms: i64) -> Option<Change> {
         let group = self.view(id)?;
-        let is_over = group.empty_since_ms? <= until_ms
-            && group.classic.iter().all(|group| group.pending.is_empty());
-        if !is_over {
+        let can_expire = match &group.kind {
+            Kind::Consumer(_) => true,
+            Kind::Classic(group) => group.pending.is_empty(),
+        };
+        if !can_expire || group.empty_since_ms? > until_ms {
             return None;
         }
         let kept = offsets.topics_committed_after(until_ms);

@@ -11,6 +11,7 @@ use highwater_proto::transaction::{Marker, Outcome, Producer};
 use super::{CoordinatorMachine, Decided, answer_now};
 use crate::command::{Commit, Response};
 use crate::event::{self, Event};
+use crate::group::Kind;
 use crate::transaction::table::{Change, Staged};
 use crate::transaction::{
     self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase,
@@ -224,9 +225,11 @@ impl CoordinatorMachine {
         let Owner::Member { group, member, .. } = owner else {
             return Ok(());
         };
-        let present = self
-            .record(group, member)
-            .filter(|record| !record.held.is_away);
+        let record = match self.kind(group) {
+            Some(Kind::Consumer(group)) => group.record(member),
+            Some(Kind::Classic(_)) | None => None,
+        };
+        let present = record.filter(|record| !record.held.is_away);
         present.map(drop).ok_or(Error::UnknownMember)
     }
 
@@ -235,8 +238,9 @@ impl CoordinatorMachine {
         let leaving = events
             .iter()
             .filter_map(|Event { group, change }| match change {
-                event::Change::MemberRemoved { member, .. } => Some((group, member)),
-                event::Change::HeldSet { member, held } if held.is_away => Some((group, member)),
+                event::Change::Consumer(change) if change.is_departure() => {
+                    Some((group, change.member()))
+                }
                 _ => None,
             });
         let mut aborts = Vec::new();

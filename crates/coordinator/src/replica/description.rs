@@ -11,6 +11,7 @@ use crate::classic::Profile;
 use crate::command::{Command, ExpiredMember, Expiry, Response};
 use crate::consumer::member::MemberRecord;
 use crate::error::Error;
+use crate::group::Kind;
 use crate::heard::{Heard, SoftUpdate};
 use crate::leader_notes::RemovedMember;
 use crate::view::MemberState;
@@ -27,16 +28,17 @@ impl CoordinatorReplica {
         heard: &mut Heard,
     ) -> bool {
         let (group, id) = (Arc::clone(&expired.group), &expired.member);
-        let member = match self.machine.classic_group(&group) {
-            Some(classic) if classic.pending.contains_key(id) => return true,
-            Some(classic) => {
+        let member = match self.machine.kind(&group) {
+            Some(Kind::Consumer(consumer)) => {
+                let record = consumer.record(id);
+                record.map(|record| removed(expired, record, now))
+            }
+            Some(Kind::Classic(classic)) if classic.pending.contains_key(id) => return true,
+            Some(Kind::Classic(classic)) => {
                 let member = classic.members.get(id);
                 member.map(|member| removed_classic(&member.profile, expired.expiry, now))
             }
-            None => {
-                let record = self.machine.record(&group, id);
-                record.map(|record| removed(expired, record, now))
-            }
+            None => None,
         };
         let is_known = member.is_some();
         heard.note(match member {
