@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_config::ProduceConfig;
 use highwater_net::MessageCharges;
-use highwater_net::access::{Caller, QuotaKind};
+use highwater_net::access::Caller;
 use highwater_operations::transaction::Protocol;
 use highwater_operations::{
-    Acks, Appended, Appender, Lanes, NewProducer, Outcome, OwnerName, Ownership, Transactions,
-    Writable, within,
+    Acks, Appended, Appender, BatchRules, Lanes, NewProducer, Outcome, OwnerName, Ownership,
+    Transactions, Writable, within,
 };
 use highwater_proto::batch::{self, BatchBuilder, Compression, NewRecord};
 use highwater_proto::{ApiError, Reason, v1};
@@ -71,15 +71,14 @@ impl ProduceService for Produce {
         let arrived = Instant::now();
         let deadline = arrived + timeout(config, request.timeout_ms)?;
 
-        let owner = transactions::owner(request.transaction.as_ref());
+        let rules = rules(request.transaction.as_ref(), request.override_owner);
         let lanes = Lanes::default();
         let mut waiting = Vec::with_capacity(request.items.len());
         for item in request.items {
+            let admission = self.0.admission(&caller, rules, payload_bytes(&item));
             let sent = open(&self.0, &caller, Some(&item)).and_then(|to| {
-                let batch = self.0.check(batch_of(item.payload, self.0.now_ms())?)?;
-                let batch = batch.owned_by(&caller, owner, Protocol::V2)?;
-                to.check_owner(&batch, Ownership::overridden_if(request.override_owner))?;
-                Ok(self.0.append(&lanes, to, batch, acks, charge.clone()))
+                let batch = admission.admit(to, batch_of(item.payload, self.0.now_ms())?)?;
+                Ok(self.0.append(&lanes, batch, acks, charge.clone()))
             });
             waiting.push(sent);
         }
@@ -113,15 +112,23 @@ impl ProduceService for Produce {
     }
 }
 
-/// The partition that an item names, if the caller may write to it. The item counts against the
-/// caller's quota.
+/// The rules for the batches of a message.
+pub(super) fn rules(owner: Option<&v1::TransactionOwner>, override_owner: bool) -> BatchRules<'_> {
+    BatchRules {
+        owner: transactions::owner(owner),
+        protocol: Protocol::V2,
+        ownership: Ownership::overridden_if(override_owner),
+        normalizes: false,
+    }
+}
+
+/// The partition that an item names, if the caller may write to it.
 pub(super) fn open(
     appender: &Appender,
     caller: &Caller,
     item: Option<&v1::ProduceItem>,
 ) -> Result<Writable, ApiError> {
     let item = item.ok_or_else(|| invalid("the item is missing: name partition and payload"))?;
-    caller.charge(QuotaKind::Produce, payload_bytes(item));
     appender.open(caller, partition(item.partition.as_ref())?)
 }
 

@@ -20,10 +20,8 @@ use highwater_consensus::GroupId;
 use highwater_net::access::{Caller, QuotaKind};
 use highwater_net::budget::Charge;
 use highwater_net::{MessageCharges, explain};
-use highwater_operations::transaction::Protocol;
 use highwater_operations::{
-    Acks, Appender, Lanes, Outcome, OutcomeQueue, OwnerName, Ownership, Writable, Written,
-    not_in_time,
+    Acks, Appender, BatchRules, Lanes, Outcome, OutcomeQueue, Writable, Written, not_in_time,
 };
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::time::{Instant, Sleep};
@@ -33,7 +31,7 @@ use tonic::{Status, Streaming};
 
 use self::requests::{Arrived, Requests};
 use super::in_flight::{Entry, InFlight};
-use super::{produce, transactions};
+use super::produce;
 
 /// Messages read in one go before other streams of the thread get their turn.
 const MESSAGES_PER_POLL: usize = 32;
@@ -179,10 +177,9 @@ impl ProduceStream {
         };
         produce::check_item_count(&self.appender.config.produce, message.items.len())?;
         let deadline = Instant::now() + terms.timeout;
-        let owner = transactions::owner(message.transaction.as_ref());
-        let ownership = Ownership::overridden_if(message.override_owner);
+        let rules = produce::rules(message.transaction.as_ref(), message.override_owner);
         for item in message.items {
-            self.append(item, owner, ownership, terms.acks, deadline, charge);
+            self.append(item, rules, terms.acks, deadline, charge);
         }
         self.pause = self.caller.pause(QuotaKind::Produce);
         Ok(())
@@ -191,14 +188,14 @@ impl ProduceStream {
     fn append(
         &mut self,
         item: v1::ProduceStreamItem,
-        owner: Option<OwnerName<'_>>,
-        ownership: Ownership,
+        rules: BatchRules<'_>,
         acks: Acks,
         deadline: Instant,
         charge: Option<&Arc<Charge>>,
     ) {
-        let found = produce::open(&self.appender, &self.caller, item.item.as_ref());
         let bytes = item.item.as_ref().map_or(0, produce::payload_bytes);
+        let admission = self.appender.admission(&self.caller, rules, bytes);
+        let found = produce::open(&self.appender, &self.caller, item.item.as_ref());
         let group = found.as_ref().ok().map(Writable::group);
         let lane_bytes = group.map_or(0, |group| self.in_flight.lane_bytes(group));
         let tag = self.in_flight.push(Entry {
@@ -219,12 +216,10 @@ impl ProduceStream {
             }
             let payload = item.item.and_then(|item| item.payload);
             let batch = produce::batch_of(payload, self.appender.now_ms())?;
-            let batch = self.appender.check(batch)?;
-            let batch = batch.owned_by(&self.caller, owner, Protocol::V2)?;
-            to.check_owner(&batch, ownership)?;
+            let batch = admission.admit(to, batch)?;
             let queue = (&self.outcomes, tag);
             self.appender
-                .append_tagged(&self.lanes, &to, batch, acks, charge.cloned(), queue);
+                .append_tagged(&self.lanes, batch, acks, charge.cloned(), queue);
             Ok(())
         });
         if let Err(error) = sent {

@@ -9,12 +9,12 @@ use highwater_kafka::messages::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
     TopicProduceResponse,
 };
-use highwater_net::access::QuotaKind;
 use highwater_net::budget::Charge;
 use highwater_operations::Operations;
 use highwater_operations::transaction::Protocol;
 use highwater_operations::{
-    Acks, Appender, Lanes, Outcome, OwnerName, Ownership, PartitionName, Pending,
+    Acks, Admission, Appender, BatchRules, FirstSequence, Lanes, Outcome, OwnerName, Ownership,
+    PartitionName, Pending, Writable,
 };
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::mutex::lock;
@@ -58,7 +58,15 @@ impl Pipeline {
         let mut body: ProduceRequest = request.decode()?;
         let frame_bytes = request.body.len();
         let Request { header, call, .. } = request;
-        call.caller.charge(QuotaKind::Produce, frame_bytes as u64);
+        // Some clients send an empty id for none.
+        let owner = body.transactional_id.as_deref().filter(|id| !id.is_empty());
+        let rules = BatchRules {
+            owner: owner.map(OwnerName::Id),
+            protocol: transactions::protocol(&call),
+            ownership: Ownership::Respect,
+            normalizes: true,
+        };
+        let admission = appender.admission(&call.caller, rules, frame_bytes as u64);
         let throttle_time_ms = call.throttle();
         let items: usize = body
             .topic_data
@@ -73,17 +81,11 @@ impl Pipeline {
         }
         let (memory, arrived) = (Arc::new(memory), Instant::now());
         let mut sent = Vec::with_capacity(items);
-        // Some clients send an empty id for none.
-        let owner = body
-            .transactional_id
-            .as_deref()
-            .filter(|id| !id.is_empty())
-            .map(OwnerName::Id);
         for topic in &mut body.topic_data {
             for data in &mut topic.partition_data {
                 let to = ids::partition(&topic.name, data.index);
                 let batch = data.records.take().unwrap_or_default();
-                let send = |acks| self.send(appender, &call, to, (batch, owner), acks, &memory);
+                let send = |acks| self.send(&admission, to, batch, acks, &memory);
                 sent.push(acks(body.acks).and_then(send));
             }
         }
@@ -115,37 +117,30 @@ impl Pipeline {
 
     fn send(
         &self,
-        appender: &Appender,
-        call: &Call,
+        admission: &Admission<'_>,
         to: PartitionName<'_>,
-        (batch, owner): (Bytes, Option<OwnerName<'_>>),
+        batch: Bytes,
         acks: Acks,
         memory: &Arc<Charge>,
     ) -> Result<Sent, ApiError> {
-        let partition = appender.open(&call.caller, to);
-        let batch = match appender.check_and_normalize(batch) {
-            Ok(batch) => batch,
-            Err(error) => return Err(partition.err().unwrap_or(error)),
-        };
-        let protocol = transactions::protocol(call);
-        // Transactions of version 2 need no record, since each begins at sequence 0.
-        let may_continue = owner.is_none() || protocol == Protocol::V1;
-        let stamp = batch.header.producer.filter(|_| may_continue);
-        let key = stamp.map(|stamp| self.open().key(stamp, to));
-        let append = || {
-            let mut batch = batch.owned_by(&call.caller, owner, protocol)?;
-            // Recorded even if the partition is not here yet: it may arrive before the next batch.
-            if let Some(key) = key {
-                let topic_id = (partition.as_ref())
-                    .map_or_else(|_| appender.topic_id(to), |opened| Some(opened.topic_id()));
-                batch.first_sequence = self.open().arrive(key, topic_id, Instant::now());
+        let (appender, rules) = (admission.appender, admission.rules);
+        let partition = appender.open(admission.caller, to);
+        let topic_id = partition.as_ref().ok().map(Writable::topic_id);
+        let mut key = None;
+        let admitted = admission.admit_tracked(partition, batch, |stamp, is_authorized| {
+            // Transactions of version 2 need no record, since each begins at sequence 0.
+            if rules.owner.is_some() && rules.protocol == Protocol::V2 {
+                return FirstSequence::Zero;
             }
-            let partition = partition?;
-            partition.check_owner(&batch, Ownership::Respect)?;
-            let memory = Some(Arc::clone(memory));
-            Ok(appender.append(&self.lanes, partition, batch, acks, memory))
-        };
-        let pending = self.note_refusal(key, append())?;
+            let key = *key.insert(self.open().key(stamp, to));
+            if !is_authorized {
+                return FirstSequence::Zero;
+            }
+            let topic_id = topic_id.or_else(|| appender.topic_id(to));
+            self.open().arrive(key, topic_id, Instant::now())
+        });
+        let batch = self.note_refusal(key, admitted)?;
+        let pending = appender.append(&self.lanes, batch, acks, Some(Arc::clone(memory)));
         Ok(Sent { pending, key })
     }
 

@@ -19,8 +19,8 @@ const HEADERS_IN_ANY_BATCH: u64 = 1 << 20;
 /// A batch whose bytes match its header.
 #[derive(Debug)]
 pub struct CheckedBatch {
-    pub batch: Bytes,
-    pub header: BatchHeader,
+    pub(crate) batch: Bytes,
+    pub(crate) header: BatchHeader,
     /// Whether its records are known to be readable. Otherwise it must be
     /// [screened](super::screening).
     pub(crate) is_readable: bool,
@@ -28,9 +28,9 @@ pub struct CheckedBatch {
     pub(crate) normalizes: bool,
     /// The headers of its records, if they are compressed and have been read.
     compressed_headers: u64,
-    pub first_sequence: FirstSequence,
+    pub(crate) first_sequence: FirstSequence,
     /// Present if it is transactional.
-    pub transaction: Option<Enlistment>,
+    pub(crate) transaction: Option<Enlistment>,
 }
 
 impl CheckedBatch {

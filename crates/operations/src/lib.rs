@@ -8,6 +8,7 @@
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
 mod access_control;
+mod admission;
 mod batch_intake;
 mod cluster;
 mod coordinators;
@@ -40,6 +41,7 @@ mod topics;
 mod transactions;
 
 pub use access_control::AccessControl;
+pub use admission::{Admission, AdmittedBatch, BatchRules};
 pub use batch_intake::CheckedBatch;
 pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};

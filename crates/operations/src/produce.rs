@@ -12,7 +12,6 @@ use highwater_cluster::{Partitions, ProducerIds, TransactionSteps};
 use highwater_config::Config;
 use highwater_consensus::Clock;
 use highwater_consensus::{self as raft, GroupId, Reply, ReplySink};
-use highwater_coordinator::transaction::Owner;
 use highwater_machines::{self as replica, GroupMachine, HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission};
 use highwater_net::budget::Charge;
@@ -27,10 +26,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::batch_intake::{self, CheckedBatch};
-use super::named;
-use super::ownership::Ownership;
+use super::admission::AdmittedBatch;
 use super::screening::{Lanes, Screening, Sending};
+use super::{batch_intake, named};
 
 /// Appends batches to the partitions that are led here.
 pub struct Appender {
@@ -38,7 +36,7 @@ pub struct Appender {
     pub metrics: Arc<Metrics>,
     /// Cancelled when the broker stops: streams end.
     pub stop: CancellationToken,
-    batch_limits: batch::Limits,
+    pub(super) batch_limits: batch::Limits,
     screening: Arc<Screening>,
     partitions: Partitions,
     peers: Peers,
@@ -50,21 +48,12 @@ pub struct Appender {
 /// A partition that its caller may write a batch to.
 #[derive(Clone, Debug)]
 pub struct Writable {
-    partition: Arc<HostedPartition>,
+    pub(super) partition: Arc<HostedPartition>,
     /// Loaded once for all checks of the batch.
-    config: Arc<TopicConfig>,
+    pub(super) config: Arc<TopicConfig>,
 }
 
 impl Writable {
-    /// Refuses a batch if the topic has an owner and the batch is not in one of its transactions.
-    pub fn check_owner(&self, batch: &CheckedBatch, ownership: Ownership) -> Result<(), ApiError> {
-        let group = match batch.transaction.as_ref().map(|of| &of.owner) {
-            Some(Owner::Member { group, .. }) => Some(&**group),
-            _ => None,
-        };
-        ownership.check(&self.partition.topic.name, &self.config, group)
-    }
-
     pub fn topic_id(&self) -> TopicId {
         self.partition.topic.id
     }
@@ -210,32 +199,12 @@ impl Appender {
         Some(self.partitions.identify(named).ok()?.topic)
     }
 
-    /// Checks a batch as its producer made it. It is passed on byte for byte.
-    ///
-    /// # Errors
-    /// Why the batch is invalid.
-    pub fn check(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
-        let most = batch_intake::max_decompressed_bytes(&self.config);
-        batch_intake::check(batch, &self.batch_limits, most)
-    }
-
-    /// Checks a batch of a producer that may leave fields of the header for the broker to fill in.
-    /// Only such a batch is copied.
-    ///
-    /// # Errors
-    /// Why the batch is invalid.
-    pub fn check_and_normalize(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
-        let most = batch_intake::max_decompressed_bytes(&self.config);
-        batch_intake::check_and_normalize(batch, &self.batch_limits, most)
-    }
-
     /// Appends a batch and answers `reply`. Batches that come by the same `lanes` keep their order
     /// within a partition. `charge` is the memory of the message that it came in.
     fn send(
         &self,
         lanes: &Lanes,
-        to: &Writable,
-        checked: CheckedBatch,
+        AdmittedBatch { to, checked }: AdmittedBatch,
         acks: Acks,
         charge: Option<Arc<Charge>>,
         reply: Reply<GroupMachine>,
@@ -254,8 +223,8 @@ impl Appender {
             },
         };
         let sending = Sending {
-            partition: Arc::clone(&to.partition),
-            topic: Arc::clone(&to.config),
+            partition: to.partition,
+            topic: to.config,
             checked,
             acks,
             reply,
@@ -268,18 +237,17 @@ impl Appender {
     pub fn append(
         &self,
         lanes: &Lanes,
-        to: Writable,
-        batch: CheckedBatch,
+        batch: AdmittedBatch,
         acks: Acks,
         charge: Option<Arc<Charge>>,
     ) -> Pending {
         let (reply, answer) = Reply::once();
         let pending = Pending {
-            to,
-            batch: batch.batch.clone(),
+            to: batch.to.clone(),
+            batch: batch.checked.batch.clone(),
             answer,
         };
-        self.send(lanes, &pending.to, batch, acks, charge, reply);
+        self.send(lanes, batch, acks, charge, reply);
         pending
     }
 
@@ -287,14 +255,13 @@ impl Appender {
     pub fn append_tagged(
         &self,
         lanes: &Lanes,
-        to: &Writable,
-        batch: CheckedBatch,
+        batch: AdmittedBatch,
         acks: Acks,
         charge: Option<Arc<Charge>>,
         (queue, tag): (&Arc<OutcomeQueue>, u64),
     ) {
         let queue = Arc::clone(queue) as Arc<dyn ReplySink<GroupMachine>>;
-        self.send(lanes, to, batch, acks, charge, Reply::tagged(queue, tag));
+        self.send(lanes, batch, acks, charge, Reply::tagged(queue, tag));
     }
 
     /// Converts the shard's outcome to an API result. Adds a leader hint if another broker leads. A

@@ -8,7 +8,7 @@ use highwater_coordinator::Commit;
 use highwater_coordinator::transaction::{
     self, Action, Answer, Command, End, Owner, Participants, Phase,
 };
-use highwater_net::access::{Caller, QuotaKind};
+use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_net::budget::Charge;
 use highwater_proto::transaction::{Outcome, Producer};
@@ -17,10 +17,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::parallel_writes::{ParallelWrites, Sent, Unsent};
 use super::{TransactionName, Transactions, memory_of, producer_in};
-use crate::batch_intake::CheckedBatch;
 use crate::coordinators::LocalCoordinator;
 use crate::groups::audit_commit;
-use crate::{Appended, Asker, OffsetToCommit, Ownership, PartitionName, Writable, not_in_time};
+use crate::{
+    AdmittedBatch, Appended, Asker, BatchRules, OffsetToCommit, Ownership, PartitionName,
+    not_in_time,
+};
 
 /// Offsets that are committed with a transaction.
 pub type OffsetsToCommit<'a> = (Asker<'a>, Vec<OffsetToCommit<'a>>);
@@ -185,35 +187,34 @@ impl Transactions {
         batches: Vec<(PartitionName<'_>, Bytes)>,
         ownership: Ownership,
         end: &mut End,
-    ) -> Result<Option<Vec<(Writable, CheckedBatch)>>, ApiError> {
-        let (partitions, mut checked) = (&self.steps.partitions, Vec::new());
+    ) -> Result<Option<Vec<AdmittedBatch>>, ApiError> {
+        let (partitions, mut admitted) = (&self.steps.partitions, Vec::new());
+        let rules = BatchRules {
+            owner: Some(name.owner),
+            protocol: name.protocol,
+            ownership,
+            normalizes: false,
+        };
         for (named, batch) in batches {
             let to = match self.appender.open(caller, named) {
                 Ok(to) if partitions.leader_of_partition(to.id()) == Some(partitions.me()) => to,
                 Err(error) if !error.is_retriable() => return Err(error),
                 _ => return Ok(None),
             };
-            caller.charge(QuotaKind::Produce, batch.len() as u64);
-            let batch =
-                self.appender
-                    .check(batch)?
-                    .owned_by(caller, Some(name.owner), name.protocol)?;
-            to.check_owner(&batch, ownership)?;
-            let stamp = batch
-                .header
+            let admission = self.appender.admission(caller, rules, batch.len() as u64);
+            let batch = admission.admit(to, batch)?;
+            let header = &batch.checked.header;
+            let stamp = header
                 .producer
                 .filter(|stamp| name.producer == (*stamp).into());
             let stamp = stamp.ok_or_else(|| invalid("a batch does not carry `producer`"))?;
-            if end
-                .awaited
-                .insert(to.id(), stamp.sequence.plus(batch.header.record_count))
-                .is_some()
-            {
+            let next_sequence = stamp.sequence.plus(header.record_count);
+            if end.awaited.insert(batch.to.id(), next_sequence).is_some() {
                 return Err(invalid("`items` names a partition twice"));
             }
-            checked.push((to, batch));
+            admitted.push(batch);
         }
-        Ok(Some(checked))
+        Ok(Some(admitted))
     }
 
     /// Waits for the coordinator's entry and the batches. The transaction is committed as soon as

@@ -33,7 +33,7 @@ pub struct TransactionName<'a> {
 
 /// How a batch gets into its transaction.
 #[derive(Debug)]
-pub struct Enlistment {
+pub(crate) struct Enlistment {
     pub owner: Owner,
     pub producer: Producer,
     pub protocol: Protocol,
@@ -91,17 +91,17 @@ impl CheckedBatch {
     /// # Errors
     /// The batch is transactional and there is no owner, or the other way round; missing
     /// permission.
-    pub fn owned_by(
-        mut self,
+    pub(crate) fn set_owner(
+        &mut self,
         caller: &Caller,
         owner: Option<OwnerName<'_>>,
         protocol: Protocol,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<(), ApiError> {
         match (
             self.header.producer.filter(|_| self.header.transactional),
             owner,
         ) {
-            (None, None) => Ok(self),
+            (None, None) => Ok(()),
             (Some(stamp), Some(owner)) => {
                 let (owner, producer) = (owner.allowed(caller, Permission::Write)?, stamp.into());
                 let is_enforcing = caller.authorizer().is_enforcing();
@@ -112,7 +112,7 @@ impl CheckedBatch {
                     client: is_enforcing.then(|| caller.login().principal.clone()),
                     number: None,
                 });
-                Ok(self)
+                Ok(())
             }
             (Some(_), None) => Err(ApiError::new(
                 Reason::TransactionalIdAuthorizationFailed,

@@ -15,9 +15,8 @@ use highwater_proto::batch::Compression;
 use highwater_storage::mutex::lock;
 
 use super::memory_of;
-use crate::batch_intake::CheckedBatch;
 use crate::produce::Appender;
-use crate::{Acks, Lanes, Pending, Writable};
+use crate::{Acks, AdmittedBatch, Lanes, Pending};
 
 /// Bytes of batches that a shard may send. Sending reads the keys if the topic is compacted.
 const MAX_SHARD_BYTES: usize = 32 << 10;
@@ -28,7 +27,7 @@ pub(super) struct Unsent {
     pub(super) coordinator: HostedCoordinator,
     pub(super) owner: Owner,
     pub(super) end: End,
-    pub(super) batches: Vec<(Writable, CheckedBatch)>,
+    pub(super) batches: Vec<AdmittedBatch>,
     pub(super) charge: Option<Arc<Charge>>,
 }
 
@@ -89,19 +88,19 @@ impl State {
 impl Unsent {
     /// Whether sending takes microseconds and starts no task, which a shard cannot do.
     fn is_small(&self) -> bool {
-        let batches = || self.batches.iter().map(|(_, checked)| checked);
+        let batches = || self.batches.iter().map(|batch| &batch.checked);
         batches().all(|one| one.is_readable && one.header.compression == Compression::None)
             && batches().map(|one| one.batch.len()).sum::<usize>() <= MAX_SHARD_BYTES
     }
 
     fn send(self, number: u64) -> Sent {
         let (lanes, mut batches) = (Lanes::default(), Vec::new());
-        for (to, mut batch) in self.batches {
-            if let Some(enlistment) = &mut batch.transaction {
+        for mut batch in self.batches {
+            if let Some(enlistment) = &mut batch.checked.transaction {
                 enlistment.number = Some(number);
             }
             let charge = self.charge.clone();
-            batches.push(self.appender.append(&lanes, to, batch, Acks::All, charge));
+            batches.push(self.appender.append(&lanes, batch, Acks::All, charge));
         }
         let action = Action::End(self.end);
         let bytes = memory_of(&action);

@@ -1,0 +1,111 @@
+//! The one way in for batches. Only an [`AdmittedBatch`] can be appended, only an [`Admission`]
+//! makes one, and an admission begins by charging the caller's quota.
+
+use bytes::Bytes;
+use highwater_coordinator::transaction::{Owner, Protocol};
+use highwater_net::access::{Caller, QuotaKind};
+use highwater_partition::FirstSequence;
+use highwater_proto::ApiError;
+use highwater_proto::batch::ProducerStamp;
+
+use super::batch_intake::{self, CheckedBatch};
+use super::ownership::Ownership;
+use super::produce::{Appender, Writable};
+use super::transactions::OwnerName;
+
+/// What a request says about all of its batches.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchRules<'a> {
+    /// The owner of their transaction.
+    pub owner: Option<OwnerName<'a>>,
+    pub protocol: Protocol,
+    pub ownership: Ownership,
+    /// Whether the broker fills in the header fields that Kafka's producers may leave open. Only
+    /// such a batch is copied; any other is stored byte for byte.
+    pub normalizes: bool,
+}
+
+/// Admits batches that have been charged to their caller's quota.
+#[non_exhaustive]
+pub struct Admission<'a> {
+    pub appender: &'a Appender,
+    pub caller: &'a Caller,
+    pub rules: BatchRules<'a>,
+}
+
+/// A valid batch that its caller may append to its partition.
+#[derive(Debug)]
+pub struct AdmittedBatch {
+    pub(super) to: Writable,
+    pub(super) checked: CheckedBatch,
+}
+
+impl Appender {
+    /// Begins to admit the batches that came in `wire_bytes` bytes. These count against the
+    /// caller's quota even if the batches are refused.
+    pub fn admission<'a>(
+        &'a self,
+        caller: &'a Caller,
+        rules: BatchRules<'a>,
+        wire_bytes: u64,
+    ) -> Admission<'a> {
+        caller.charge(QuotaKind::Produce, wire_bytes);
+        Admission {
+            appender: self,
+            caller,
+            rules,
+        }
+    }
+}
+
+impl Admission<'_> {
+    /// Checks a batch, its transaction, and the owner of its topic.
+    ///
+    /// # Errors
+    /// Why the batch is invalid, or the caller may not append it.
+    pub fn admit(&self, to: Writable, batch: Bytes) -> Result<AdmittedBatch, ApiError> {
+        self.admit_tracked(Ok(to), batch, |_, _| FirstSequence::Zero)
+    }
+
+    /// As [`admit`](Self::admit), for a protocol that tracks the sequences of idempotent producers.
+    ///
+    /// `track` gets the stamp of a valid batch and whether its transaction is authorized, and says
+    /// where the producer may begin. It is called even if the partition could not be opened: the
+    /// partition may arrive before the producer's next batch.
+    ///
+    /// # Errors
+    /// Also that of `to`, unless a valid batch is refused for its transaction.
+    pub fn admit_tracked(
+        &self,
+        to: Result<Writable, ApiError>,
+        batch: Bytes,
+        track: impl FnOnce(ProducerStamp, bool) -> FirstSequence,
+    ) -> Result<AdmittedBatch, ApiError> {
+        let (rules, limits) = (&self.rules, &self.appender.batch_limits);
+        let most = batch_intake::max_decompressed_bytes(&self.appender.config);
+        let checked = match rules.normalizes {
+            true => batch_intake::check_and_normalize(batch, limits, most),
+            false => batch_intake::check(batch, limits, most),
+        };
+        let mut checked = match checked {
+            Ok(checked) => checked,
+            Err(error) => return Err(to.err().unwrap_or(error)),
+        };
+        let authorized = checked.set_owner(self.caller, rules.owner, rules.protocol);
+        if let Some(stamp) = checked.header.producer {
+            checked.first_sequence = track(stamp, authorized.is_ok());
+        }
+        let to = authorized.and(to)?;
+        check_owner(&to, &checked, rules.ownership)?;
+        Ok(AdmittedBatch { to, checked })
+    }
+}
+
+/// Refuses a batch if the topic has an owner and the batch is not in one of its transactions.
+fn check_owner(to: &Writable, batch: &CheckedBatch, ownership: Ownership) -> Result<(), ApiError> {
+    let group = match batch.transaction.as_ref().map(|of| &of.owner) {
+        Some(Owner::Member { group, .. }) => Some(&**group),
+        _ => None,
+    };
+    ownership.check(&to.partition.topic.name, &to.config, group)
+}
