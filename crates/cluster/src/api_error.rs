@@ -127,15 +127,6 @@ pub(crate) fn of_batch(error: &batch::Error) -> ApiError {
     }
 }
 
-/// Lists the records of a batch that are at fault, by their numbers.
-pub fn with_records(error: ApiError, records: &[u64]) -> ApiError {
-    if records.is_empty() {
-        return error;
-    }
-    let numbers: Vec<_> = records.iter().map(u64::to_string).collect();
-    error.with("records", numbers.join(","))
-}
-
 /// The error for a batch that is intact and yet not what its header says: its producer built it
 /// wrongly.
 pub fn of_bad_batch(bad: &BadBatch) -> ApiError {
@@ -250,7 +241,6 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
             limit_ms,
             ..
         } => api.with("limit", limit_name).with("most", limit_ms),
-        Error::MissingKey { all, .. } => with_records(api, all),
         Error::OutOfOrderSequence { expected, .. } => api.with("expected_sequence", expected),
         Error::InvalidProducerEpoch { current, .. } => api.with("producer_epoch", current),
         Error::TooManyProducers(no_room) => api

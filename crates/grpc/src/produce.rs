@@ -86,7 +86,7 @@ impl ProduceService for Produce {
         for sent in waiting {
             let outcome = match sent {
                 Ok(pending) => pending.outcome(&self.0, deadline).await,
-                Err(error) => Err(error),
+                Err(error) => Err(error.into()),
             };
             self.0.count("Produce", &outcome, arrived.elapsed());
             outcomes.push(encode(outcome));
@@ -232,7 +232,7 @@ pub(super) fn ack(appended: Appended) -> v1::ProduceAck {
 pub(super) fn encode(outcome: Outcome) -> v1::ProduceOutcome {
     let outcome = match outcome {
         Ok(appended) => Known::Ack(ack(appended)),
-        Err(error) => Known::Error(error.into()),
+        Err(error) => Known::Error(ApiError::from(error).into()),
     };
     v1::ProduceOutcome {
         outcome: Some(outcome),

@@ -131,7 +131,7 @@ impl ProduceStream {
             }
             let now = Instant::now();
             for tag in self.in_flight.expired(now) {
-                self.conclude(tag, Err(not_in_time()), now);
+                self.conclude(tag, Err(not_in_time().into()), now);
             }
         }
     }
@@ -223,7 +223,7 @@ impl ProduceStream {
             Ok(())
         });
         if let Err(error) = sent {
-            self.conclude(tag, Err(error), Instant::now());
+            self.conclude(tag, Err(error.into()), Instant::now());
         }
     }
 }

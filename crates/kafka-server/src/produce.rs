@@ -13,8 +13,8 @@ use highwater_net::budget::Charge;
 use highwater_operations::Operations;
 use highwater_operations::transaction::Protocol;
 use highwater_operations::{
-    Acks, Admission, Appender, BatchRules, FirstSequence, Lanes, Outcome, OwnerName, Ownership,
-    PartitionName, Pending, Writable,
+    Acks, Admission, AppendError, Appender, BatchRules, FirstSequence, Lanes, Outcome, OwnerName,
+    Ownership, PartitionName, Pending, Writable,
 };
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::mutex::lock;
@@ -139,7 +139,7 @@ impl Pipeline {
             let topic_id = topic_id.or_else(|| appender.topic_id(to));
             self.open().arrive(key, topic_id, Instant::now())
         });
-        let batch = self.note_refusal(key, admitted)?;
+        let batch = admitted.inspect_err(|error| self.note_refusal(key, error))?;
         let pending = appender.append(&self.lanes, batch, acks, Some(Arc::clone(memory)));
         Ok(Sent { pending, key })
     }
@@ -151,22 +151,18 @@ impl Pipeline {
         by: Instant,
     ) -> Outcome {
         let Sent { pending, key } = sent?;
-        let appended = self.note_refusal(key, pending.outcome(appender, by).await)?;
+        let outcome = pending.outcome(appender, by).await;
+        let appended = outcome.inspect_err(|refused| self.note_refusal(key, &refused.error))?;
         if let Some(key) = key {
             self.open().acknowledged(key);
         }
         Ok(appended)
     }
 
-    fn note_refusal<T>(
-        &self,
-        key: Option<BatchKey>,
-        result: Result<T, ApiError>,
-    ) -> Result<T, ApiError> {
-        if let (Some(key), Err(error)) = (key, &result) {
+    fn note_refusal(&self, key: Option<BatchKey>, error: &ApiError) {
+        if let Some(key) = key {
             self.open().refused(key, error.reason);
         }
-        result
     }
 
     fn open(&self) -> MutexGuard<'_, OpenBatches> {
@@ -199,10 +195,8 @@ fn silence(response: ProduceResponse) -> Result<Response, Disconnect> {
     }
 }
 
-/// The records of a refused batch that are at fault, if the error lists them.
-fn record_errors(error: &ApiError) -> Vec<BatchIndexAndErrorMessage> {
-    let listed = error.metadata.get("records").map_or("", String::as_str);
-    let indexes = listed.split(',').filter_map(|index| index.parse().ok());
+fn record_errors(records: &[u64]) -> Vec<BatchIndexAndErrorMessage> {
+    let indexes = records.iter().filter_map(|&index| index.try_into().ok());
     let at_fault = |batch_index| BatchIndexAndErrorMessage {
         batch_index,
         batch_index_error_message: None,
@@ -225,13 +219,13 @@ fn response(
             log_start_offset: ids::offset(appended.log_start),
             ..Default::default()
         },
-        Err(error) => PartitionProduceResponse {
+        Err(AppendError { error, records }) => PartitionProduceResponse {
             index,
             error_code: acks(request.acks)
                 .map_or(ErrorCode::InvalidRequiredAcks, |_| call.code(&error)),
             base_offset: -1,
             current_leader: hints.leader_in(&error),
-            record_errors: record_errors(&error),
+            record_errors: record_errors(&records),
             error_message: Some(error.message),
             ..Default::default()
         },

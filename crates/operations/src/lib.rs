@@ -71,7 +71,8 @@ pub use operations::Operations;
 pub use ownership::Ownership;
 pub use placement::{CopyProgress, Election, Move, Placement};
 pub use produce::{
-    Acks, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written, not_in_time,
+    Acks, AppendError, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written,
+    not_in_time,
 };
 pub use quorum::{Quorum, QuorumMember};
 pub use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};

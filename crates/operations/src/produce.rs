@@ -106,8 +106,44 @@ pub struct Appended {
     pub log_start: Offset,
 }
 
+/// Why a batch was not appended.
+#[derive(Clone, Debug)]
+pub struct AppendError {
+    pub error: ApiError,
+    /// The records at fault, counted from 0: all of them, or none.
+    pub records: Box<[u64]>,
+}
+
+impl From<ApiError> for AppendError {
+    fn from(error: ApiError) -> Self {
+        let records = Box::default();
+        Self { error, records }
+    }
+}
+
+impl From<replica::Error> for AppendError {
+    fn from(error: replica::Error) -> Self {
+        let records = match &error {
+            replica::Error::Partition(partition::Error::MissingKey { all, .. }) => all[..].into(),
+            _ => Box::default(),
+        };
+        let error = api_error::of_replica(error);
+        Self { error, records }
+    }
+}
+
+impl From<AppendError> for ApiError {
+    fn from(AppendError { error, records }: AppendError) -> Self {
+        if records.is_empty() {
+            return error;
+        }
+        let numbers: Vec<_> = records.iter().map(u64::to_string).collect();
+        error.with("records", numbers.join(","))
+    }
+}
+
 /// The result of an append.
-pub type Outcome = Result<Appended, ApiError>;
+pub type Outcome = Result<Appended, AppendError>;
 
 /// The shard's raw result of an append, for [`Appender::conclude`].
 #[derive(Debug)]
@@ -268,7 +304,7 @@ impl Appender {
     /// timestamp rejection is not final if the other brokers disagree with the local clock. `None`
     /// means that the partition no longer exists.
     pub fn conclude(&self, to: Option<&Written>, ShardOutcome(outcome): ShardOutcome) -> Outcome {
-        let error = match outcome {
+        let AppendError { error, records } = match outcome {
             Ok(replica::Response::Partition(partition::Response::Produced {
                 base_offset,
                 log_append_time,
@@ -283,22 +319,24 @@ impl Appender {
             Ok(_) => ApiError::new(
                 Reason::UnknownServerError,
                 "the partition answered another question",
-            ),
-            Err(error) => api_error::of_replica(error),
+            )
+            .into(),
+            Err(error) => error.into(),
         };
         if error.reason == Reason::InvalidTimestamp && self.peers.is_clock_outvoted() {
-            return Err(api_error::wrong_clock());
+            return Err(api_error::wrong_clock().into());
         }
-        Err(match to.and_then(|to| to.0.upgrade()) {
+        let error = match to.and_then(|to| to.0.upgrade()) {
             Some(to) => self.partitions.with_leader_of(&to, error),
             None => error,
-        })
+        };
+        Err(AppendError { error, records })
     }
 
     /// Records the outcome and latency of a batch received through `method`.
     pub fn count(&self, method: &str, outcome: &Outcome, after: Duration) {
         self.metrics.records.acknowledged(after);
-        if let Err(error) = outcome {
+        if let Err(AppendError { error, .. }) = outcome {
             let requests = &self.metrics.requests;
             requests.failed_with(method, error.reason_name());
         }
@@ -310,14 +348,13 @@ impl Pending {
     pub async fn outcome(self, appender: &Appender, by: Instant) -> Outcome {
         let Self { to, batch, answer } = self;
         let Ok(Ok(outcome)) = tokio::time::timeout_at(by, answer).await else {
-            return Err(not_in_time());
+            return Err(not_in_time().into());
         };
         match appender.conclude(Some(&to.downgrade()), ShardOutcome(outcome)) {
-            Err(error) if error.reason == Reason::InvalidTimestamp => {
+            Err(AppendError { error, .. }) if error.reason == Reason::InvalidTimestamp => {
                 let (screening, now_ms) = (&appender.screening, appender.now_ms());
-                Err(screening
-                    .name_mistimed(error, to.config, batch, now_ms)
-                    .await)
+                let records = screening.mistimed_records(to.config, batch, now_ms).await;
+                Err(AppendError { error, records })
             }
             outcome => outcome,
         }

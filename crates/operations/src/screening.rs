@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use highwater_cluster::TransactionSteps;
-use highwater_cluster::api_error;
 use highwater_config::Config;
 use highwater_consensus::{Acks, GroupId, Reply, Request, SenderId};
 use highwater_coordinator::transaction::Participants;
@@ -114,14 +113,13 @@ impl Screening {
         }
     }
 
-    /// Adds the records at fault to the refusal of a batch for its timestamps.
-    pub(super) async fn name_mistimed(
+    /// The records whose timestamps the topic refuses; none if they are too many to list.
+    pub(super) async fn mistimed_records(
         &self,
-        error: ApiError,
         topic: Arc<TopicConfig>,
         batch: Bytes,
         now_ms: i64,
-    ) -> ApiError {
+    ) -> Box<[u64]> {
         let permit = Arc::clone(&self.threads).acquire_owned().await;
         let most = self.max_decompressed_bytes;
         let listing = tokio::task::spawn_blocking(move || {
@@ -130,8 +128,8 @@ impl Screening {
             all.take(MAX_LISTED_RECORDS + 1).collect::<Vec<_>>()
         });
         match listing.await {
-            Ok(all) if all.len() <= MAX_LISTED_RECORDS => api_error::with_records(error, &all),
-            _ => error,
+            Ok(all) if all.len() <= MAX_LISTED_RECORDS => all.into(),
+            _ => Box::default(),
         }
     }
 

@@ -242,7 +242,7 @@ impl Transactions {
                 .into_iter()
                 .map(|one| one.outcome(&self.appender, by)),
         );
-        let error = match outcomes.await {
+        let error = match outcomes.await.map_err(ApiError::from) {
             Ok(appended) => {
                 settle_later(&place.coordinator, owner, number, Outcome::Commit);
                 return Ok(Committed { next, appended });
