@@ -1,11 +1,14 @@
 //! What the tests of partitions share.
 
+mod replica;
+
 use bytes::Bytes;
 use highwater_proto::batch::{
     BatchBuilder, BatchHeader, Compression, NewRecord, ProducerStamp, TimestampType,
 };
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
 use highwater_topic::TopicConfig;
+pub(crate) use replica::Replica;
 
 use super::machine::Command;
 

@@ -1,16 +1,15 @@
 //! The rules of compaction, one by one and against a model.
 
 mod model;
-mod replica;
 
 use highwater_proto::transaction::Outcome;
 use highwater_storage::Offset;
 use highwater_storage::fs::CrashMode;
 
-use self::replica::Replica;
 use super::Activity;
 use crate::readable_end::{may_end_in_gap, readable_end};
 use crate::retention::{Appended, new_log_start};
+use crate::testing::Replica;
 
 #[test]
 fn the_last_record_of_each_key_and_records_without_a_key_stay() {

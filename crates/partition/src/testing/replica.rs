@@ -21,21 +21,21 @@ use crate::{Command, FirstSequence, Limits, PartitionReplica, PartitionShared, t
 const SEGMENT_BYTES: u64 = 8 << 10;
 const TERM: Term = Term(1);
 
-pub(super) struct Replica {
-    pub(super) fs: SimFs,
-    pub(super) log: Log,
-    pub(super) shared: Arc<PartitionShared>,
-    pub(super) ages: SegmentAges,
-    pub(super) limits: PassLimits,
-    pub(super) codec: Compression,
-    pub(super) now_ms: i64,
-    pub(super) is_clock_trusted: bool,
+pub(crate) struct Replica {
+    pub(crate) fs: SimFs,
+    pub(crate) log: Log,
+    pub(crate) shared: Arc<PartitionShared>,
+    pub(crate) ages: SegmentAges,
+    pub(crate) limits: PassLimits,
+    pub(crate) codec: Compression,
+    pub(crate) now_ms: i64,
+    pub(crate) is_clock_trusted: bool,
     store: Arc<Store>,
     machine: PartitionReplica,
 }
 
 impl Replica {
-    pub(super) fn new(configure: impl FnOnce(&mut TopicConfig)) -> Self {
+    pub(crate) fn new(configure: impl FnOnce(&mut TopicConfig)) -> Self {
         let mut config = testing::config();
         config.cleanup = CleanupPolicy {
             compact: true,
@@ -46,7 +46,7 @@ impl Replica {
         Self::open(SimFs::new(1), Arc::new(config), 0)
     }
 
-    pub(super) fn open(fs: SimFs, config: Arc<TopicConfig>, seed: u64) -> Self {
+    pub(crate) fn open(fs: SimFs, config: Arc<TopicConfig>, seed: u64) -> Self {
         let storage = Config {
             journal_file_bytes: 64 << 10,
             first_segment_bytes: SEGMENT_BYTES,
@@ -94,20 +94,20 @@ impl Replica {
         replica
     }
 
-    pub(super) fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         Timestamp(self.now_ms)
     }
 
-    pub(super) fn write(&mut self, records: &str) {
+    pub(crate) fn write(&mut self, records: &str) {
         self.produce(None, records);
     }
 
     /// Each producer has one transaction with one batch.
-    pub(super) fn write_in_transaction(&mut self, producer: i64, records: &str) {
+    pub(crate) fn write_in_transaction(&mut self, producer: i64, records: &str) {
         self.produce(Some(producer), records);
     }
 
-    pub(super) fn end(&mut self, producer: i64, outcome: Outcome) {
+    pub(crate) fn end(&mut self, producer: i64, outcome: Outcome) {
         let marker = Marker {
             producer: Producer::new(producer, 0),
             number: 0,
@@ -117,7 +117,7 @@ impl Replica {
         self.execute(Command::EndTransaction(marker));
     }
 
-    pub(super) fn note_cleaned(&mut self, everywhere: u64) {
+    pub(crate) fn note_cleaned(&mut self, everywhere: u64) {
         self.execute(Command::NoteCleaned {
             clean_offset: Offset(everywhere),
             trusted: self.now(),
@@ -125,7 +125,7 @@ impl Replica {
     }
 
     /// Skips offsets, as a leader does after a power loss.
-    pub(super) fn skip(&mut self, offset_count: u32) {
+    pub(crate) fn skip(&mut self, offset_count: u32) {
         let (index, base_offset) = (self.log.last_index().next(), self.log.next_offset());
         let frame = NewFrame {
             index,
@@ -150,17 +150,17 @@ impl Replica {
         self.machine.publish();
     }
 
-    pub(super) fn roll(&mut self) {
+    pub(crate) fn roll(&mut self) {
         self.log.roll();
     }
 
-    pub(super) fn survey(&mut self) -> Survey {
+    pub(crate) fn survey(&mut self) -> Survey {
         let now = self.is_clock_trusted.then_some(self.now());
         Survey::of(&self.shared, &self.log.reader(), &mut self.ages, now)
     }
 
     /// Cleans until no pass is due, and says why none is.
-    pub(super) fn clean(&mut self) -> Activity {
+    pub(crate) fn clean(&mut self) -> Activity {
         loop {
             match self.begin_pass() {
                 Ok(mut pass) => while self.step(&mut pass) {},
@@ -170,7 +170,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn begin_pass(&mut self) -> Result<Pass, Error> {
+    pub(crate) fn begin_pass(&mut self) -> Result<Pass, Error> {
         let as_of = self.log.last_index();
         let rewritable = Rewritable {
             as_of,
@@ -187,7 +187,7 @@ impl Replica {
     }
 
     /// False when the pass is done.
-    pub(super) fn step(&mut self, pass: &mut Pass) -> bool {
+    pub(crate) fn step(&mut self, pass: &mut Pass) -> bool {
         match pass.step().unwrap() {
             Step::Read(_) => {}
             Step::Begin(indexes) => pass
@@ -199,7 +199,7 @@ impl Replica {
         true
     }
 
-    pub(super) fn checkpoint(&mut self) {
+    pub(crate) fn checkpoint(&mut self) {
         let mut checkpoint = self.store.begin_checkpoint().unwrap();
         checkpoint.sync_segments().unwrap();
         let applied = AppliedState {
@@ -212,7 +212,7 @@ impl Replica {
     }
 
     /// All that the log holds, as `offset:record`.
-    pub(super) fn stored(&self) -> String {
+    pub(crate) fn stored(&self) -> String {
         let records = self.records(|_| true).into_iter();
         records
             .map(|(offset, record)| format!("{offset}:{record}"))
@@ -221,7 +221,7 @@ impl Replica {
     }
 
     /// The records of the wanted batches, with their offsets.
-    pub(super) fn records(&self, is_wanted: impl Fn(&BatchHeader) -> bool) -> Vec<(u64, String)> {
+    pub(crate) fn records(&self, is_wanted: impl Fn(&BatchHeader) -> bool) -> Vec<(u64, String)> {
         let text = |bytes: Option<bytes::Bytes>| {
             String::from_utf8(bytes.unwrap_or_default().into()).unwrap()
         };
