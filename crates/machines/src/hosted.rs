@@ -10,7 +10,7 @@ use highwater_consensus::{
 use highwater_controller::is_topic_name;
 use highwater_coordinator::CoordinatorView;
 use highwater_partition::{
-    self as partition, Leaderships, PartitionRole, PartitionShared, ProducerBudget,
+    self as partition, Leaderships, PartitionLog, PartitionRole, PartitionShared, ProducerBudget,
 };
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
 use highwater_storage::LogReader;
@@ -32,7 +32,9 @@ pub struct HostedPartition {
     pub is_sole_replica: bool,
     /// What readers see of it.
     pub shared: Arc<PartitionShared>,
-    /// Reads its log.
+    /// Its records.
+    pub log: Arc<PartitionLog>,
+    /// Its local segments, for the cleaner, retention, scrubs, repairs and recoveries.
     pub reader: LogReader,
     /// The handle used to reach its shard.
     pub shards: Shards<GroupMachine>,

@@ -125,10 +125,7 @@ impl Cluster {
             findings.push(finding(HealthState::Critical, "RULES_OLD", error.message));
         }
         let hosted = self.partitions.hosted.load();
-        let segments = hosted
-            .iter()
-            .flat_map(|partition| partition.reader.segments());
-        let log_bytes = segments.map(|segment| segment.bytes).sum();
+        let log_bytes = hosted.iter().map(|here| here.log.size().bytes).sum();
         let budget = &self.budget;
         Ok(with_sources(&self.partitions, |sources| {
             let image = sources.image;

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use highwater_cluster::api_error;
 use highwater_machines::{HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission};
-use highwater_partition::readable_end::{may_end_in_gap, readable_end};
-use highwater_partition::record_time::{self, RecordTime, record_time};
-use highwater_proto::{ApiError, Reason, batch};
-use highwater_storage::{Error, Frame, FrameKind, LogReader, Offset, Term};
+use highwater_partition::{PartitionLog, RecordTime, SearchError};
+use highwater_proto::{ApiError, Reason};
+use highwater_storage::{Offset, Term};
 use tokio::time::Instant;
 
 use super::isolation::Isolation;
@@ -80,7 +78,7 @@ impl Reader {
         let end = isolation.end(Marks::of(&position::View::of(shared)));
         let timed = |(offset, timestamp_ms)| (offset < end).then_some((offset, Some(timestamp_ms)));
         let found = match at {
-            OffsetAt::Earliest => Some((shared.log_start(), None)),
+            OffsetAt::Earliest => Some((partition.log.start(), None)),
             OffsetAt::Latest => Some((end, None)),
             OffsetAt::AfterLastRecord => Some((
                 self.after_last_record(&partition, end, isolation).await?,
@@ -92,7 +90,7 @@ impl Reader {
             // A sole replica whose log failed serves without an epoch.
             OffsetAt::EndOfEpoch(epoch) if epoch > leader_epoch && leader_epoch > 0 => None,
             OffsetAt::EndOfEpoch(epoch) => {
-                let end = move |log: &LogReader, held| end_of_term(log, held, Term(epoch));
+                let end = move |log: &PartitionLog, held| log.end_of_term(held, Term(epoch));
                 Some((self.search(&partition, end).await?, None))
             }
         };
@@ -130,15 +128,19 @@ impl Reader {
     }
 
     /// Searches the committed offsets of a log, on a thread that may wait for the disk.
-    async fn search<T: Send + 'static>(
+    async fn search<T: Send + 'static, E: Into<SearchError> + Send + 'static>(
         &self,
         partition: &HostedPartition,
-        search: impl FnOnce(&LogReader, Range<Offset>) -> Result<T, Error> + Send + 'static,
+        search: impl FnOnce(&PartitionLog, Range<Offset>) -> Result<T, E> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let log = partition.reader.clone();
-        let held = partition.shared.log_start()..partition.shared.high_watermark();
+        let log = Arc::clone(&partition.log);
+        let held = log.committed();
         let found = self.reads.run(move || search(&log, held)).await?;
-        found.map_err(|error| api_error::of_read(&error, partition.is_damage_final()))
+        found.map_err(|error| match error.into() {
+            SearchError::Read(error) => api_error::of_read(&error, partition.is_damage_final()),
+            SearchError::Header(error) => ApiError::new(Reason::DataLoss, error.to_string()),
+            SearchError::Batch(bad) => api_error::of_bad_batch(&bad),
+        })
     }
 
     async fn after_last_record(
@@ -147,27 +149,22 @@ impl Reader {
         end: Offset,
         isolation: Isolation,
     ) -> Result<Offset, ApiError> {
-        if !may_end_in_gap(&partition.shared, &partition.reader, end) {
+        if !partition.log.may_end_in_gap(end) {
             return Ok(end);
         }
-        let (shared, committed_only) = (
-            Arc::clone(&partition.shared),
-            isolation == Isolation::Committed,
-        );
+        let committed_only = isolation == Isolation::Committed;
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        self.search(partition, move |log, _| {
-            readable_end(&shared, log, committed_only, most)
-        })
-        .await
+        let end = move |log: &PartitionLog, _| log.readable_end(committed_only, most);
+        self.search(partition, end).await
     }
 
     /// The first record with the largest timestamp, and that time.
     async fn newest(&self, partition: &HostedPartition) -> Result<Option<RecordTime>, ApiError> {
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        let largest = move |log: &LogReader, held| max_timestamp(log, held, most);
+        let largest = move |log: &PartitionLog, held| log.max_timestamp(held, most);
         match self.search(partition, largest).await? {
-            Some(time) => self.at_time(partition, time).await,
-            None => Ok(None),
+            Some(time) if time >= LEAST_TIMESTAMP_MS => self.at_time(partition, time).await,
+            _ => Ok(None),
         }
     }
 
@@ -177,25 +174,14 @@ impl Reader {
         partition: &HostedPartition,
         offset: Offset,
     ) -> Result<Option<RecordTime>, ApiError> {
-        let reader = partition.reader.clone();
-        let from = offset.max(partition.shared.log_start());
-        let upto = partition.shared.high_watermark();
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        let reading = self
-            .reads
-            .run(move || record_time(&reader, from, upto, most));
-        let found = reading.await?;
-        found.map_err(|error| match error {
-            record_time::Error::Read(error) => {
-                api_error::of_read(&error, partition.is_damage_final())
-            }
-            record_time::Error::Header(error) => ApiError::new(Reason::DataLoss, error.to_string()),
-            record_time::Error::Batch(bad) => api_error::of_bad_batch(&bad),
-        })
+        let time = move |log: &PartitionLog, held: Range<Offset>| {
+            log.record_time(offset.max(held.start)..held.end, most)
+        };
+        self.search(partition, time).await
     }
 
-    /// The first record at or after a time, and its time. The log finds the batch; the record is
-    /// found inside.
+    /// The first record at or after a time, and its time.
     async fn at_time(
         &self,
         partition: &HostedPartition,
@@ -207,101 +193,8 @@ impl Reader {
                 format!("`timestamp_ms` is {timestamp_ms}: times are milliseconds since 1970"),
             ));
         }
-        let reader = partition.reader.clone();
-        let log_start = partition.shared.log_start();
-        let high_watermark = partition.shared.high_watermark();
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        let is_damage_final = partition.is_damage_final();
-        self.reads
-            .run(move || {
-                let unreadable = |error| api_error::of_read(&error, is_damage_final);
-                let found = reader.offset_for_timestamp(timestamp_ms, high_watermark);
-                let Some((base_offset, _)) = found.map_err(unreadable)? else {
-                    return Ok(None);
-                };
-                // The search continues if the records with such late timestamps are trimmed.
-                let mut from = base_offset.max(log_start);
-                while from < high_watermark {
-                    let batches = reader.read(from, high_watermark, 1).map_err(unreadable)?;
-                    let Some(frame) = batches.frames.into_iter().next() else {
-                        break;
-                    };
-                    let next = frame.next_offset();
-                    if frame.kind == FrameKind::Batch
-                        && frame.max_timestamp_ms >= timestamp_ms
-                        && let Some(found) =
-                            record_at_time(frame.payload, timestamp_ms, from, most)?
-                    {
-                        return Ok(Some(found));
-                    }
-                    from = next;
-                }
-                Ok(None)
-            })
-            .await?
+        let first = move |log: &PartitionLog, held| log.find_time(held, timestamp_ms, most);
+        self.search(partition, first).await
     }
-}
-
-/// The first of the offsets `held` that was written after `term`, or their end.
-fn end_of_term(log: &LogReader, held: Range<Offset>, term: Term) -> Result<Offset, Error> {
-    let (mut low, mut high) = (held.start, held.end);
-    while low < high {
-        let middle = Offset(low.0.midpoint(high.0));
-        match log.read(middle, held.end, 1)?.frames.first() {
-            Some(frame) if frame.term <= term => low = frame.next_offset(),
-            Some(frame) => high = frame.base_offset.min(middle),
-            None => high = middle,
-        }
-    }
-    Ok(low)
-}
-
-/// The largest timestamp of the records with the offsets `held`.
-fn max_timestamp(
-    log: &LogReader,
-    held: Range<Offset>,
-    max_decompressed_bytes: usize,
-) -> Result<Option<i64>, Error> {
-    const READ_BYTES: u64 = 1 << 20;
-    let time_of = |frame: &Frame| {
-        if frame.base_offset >= held.start || frame.kind != FrameKind::Batch {
-            return Some(frame.max_timestamp_ms);
-        }
-        // A trim went through this batch. A damaged one is reported to its readers.
-        let records = batch::Records::open(frame.payload.clone(), max_decompressed_bytes).ok()?;
-        let left = (records.map_while(Result::ok)).filter(|record| record.offset.0 >= held.start.0);
-        left.map(|record| record.timestamp_ms).max()
-    };
-    let mut largest = None;
-    for segment in log.segments() {
-        let mut from = segment.base_offset.max(held.start);
-        let upto = segment.next_offset.min(held.end);
-        if from < upto && (from, upto) == (segment.base_offset, segment.next_offset) {
-            largest = largest.max(Some(segment.max_timestamp_ms));
-            continue;
-        }
-        // The segment's own maximum may be that of a trimmed or uncommitted record.
-        while from < upto {
-            let frames = log.read(from, upto, READ_BYTES)?.frames;
-            largest = largest.max(frames.iter().filter_map(time_of).max());
-            from = frames.last().map_or(upto, |frame| frame.next_offset());
-        }
-    }
-    Ok(largest.filter(|largest| *largest >= LEAST_TIMESTAMP_MS))
-}
-
-fn record_at_time(
-    batch: Bytes,
-    timestamp_ms: i64,
-    from: Offset,
-    max_decompressed_bytes: usize,
-) -> Result<Option<RecordTime>, ApiError> {
-    let bad = |bad| api_error::of_bad_batch(&bad);
-    for record in batch::Records::open(batch, max_decompressed_bytes).map_err(bad)? {
-        let record = record.map_err(bad)?;
-        if record.timestamp_ms >= timestamp_ms && record.offset.0 >= from.0 {
-            return Ok(Some((Offset(record.offset.0), record.timestamp_ms)));
-        }
-    }
-    Ok(None)
 }

@@ -340,13 +340,13 @@ impl Reader {
         high_watermark: Offset,
         max_bytes: u64,
     ) -> Result<StoredBatches, ApiError> {
-        let reader = &partition.reader;
-        let found = match reader.read_cached(offset, high_watermark, max_bytes) {
+        let log = &partition.log;
+        let found = match log.read_cached(offset, high_watermark, max_bytes) {
             Ok(Some(found)) => Ok(found),
             Ok(None) => {
-                let reader = reader.clone();
+                let log = Arc::clone(log);
                 self.reads
-                    .run(move || reader.read(offset, high_watermark, max_bytes))
+                    .run(move || log.read(offset, high_watermark, max_bytes))
                     .await?
             }
             Err(error) => Err(error),

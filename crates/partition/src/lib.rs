@@ -6,7 +6,8 @@
 //! and when a segment is rolled, by the age that [`TimeMarks`] give the records.
 //! [`PartitionReplica`] is the shell around them: it is the
 //! [`Machine`](highwater_consensus::machine::Machine) that a shard runs, and it publishes into
-//! [`PartitionShared`], from which readers are served without asking the shard.
+//! [`PartitionShared`], from which readers are served without asking the shard. They get the
+//! records from [`PartitionLog`].
 //!
 //! [`TransactionTable`] holds the open and aborted transactions.
 //!
@@ -17,14 +18,13 @@ pub mod compaction;
 mod error;
 mod evicted;
 mod leaderships;
+mod log;
 mod machine;
 mod marks;
 mod pending;
 mod producer_budget;
 mod producer_limits;
 mod producers;
-pub mod readable_end;
-pub mod record_time;
 mod replica;
 pub mod retention;
 mod shared;
@@ -38,6 +38,7 @@ pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
 pub use evicted::EvictedProducers;
 pub use leaderships::Leaderships;
+pub use log::{LogSize, PartitionLog, RecordTime, SearchError, Tier};
 pub use machine::{
     Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,
     check_timestamp,

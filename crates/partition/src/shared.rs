@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 
 use super::compaction::{self, DeleteHorizon};
 use super::leaderships::Leaderships;
+use super::log::Searches;
 use super::marks::TimeMarks;
 use super::producer_limits::{NoRoom, ProducerCount, ProducerLimits};
-use super::readable_end::Searches;
 use super::state::State;
 use super::transactions::TransactionView;
 use super::watchers::{Watch, Watcher, Watchers};

@@ -7,8 +7,6 @@ use highwater_controller::ClusterView;
 use highwater_machines::{Hosted, HostedPartition, HostedPartitions};
 use highwater_net::ConnectionInfo;
 use highwater_partition::compaction::vouched_offset;
-use highwater_partition::readable_end::{may_end_in_gap, readable_end};
-use highwater_partition::record_time::record_time;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId};
 use highwater_storage::{Offset, Term};
@@ -166,17 +164,17 @@ fn measure_lag(
     if (!leads && !partition.is_sole_replica) || partition.shared.is_short() {
         return None;
     }
-    let from = Offset(question.offset).max(partition.shared.log_start());
-    let mut upto = partition.shared.high_watermark();
+    let (shared, log) = (&partition.shared, &partition.log);
+    let from = Offset(question.offset).max(log.start());
+    let mut upto = shared.high_watermark();
     // Offsets after the last record do not count as lag.
-    let (shared, log) = (&partition.shared, &partition.reader);
     if shared.last_stable_offset() == upto
-        && may_end_in_gap(shared, log, upto)
-        && let Ok(end) = readable_end(shared, log, true, MAX_DECOMPRESSED_BYTES)
+        && log.may_end_in_gap(upto)
+        && let Ok(end) = log.readable_end(true, MAX_DECOMPRESSED_BYTES)
     {
         upto = end.max(from).min(upto);
     }
-    let found = record_time(&partition.reader, from, upto, MAX_DECOMPRESSED_BYTES);
+    let found = log.record_time(from..upto, MAX_DECOMPRESSED_BYTES);
     let next_timestamp_ms = match found {
         Ok(found) => found.map(|(_, timestamp_ms)| timestamp_ms),
         Err(error) => {

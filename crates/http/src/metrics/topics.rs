@@ -64,17 +64,14 @@ pub(crate) fn render(partitions: &HostedPartitions) -> String {
     let mut sums: BTreeMap<&str, Sums> = BTreeMap::new();
     for partition in partitions.iter() {
         let sum = sums.entry(&partition.topic.name).or_default();
-        let segments = partition.reader.segments();
-        // The log start first: it never passes a high watermark that is read later.
-        let log_start = partition.shared.log_start().0;
-        let high_watermark = partition.shared.high_watermark().0;
+        let committed = partition.log.committed();
         sum.partitions += 1;
-        sum.log_bytes += segments.iter().map(|segment| segment.bytes).sum::<u64>();
+        sum.log_bytes += partition.log.size().bytes;
         if let Some(status) = partition.shared.compaction() {
             *sum.dirty_bytes.get_or_insert(0) += status.dirty_bytes;
         }
-        sum.records += high_watermark;
-        sum.held += high_watermark - log_start;
+        sum.records += committed.end.0;
+        sum.held += committed.end.0 - committed.start.0;
     }
     let mut catalog = Catalog::default();
     let topics = Topics::new(&mut catalog);

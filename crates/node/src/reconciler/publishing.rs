@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_controller::ClusterImage;
 use highwater_controller::reconcile::Location;
 use highwater_machines::{HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic};
+use highwater_partition::PartitionLog;
 
 use super::Reconciler;
 
@@ -43,13 +44,16 @@ impl Reconciler {
                         && known.is_sole_replica == is_sole_replica
                 });
                 let partition = known.cloned().unwrap_or_else(|| {
+                    let (shared, reader) = (Arc::clone(&running.shared), running.reader.clone());
+                    let log = PartitionLog::new(Arc::clone(&shared), reader.clone(), None);
                     Arc::new(HostedPartition {
                         topic: Arc::clone(&name),
                         index,
                         group: running.group,
                         is_sole_replica,
-                        shared: Arc::clone(&running.shared),
-                        reader: running.reader.clone(),
+                        shared,
+                        log: Arc::new(log),
+                        reader,
                         shards: self.parts.shards.clone(),
                     })
                 });

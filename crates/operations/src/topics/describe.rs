@@ -109,16 +109,10 @@ impl Topics {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
         for here in self.partitions.hosted.load().iter() {
-            let bytes = here
-                .reader
-                .segments()
-                .iter()
-                .map(|segment| segment.bytes)
-                .sum();
             topics
                 .entry(here.topic.name.clone())
                 .or_default()
-                .insert(here.index, bytes);
+                .insert(here.index, here.log.size().bytes);
         }
         Ok(topics)
     }
@@ -220,10 +214,9 @@ impl Topics {
 }
 
 fn awaits_first_use(here: &HostedPartition) -> bool {
-    let end = || here.reader.segments().last().map(|last| last.next_offset);
     here.is_sole_replica
         && here.shared.role().is_opening()
-        && end() > Some(here.shared.high_watermark())
+        && here.log.local_end() > Some(here.shared.high_watermark())
 }
 
 /// The producers in the applied state of a replica, which need not lead.
@@ -243,7 +236,6 @@ fn describe(
 ) -> PartitionDescription {
     let (leader, term) = sources.leaders.of(partition, here);
     let in_sync = leader.map_or_else(Vec::new, |_| sources.leaders.in_sync(partition));
-    let segments = here.map(|here| here.reader.segments()).unwrap_or_default();
     let offset = |of: fn(&HostedPartition) -> Offset| here.map(of).unwrap_or_default();
     let has_failed = here.is_some_and(|here| here.shared.role() == PartitionRole::Quarantined);
     PartitionDescription {
@@ -252,9 +244,9 @@ fn describe(
         leader_epoch: term.0,
         replicas: replica_brokers(partition),
         in_sync,
-        log_start: offset(|here| here.shared.log_start()),
+        log_start: offset(|here| here.log.start()),
         high_watermark: offset(|here| here.shared.high_watermark()),
-        log_bytes: segments.iter().map(|segment| segment.bytes).sum(),
+        log_bytes: here.map_or(0, |here| here.log.size().bytes),
         error: (has_failed.then(quarantined)).or_else(|| leader.is_none().then(leaderless)),
         replica: None,
     }
@@ -290,8 +282,7 @@ fn replica(
         PartitionRole::Following { leader: None, .. } => ReplicaStanding::Leaderless,
         PartitionRole::Quarantined => ReplicaStanding::Failed,
     };
-    let segments = here.reader.segments().into_iter();
-    let newest = segments.map(|segment| segment.max_timestamp_ms).max();
+    let newest = here.log.local_max_timestamp();
     let refusal = here.shared.producer_refusal(limits);
     LocalReplica {
         role,

@@ -7,7 +7,6 @@ use highwater_storage::Offset;
 use highwater_storage::fs::CrashMode;
 
 use super::Activity;
-use crate::readable_end::{may_end_in_gap, readable_end};
 use crate::retention::{Appended, new_log_start};
 use crate::testing::Replica;
 
@@ -223,9 +222,9 @@ fn joined_segments_leave_neither_early_nor_never() {
 #[test]
 fn skipped_offsets_at_the_end_are_a_gap_whatever_the_configuration_says() {
     let ends = |replica: &Replica| {
-        let (shared, log) = (&replica.shared, replica.log.reader());
-        let end = readable_end(shared, &log, true, 1 << 20).unwrap();
-        (end.0, may_end_in_gap(shared, &log, shared.high_watermark()))
+        let log = replica.partition_log(None);
+        let end = log.readable_end(true, 1 << 20).unwrap();
+        (end.0, log.may_end_in_gap(log.committed().end))
     };
     let mut replica = Replica::new(|config| config.write_caching = false);
     replica.write("a=1 b=1");

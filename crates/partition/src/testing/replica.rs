@@ -16,7 +16,9 @@ use highwater_topic::{CleanupPolicy, TopicConfig};
 
 use crate::compaction::{Activity, Error, Pass, PassLimits, Step, Survey};
 use crate::retention::SegmentAges;
-use crate::{Command, FirstSequence, Limits, PartitionReplica, PartitionShared, testing};
+use crate::{
+    Command, FirstSequence, Limits, PartitionLog, PartitionReplica, PartitionShared, Tier, testing,
+};
 
 const SEGMENT_BYTES: u64 = 8 << 10;
 const TERM: Term = Term(1);
@@ -92,6 +94,10 @@ impl Replica {
         (applied.index.0 + 1..=replica.log.last_index().0)
             .for_each(|index| replica.apply(RaftIndex(index)));
         replica
+    }
+
+    pub(crate) fn partition_log(&self, tier: Option<Box<dyn Tier>>) -> PartitionLog {
+        PartitionLog::new(Arc::clone(&self.shared), self.log.reader(), tier)
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -276,7 +282,7 @@ impl Replica {
         });
     }
 
-    fn execute(&mut self, command: Command) {
+    pub(crate) fn execute(&mut self, command: Command) {
         let decision =
             self.machine
                 .decide(command, self.log.last_index().next(), self.now(), &mut ());
@@ -285,9 +291,11 @@ impl Replica {
         };
         let mut turn = self.store.turn();
         for entry in entries {
-            let (kind, offset_count) = match entry.kind {
-                EntryKind::Batch(facts) => (FrameKind::Batch, facts.offset_count),
-                EntryKind::Events => (FrameKind::Events, 0),
+            let (kind, offset_count, max_timestamp_ms) = match entry.kind {
+                EntryKind::Batch(facts) => {
+                    (FrameKind::Batch, facts.offset_count, facts.max_timestamp_ms)
+                }
+                EntryKind::Events => (FrameKind::Events, 0, 0),
             };
             let index = self.log.last_index().next();
             let frame = NewFrame {
@@ -295,7 +303,7 @@ impl Replica {
                 term: TERM,
                 kind,
                 offset_count,
-                max_timestamp_ms: 0,
+                max_timestamp_ms,
                 payload: entry.data,
             };
             self.log.append(&mut turn, &[frame]).unwrap();

@@ -71,9 +71,9 @@ impl DiskLevels {
         follow(&self.written_bytes, store.written_bytes());
         let (mut bytes, mut count) = (0, 0);
         for partition in partitions.iter() {
-            let segments = partition.reader.segments();
-            bytes += segments.iter().map(|segment| segment.bytes).sum::<u64>();
-            count += segments.len();
+            let size = partition.log.size();
+            bytes += size.bytes;
+            count += size.segments;
         }
         self.log_bytes.set(level(bytes));
         self.log_segments.set(level(count));

@@ -10,7 +10,6 @@ use highwater_storage::{Offset, SplitMix64};
 
 use super::Replica;
 use crate::compaction::{Activity, Pass};
-use crate::readable_end::{may_end_in_gap, readable_end};
 
 const CRASHES: [CrashMode; 3] = [
     CrashMode::Process,
@@ -146,10 +145,10 @@ impl Run {
             assert_eq!(self.committed.get(offset), Some(record));
         }
         self.check_ends();
-        let log = self.replica.log.reader();
+        let log = self.replica.partition_log(None);
         let end = Offset(read.last().map_or(0, |(offset, _)| offset + 1));
-        assert_eq!(readable_end(shared, &log, true, 1 << 20).unwrap(), end);
-        assert!(end == stable || may_end_in_gap(shared, &log, stable));
+        assert_eq!(log.readable_end(true, 1 << 20).unwrap(), end);
+        assert!(end == stable || log.may_end_in_gap(stable));
         let expired_below = shared.delete_horizon().expired_below().0;
         assert_eq!(
             last_records(
