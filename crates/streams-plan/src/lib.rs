@@ -105,6 +105,9 @@ pub struct Plan {
     pub stages: Vec<Stage>,
     /// The state of each step that has or had any, by the step's name.
     pub state: BTreeMap<String, StepState>,
+    /// The topics that each copy holds whole, as a table. Empty in a plan of 0.1.1.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub everywhere: BTreeSet<String>,
 }
 
 impl Plan {
@@ -119,8 +122,9 @@ impl Plan {
     /// Whether a record of this input replaces the earlier ones of its key: the input is a table,
     /// or its stage makes one with `latest`.
     pub fn keeps_last_value(&self, topic: &str) -> bool {
-        self.readers(topic)
-            .any(|(stage, input)| input.is_table || self.has_latest(stage))
+        let mut readers = self.readers(topic);
+        self.everywhere.contains(topic)
+            || readers.any(|(stage, input)| input.is_table || self.has_latest(stage))
     }
 
     /// Whether a later stage keeps the last value of events that come from this input. They may
@@ -172,6 +176,9 @@ pub struct Stage {
     /// The kinds of its steps, such as `key_by`, in the same order. Empty in a plan of 0.1.1.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<String>,
+    /// For each step, the indexes of the earlier steps that feed it. Empty in a plan of 0.1.1.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub edges: Vec<Vec<usize>>,
     /// The topics that it writes events to.
     pub outputs: Vec<String>,
     /// Its state log, if it keeps state.
@@ -179,15 +186,37 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Whether it has a step of this kind. Without [`Stage::kinds`] the names of the steps tell:
-    /// a step is called after its kind unless the program names it.
-    pub fn has_step(&self, kind: &str) -> bool {
-        let mut known = match self.kinds.is_empty() {
-            true => self.steps.iter(),
-            false => self.kinds.iter(),
-        };
-        known.any(|one| one == kind)
+    /// The kind of each step. Without [`Stage::kinds`] its name tells: a step is called after its
+    /// kind unless the program names it.
+    pub fn step_kinds(&self) -> &[String] {
+        match self.kinds.len() == self.steps.len() {
+            true => &self.kinds,
+            false => &self.steps,
+        }
     }
+
+    /// Whether it has a step of this kind.
+    pub fn has_step(&self, kind: &str) -> bool {
+        self.step_kinds().iter().any(|one| one == kind)
+    }
+
+    /// The steps that feed the one at `index`. Without [`Stage::edges`] that is the step before
+    /// it, or any earlier one where a merge or an output shows that the stage has branches.
+    pub fn sources(&self, index: usize) -> Vec<usize> {
+        if let Some(edges) = self.edges.get(index) {
+            return edges.iter().copied().filter(|from| *from < index).collect();
+        }
+        let kinds = self.step_kinds();
+        match index.checked_sub(1) {
+            Some(last) if kinds[index] != "merge" && !is_sink(&kinds[last]) => vec![last],
+            _ => (0..index).collect(),
+        }
+    }
+}
+
+/// Whether a step of this kind writes to a topic.
+pub fn is_sink(kind: &str) -> bool {
+    matches!(kind, "to" | "move")
 }
 
 /// A topic that a stage reads.

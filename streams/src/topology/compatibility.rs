@@ -33,6 +33,7 @@ impl Plan {
             version: stored::VERSION,
             stages: Vec::new(),
             state: old.state.clone(),
+            everywhere: self.everywhere.clone(),
         };
         new.state
             .values_mut()
@@ -77,6 +78,7 @@ impl Plan {
             .max()
             .unwrap_or(0);
         let nodes = || stage.steps.iter().map(|step| &step.node);
+        let sources = |node: &Node| node.inputs.iter().map(|edge| edge.from.node).collect();
         stored::Stage {
             name: stage.name.clone(),
             tasks: stage.tasks,
@@ -84,6 +86,7 @@ impl Plan {
             inputs,
             steps: nodes().map(|node| node.name.clone()).collect(),
             kinds: nodes().map(|node| node.kind.clone()).collect(),
+            edges: nodes().map(sources).collect(),
             outputs,
             state_topic: self.state_topic(index).map(|topic| topic.to_string()),
         }

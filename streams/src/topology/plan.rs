@@ -15,6 +15,8 @@ const MAX_NAME_BYTES: usize = 100;
 pub(crate) struct Plan {
     pub(crate) app: String,
     pub(crate) stages: Vec<Stage>,
+    /// The topics that each copy holds whole.
+    pub(super) everywhere: BTreeSet<String>,
     /// The number of partitions of each topic that steps write to.
     pub(crate) outputs: BTreeMap<Arc<str>, u32>,
     /// What the brokers accept in each topic that is written. The test driver has no limits.
@@ -70,9 +72,13 @@ impl Plan {
                     .or_insert(partitions.unwrap_or(placed.partitions));
             }
         }
+        let everywhere = graph.everywhere.iter();
         Ok(Self {
             app: app.to_owned(),
             stages: stages.collect(),
+            everywhere: everywhere
+                .map(|(topic, _)| topic.name.to_string())
+                .collect(),
             outputs,
             limits: BTreeMap::new(),
             tolerance,

@@ -1,11 +1,11 @@
 //! What the events of an input can overwrite, as far as the app's plan shows.
 //!
-//! The plan lists the steps and outputs of each stage, but not how they are connected. So an event
-//! is taken to pass all steps of its stage, and to reach all its outputs.
+//! An event is taken to pass all steps of its stage and to reach all its outputs, unless every way
+//! to them leads through an aggregate.
 
 use std::collections::BTreeSet;
 
-use highwater_streams_plan::{Input, LATEST, Plan, Stage};
+use highwater_streams_plan::{Input, LATEST, Plan, Stage, is_sink};
 
 /// What an event that comes a second time can overwrite, from the best case to the worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,19 +42,23 @@ impl Reach {
         let (mut pending, mut reached) = (vec![(topic, false)], BTreeSet::new());
         while let Some((read, was_timed)) = pending.pop() {
             for stage in plan.stages.iter().filter(|stage| has_events(stage, read)) {
-                let is_timed = was_timed || definitions(plan, stage).any(closes);
+                let is_timed = was_timed || definitions(plan, stage).flatten().any(closes);
                 reach.is_timed |= is_timed;
                 if writes_only_aggregates(plan, stage) {
                     continue;
                 }
                 let writes_rows = stage.outputs.iter().any(|name| compacted.contains(name));
-                if writes_rows || definitions(plan, stage).any(|kind| kind == LATEST) {
+                if writes_rows || definitions(plan, stage).any(|kind| kind == Some(LATEST)) {
                     let overwrites = if is_timed {
                         Overwrites::TimedResult
-                    } else if read != topic || writes_rows && stage.has_step("key_by") {
+                    } else if read != topic || writers(plan, stage, compacted).any(rekeys) {
                         Overwrites::ComputedKey
                     } else {
-                        reach.rivals.extend(rivals(plan, stage, compacted));
+                        let others = writers(plan, stage, compacted);
+                        let others = others.filter(|other| other.name != stage.name);
+                        let inputs = others.flat_map(|other| &other.inputs);
+                        let inputs = inputs.chain(event_inputs(stage));
+                        reach.rivals.extend(inputs.map(|input| input.topic.clone()));
                         Overwrites::OwnKey
                     };
                     reach.overwrites = reach.overwrites.max(overwrites);
@@ -86,11 +90,17 @@ fn event_inputs(stage: &Stage) -> impl Iterator<Item = &Input> {
     inputs.filter(move |input| has_changes || !input.is_table)
 }
 
-/// The definitions of the steps with state, in order.
-fn definitions<'a>(plan: &'a Plan, stage: &'a Stage) -> impl DoubleEndedIterator<Item = &'a str> {
-    let states = stage.steps.iter().filter_map(|step| plan.state.get(step));
-    let states = states.filter(|state| state.is_used && state.stage == stage.name);
-    states.map(|state| &*state.definition)
+fn rekeys(stage: &Stage) -> bool {
+    stage.has_step("key_by")
+}
+
+/// The definition of each step, in order; `None` for one without state.
+fn definitions<'a>(plan: &'a Plan, stage: &'a Stage) -> impl Iterator<Item = Option<&'a str>> {
+    stage.steps.iter().map(|step| {
+        let state = plan.state.get(step);
+        let state = state.filter(|state| state.is_used && state.stage == stage.name);
+        state.map(|state| &*state.definition)
+    })
 }
 
 /// Whether a step stops waiting for events once the watermark has passed them.
@@ -99,28 +109,32 @@ fn closes(definition: &str) -> bool {
     matches!(kind, Some("windows" | "sessions" | "join" | "pattern"))
 }
 
-/// Whether the stage ends in an aggregate for each output. An aggregate adds an old event to what
-/// it has, so its next result is the newest.
+/// Whether all that the stage writes or keeps as rows has passed an aggregate. An aggregate adds an
+/// old event to what it has, so its next result is the newest. So is that of a join of tables.
 fn writes_only_aggregates(plan: &Plan, stage: &Stage) -> bool {
-    let outputs = stage.outputs.len();
-    let passes_on = |kind: &str| kind == "at_most_every" || kind == "table_join" && outputs == 1;
-    let last = definitions(plan, stage).rev();
-    let last = last.filter(|kind| !passes_on(kind));
-    let aggregates = last.take_while(|kind| matches!(*kind, "aggregate" | "regroup"));
-    aggregates.count() >= outputs.max(1)
+    let mut is_newest: Vec<bool> = Vec::new();
+    for (definition, kind) in definitions(plan, stage).zip(stage.step_kinds()) {
+        let sources = stage.sources(is_newest.len());
+        let gets_newest = !sources.is_empty() && sources.iter().all(|from| is_newest[*from]);
+        if !gets_newest && (is_sink(kind) || definition == Some(LATEST)) {
+            return false;
+        }
+        is_newest.push(match definition {
+            Some("aggregate" | "regroup" | "table_join") => true,
+            None | Some("at_most_every" | LATEST) => gets_newest,
+            Some(_) => false,
+        });
+    }
+    true
 }
 
-/// The inputs that the stage merges, and those of other stages with one of its compacted outputs.
-fn rivals(plan: &Plan, stage: &Stage, compacted: &BTreeSet<String>) -> Vec<String> {
+/// The stages that write to one of the compacted outputs of `stage`, which is among them.
+fn writers<'a>(
+    plan: &'a Plan,
+    stage: &'a Stage,
+    compacted: &'a BTreeSet<String>,
+) -> impl Iterator<Item = &'a Stage> {
     let is_shared = |output: &String| compacted.contains(output) && stage.outputs.contains(output);
-    let mut inputs = Vec::new();
-    for other in &plan.stages {
-        if other.name != stage.name {
-            let shares = other.outputs.iter().any(is_shared);
-            inputs.extend(other.inputs.iter().filter(|_| shares));
-        } else if stage.has_step("merge") {
-            inputs.extend(event_inputs(stage));
-        }
-    }
-    Vec::from_iter(inputs.into_iter().map(|input| input.topic.clone()))
+    let stages = plan.stages.iter();
+    stages.filter(move |other| other.outputs.iter().any(is_shared))
 }

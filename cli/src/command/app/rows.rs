@@ -3,6 +3,7 @@
 //! A row goes back only if its partition still has it as the last record of its key. That it is
 //! gone is not enough: compaction may have removed it together with a delete. No other partition
 //! may have the key: offsets of two partitions do not compare, and producers choose timestamps.
+//! Another input must still reach back to the row's time, or a newer record may have expired there.
 //! Others may write while a replay runs, so what has come between that look and the copy is read
 //! before the commit.
 
@@ -44,6 +45,8 @@ struct Partition<'a> {
     last: BTreeMap<&'a Key, (u64, bool)>,
     /// The offset up to which it was read.
     end: u64,
+    /// If it is trimmed, the timestamp of its first record, or the greatest if none is left.
+    trimmed_until_ms: Option<i64>,
 }
 
 impl<'a> Rows<'a> {
@@ -62,10 +65,11 @@ impl<'a> Rows<'a> {
                     end = 0;
                 }
             }
-            let mut last = BTreeMap::new();
+            let (mut last, mut first_ms) = (BTreeMap::new(), None);
             let mut reader = reader(client, place, end, Isolation::Committed).await?;
             while let Some(record) = reader.next_until_end().await? {
                 end = record.offset + 1;
+                first_ms.get_or_insert(record.timestamp_ms);
                 if let Some(&key) = keys.get(&record.key) {
                     let dead = own.get(&record.offset);
                     let is_dead =
@@ -76,25 +80,37 @@ impl<'a> Rows<'a> {
             // The position is also past the aborted records at the end.
             let position = reader.position(&place.0, place.1);
             let end = position.map_or(end, |position| position.0);
-            partitions.insert(place, Partition { last, end });
+            let admin = client.admin();
+            let start = admin.find_offset(&place.0, place.1, StartOffset::Earliest);
+            let is_trimmed = start.await?.offset > Offset(0);
+            let partition = Partition {
+                last,
+                end,
+                trimmed_until_ms: is_trimmed.then(|| first_ms.unwrap_or(i64::MAX)),
+            };
+            partitions.insert(place, partition);
         }
         Ok(Self(partitions))
     }
 
     /// Why a row that was given to [`Rows::read`] must not go back, if so.
     pub(super) fn objection(&self, row: Row<'_>) -> Option<Skip> {
-        let (mut own, mut is_elsewhere) = (None, false);
+        let (mut own, mut is_elsewhere, mut may_have_expired) = (None, false, false);
         for (place, partition) in &self.0 {
             let last = partition.last.get(&row.record.key);
             if row.is_from(place) {
                 own = last.copied();
-            } else {
-                is_elsewhere |= last.is_some() && row.places.contains(*place);
+            } else if row.places.contains(*place) {
+                is_elsewhere |= last.is_some();
+                // The partitions of its own topic keep records for as long as its own.
+                may_have_expired |= place.0 != row.origin.topic
+                    && partition.trimmed_until_ms >= Some(row.record.timestamp_ms);
             }
         }
         match own {
             Some((offset, _)) if offset > row.origin.offset => Some(Skip::Replaced),
             _ if is_elsewhere => Some(Skip::KeyElsewhere),
+            _ if may_have_expired => Some(Skip::ExpiredElsewhere),
             Some((offset, true)) if offset == row.origin.offset => None,
             _ => Some(Skip::Gone),
         }

@@ -18,6 +18,8 @@ pub(super) enum Skip {
     Replaced,
     /// Another partition has a record of its key.
     KeyElsewhere,
+    /// Another input has lost records that may be newer.
+    ExpiredElsewhere,
     /// Its partition does not have it any more.
     Gone,
     ComputedKey,
@@ -57,6 +59,10 @@ impl Skip {
             Self::Replaced => "the key has a newer record".to_owned(),
             Self::KeyElsewhere => format!(
                 "another partition or input has a record of the key, which may be newer; {by_hand}"
+            ),
+            Self::ExpiredElsewhere => format!(
+                "another input does not reach back to that time, so it may have had a newer \
+                 record of the key; {by_hand}"
             ),
             Self::Gone => format!(
                 "the input no longer has the record, so it does not show whether the key has a \

@@ -118,14 +118,15 @@ impl Target {
     }
 }
 
-/// The outputs of the app in which a record overwrites the earlier ones of its key.
+/// The outputs in which a record overwrites the earlier ones of its key: the compacted ones, and
+/// those that each copy holds as a table.
 pub(super) async fn compacted_outputs(
     admin: &Admin,
     app: &str,
     plan: &Plan,
 ) -> Result<BTreeSet<String>, Error> {
     let outputs = plan.stages.iter().flat_map(|stage| &stage.outputs);
-    let mut compacted = BTreeSet::new();
+    let mut compacted = plan.everywhere.clone();
     for output in outputs.filter(|output| !is_moved(app, plan, output)) {
         let topic = describe(admin, output).await?;
         compacted.extend(topic.filter(is_compacted).map(|topic| topic.name));

@@ -170,6 +170,71 @@ async fn an_event_overwrites_no_row_of_a_compacted_output_under_another_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_bypasses_an_aggregate_overwrites_no_newer_row() {
+    let stage = Stage::with(&["in", COMPACTED_OUT]).await;
+    let alarms = |read: Read<'_>| {
+        let events = read("in");
+        let counts = events.count().changes();
+        let alarms = counts.flat_map(|count| (count > Some(9)).then(|| "alarm".to_owned()));
+        events.merge(&alarms).to(&Topic::text("out"));
+    };
+    stage.send("in", &["a=!old", "a=new"]).await;
+    stage.run(true, alarms).await;
+    let note = "skipped 1 record (in/0@0): the key has a newer record";
+    stage.replay([0, 1, 0], &[note]).await;
+    stage.run(false, alarms).await;
+    assert_eq!(stage.output().await, "a=new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_overwrites_no_row_whose_key_another_writer_has_computed() {
+    let stage = Stage::with(&["in", "more", COMPACTED_OUT]).await;
+    let both = |read: Read<'_>| {
+        copies(read);
+        let rekeyed = read("more").key_by(|_| "a".to_owned());
+        rekeyed.to(&Topic::text("out"));
+    };
+    stage.send("in", &["a=!old"]).await;
+    stage.send("more", &["b=new"]).await;
+    stage.run(true, both).await;
+    let note = "skipped 1 record (in/0@0): that could overwrite newer rows";
+    stage.replay([0, 0, 1], &[note]).await;
+    stage.run(false, both).await;
+    assert_eq!(stage.output().await, "a=new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_overwrites_no_row_whose_record_has_expired_in_another_input() {
+    let stage = Stage::with(&["in", "more", COMPACTED_OUT]).await;
+    stage.send("in", &["a=!old"]).await;
+    stage.send("more", &["a=new"]).await;
+    stage.run(true, merges).await;
+    stage.ask("topic trim more --before end");
+    let note = "skipped 1 record (in/0@0): another input does not reach back to that time";
+    stage.replay([0, 0, 1], &[note]).await;
+    stage.run(false, merges).await;
+    assert_eq!(stage.output().await, "a=new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_overwrites_no_row_of_an_output_that_each_copy_holds() {
+    let stage = Stage::with(&["in", "out"]).await;
+    stage.send("in", &["a=!old", "a=new"]).await;
+    let (app, out) = (App::new("app").state(Backend::Memory), Topic::text("out"));
+    let texts: Texts = app.stream(&Topic::text("in"));
+    let fails = |text: String| {
+        text.strip_prefix('!')
+            .map_or(Ok(text.clone()), |_| Err("a bug"))
+    };
+    texts.try_map(fails).to(&out);
+    let _held = app.table_everywhere(&out);
+    app.run_to_end_on(&stage.cluster).await.unwrap();
+    settle(&stage.cluster).await;
+    let note = "skipped 1 record (in/0@0): the key has a newer record";
+    stage.replay([0, 1, 0], &[note]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_event_goes_back_to_an_aggregate_with_a_compacted_output() {
     let stage = Stage::with(&["in", COMPACTED_OUT]).await;
     stage.send("in", &["a=!1", "a=10"]).await;
