@@ -124,7 +124,11 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
             counted(replay.timed, "record")
         ));
     }
-    replayed.map_err(|error| explain(&what, &error))?;
+    replayed.map_err(|error| match error {
+        Error::Fenced(_) => Failure::new(&what, "another replay of this app has taken over")
+            .remedy("let that one finish: it goes on where this one stopped"),
+        error => explain(&what, &error),
+    })?;
     let counts = replay.counts;
     context.answer(
         || format!("replayed {}\n", counted(counts.replayed, "record")),
