@@ -114,12 +114,14 @@ impl NamedProducer {
     ///
     /// # Errors
     /// As [`Transaction::send`]; [`Error::Fenced`].
-    pub async fn send(&mut self, record: Record<'_>) -> Result<(), Error> {
-        self.check_rewound()?;
+    pub fn send(&mut self, record: Record<'_>) -> impl Future<Output = Result<(), Error>> {
         self.cancelled_sends += 1;
-        let transaction = self.take_transaction().await;
-        self.cancelled_sends -= 1;
-        self.open.insert(transaction?).send(record).await.map(drop)
+        async move {
+            self.check_rewound()?;
+            let transaction = self.take_transaction().await;
+            self.cancelled_sends -= 1;
+            self.open.insert(transaction?).send(record).await.map(drop)
+        }
     }
 
     /// Lets the next commit succeed without the records for which `send` has returned an error or

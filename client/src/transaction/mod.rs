@@ -225,25 +225,26 @@ impl Transaction {
     /// # Errors
     /// As [`Producer::send`]. The transaction then lacks the record, so
     /// [`Transaction::commit`] aborts it, unless [`Transaction::skip_failed_sends`] is called.
-    /// The same holds if the future is dropped while it waits, as by a timeout.
-    pub async fn send(&self, record: Record<'_>) -> Result<Delivery, Error> {
+    /// The same holds if the future is dropped, as by a timeout or `select!`, even before its first
+    /// poll.
+    pub fn send(&self, record: Record<'_>) -> impl Future<Output = Result<Delivery, Error>> {
         self.begin_send();
-        self.end_send(self.session().producer().send(record).await)
+        async move { self.end_send(self.session().producer().send(record).await) }
     }
 
     /// Adds a whole batch, as [`Producer::send_batch`] does.
     ///
     /// # Errors
     /// As [`Transaction::send`].
-    pub async fn send_batch(
+    pub fn send_batch(
         &self,
         topic: &str,
         partition: u32,
         batch: BatchBuilder,
-    ) -> Result<Delivery, Error> {
+    ) -> impl Future<Output = Result<Delivery, Error>> {
         let producer = self.session().producer();
         self.begin_send();
-        self.end_send(producer.send_batch(topic, partition, batch).await)
+        async move { self.end_send(producer.send_batch(topic, partition, batch).await) }
     }
 
     /// Lets the transaction commit without the records for which `send` or `send_batch` has

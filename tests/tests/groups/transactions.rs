@@ -204,6 +204,11 @@ async fn a_cancelled_send_aborts_its_transaction_unless_it_is_skipped() {
     }
     assert_cancelled(transaction.commit().await.unwrap_err());
 
+    // As `select!` does if another branch is ready first.
+    let transaction = open(&producer, "half").await;
+    drop(transaction.send(Record::to(TOPIC).value("never polled")));
+    assert_cancelled(transaction.commit().await.unwrap_err());
+
     // These wait for the topic to be looked up.
     let transaction = open(&producer, "half").await;
     let sent = transaction.send_batch("missing", 0, BatchBuilder::new());
@@ -215,6 +220,8 @@ async fn a_cancelled_send_aborts_its_transaction_unless_it_is_skipped() {
     assert!(named.send(Record::to("missing")).now_or_never().is_none());
     assert_cancelled(named.commit("2").await.unwrap_err());
     assert_eq!(named.last_stored().await.unwrap(), None);
+    drop(named.send(Record::to(TOPIC).value("never polled")));
+    assert_cancelled(named.commit("1").await.unwrap_err());
 
     let mut transaction = open(&producer, "kept").await;
     let sent = transaction.send(Record::to("missing"));

@@ -76,6 +76,7 @@ fn promises(page: &str) -> Vec<String> {
                 promises.push(header);
             }
         } else if is_inherent || section.starts_with("associatedtype.") {
+            promises.extend(as_async(&header));
             promises.push(header);
         }
     }
@@ -89,6 +90,17 @@ fn promises(page: &str) -> Vec<String> {
     // A program cannot name a trait that a type lacks.
     promises.retain(|promise| !promise.contains(" !"));
     promises
+}
+
+/// The `async fn` that a function stands for if it returns a future: programs call both alike.
+fn as_async(header: &str) -> Option<String> {
+    let (call, output) = header
+        .strip_prefix("pub fn ")?
+        .split_once(" -> impl Future<Output = ")?;
+    Some(format!(
+        "pub async fn {call} -> {}",
+        output.strip_suffix('>')?
+    ))
 }
 
 /// A type that programs can build or match in full may not grow, and a trait may not require more.
