@@ -51,7 +51,10 @@ impl Scrub {
         let checked = segment.check(self.next, max_bytes);
         let checked = checked.map_err(|error| self.shared.read_error(error))?;
         // What a failed log has not synced is in an unknown state, which is no damage.
-        if self.shared.poison_reason().is_none() {
+        // A segment that has left the log meanwhile may have lost its file by right.
+        let now = self.shared.view();
+        let is_in_log = now.segments.iter().any(|one| Arc::ptr_eq(one, segment));
+        if is_in_log && self.shared.poison_reason().is_none() {
             for lost in &checked.lost {
                 self.shared
                     .note_damage(&lost.hole, &lost.reason, DamageKind::Scrubbed);

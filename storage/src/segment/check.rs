@@ -35,7 +35,7 @@ impl Segment {
     /// # Errors
     /// When the file cannot be opened or mapped.
     pub(crate) fn check(self: &Arc<Self>, from: RaftIndex, max_bytes: u64) -> Result<Checked> {
-        match self.check_frames(from, max_bytes) {
+        match (self.check_name()).and_then(|()| self.check_frames(from, max_bytes)) {
             Err(Error::Damaged { hole, reason }) => Ok(Checked {
                 lost: vec![Lost {
                     hole,
@@ -50,7 +50,7 @@ impl Segment {
         }
     }
 
-    /// The same, but [`Error::Damaged`] if the file is gone.
+    /// The same, but [`Error::Damaged`] if the file cannot be opened because it is gone.
     pub(super) fn check_frames(
         self: &Arc<Self>,
         from: RaftIndex,

@@ -274,7 +274,7 @@ impl Segment {
             }
             let file = self.files.fs().open(&place.path).map_err(|error| {
                 if error.is_not_found() {
-                    self.damaged("the file is missing")
+                    self.missing()
                 } else {
                     error.into()
                 }
@@ -314,6 +314,18 @@ impl Segment {
             );
         }
         Ok(())
+    }
+
+    /// Checks that the file still has its name. An open one can be read without it, but only until
+    /// it is closed.
+    pub(super) fn check_name(&self) -> Result<()> {
+        let place = lock(&self.place);
+        let len = self.files.fs().len(&place.path)?;
+        len.map(drop).ok_or_else(|| self.missing())
+    }
+
+    fn missing(&self) -> Error {
+        self.damaged("the file is missing")
     }
 
     /// The error that all of the segment is damaged.

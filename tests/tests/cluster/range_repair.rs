@@ -354,6 +354,23 @@ fn records_that_are_damaged_on_all_replicas_are_an_error_and_writes_go_on() {
 }
 
 #[test]
+fn a_scrub_misses_no_file_that_was_deleted_while_it_is_open() {
+    let mut filled = Filled::new(setup(), 3);
+    filled.lead(1);
+    filled.read().unwrap();
+    // The second is in the segment that is still written.
+    for number in [EARLY, RECORDS - 1] {
+        fs::remove_file(filled.find(1, number).unwrap().0).unwrap();
+        let found = filled.scrub(1);
+        let is_found = found.iter().any(|range| range.contains(&(number as u64)));
+        assert!(is_found || filled.find(1, number).is_some(), "{found:?}");
+        let restored = || filled.find(1, number);
+        filled.scene.wait_for("the file to be back", restored);
+    }
+    filled.assert_back();
+}
+
+#[test]
 fn the_scrubber_finds_and_repairs_what_nobody_reads() {
     let mut filled = Filled::new(setup().set("scrub.interval_ms", 200), 2);
     let broker = filled.holders()[1];
