@@ -50,6 +50,9 @@ pub(crate) struct AcceptLoss {
     /// Also in logs that have other replicas. Only if those are lost too: the replicas would differ
     #[arg(long)]
     include_replicated: bool,
+    /// Only this log, which `highwater cluster health` names; may be repeated [default: all]
+    #[arg(long = "log", value_name = "ID")]
+    logs: Vec<u64>,
     /// Do not ask
     #[arg(long, requires = "accept_loss")]
     yes: bool,
@@ -106,6 +109,14 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     let fs = Arc::new(open_directory(&config.data_dir)?);
     let random = Box::new(rand::random::<u64>);
     let mut plan = Repair::plan(fs, random, config.storage.to_storage())?;
+    for named in &options.logs {
+        anyhow::ensure!(
+            plan.findings().iter().any(|one| one.log.0 == *named),
+            "no log {named} is damaged here, so nothing was changed; without --log, this command \
+             lists those that are"
+        );
+    }
+    plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
     let spared = plan.spare(|log, applied| {
         let voters = Members::as_of(applied).voters;
         !options.include_replicated && voters.iter().any(|voter| voter.0 != log.0)
@@ -117,13 +128,20 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         anyhow::ensure!(
             spared.is_empty(),
             "nothing was changed: start the broker, and see in `highwater cluster health` how \
-             these logs are rebuilt. If their other replicas are lost too, add --include-replicated"
+             these logs are rebuilt. For one whose other replicas are lost too, add \
+             --include-replicated --log ID"
         );
         println!("nothing is lost: there is nothing to repair");
         return Ok(());
     }
     for finding in plan.findings() {
         println!("{finding}");
+    }
+    if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
+        eprintln!(
+            "warning: this gives up the records of all these logs, also of those that another \
+             replica could restore; choose with --log ID"
+        );
     }
     if !options.accept_loss {
         anyhow::bail!(

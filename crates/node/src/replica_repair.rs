@@ -381,10 +381,11 @@ fn tell(
         FailureKind::Damaged => Trouble::Damaged(reason),
         _ => Trouble::Failed(reason),
     };
+    let log = LogId(patient.replica.0);
     // Until its recovery is durable, the log names the replicas that were given up.
     let recovery = patient.partition.recovery.as_ref();
     let repair_command = &match recovery.is_some_and(|recovery| !recovery.has_begun) {
-        true => format!("{repair_command} --include-replicated"),
+        true => format!("{repair_command} --include-replicated --log {log}"),
         false => repair_command.to_owned(),
     };
     let help = match repair_plan {
@@ -395,7 +396,6 @@ fn tell(
         RepairPlan::ReplaceDisk => Help::CheckDisk,
         RepairPlan::Investigate => Help::Report,
     };
-    let log = LogId(patient.replica.0);
     let partition = Some((&*patient.topic.name, patient.index));
     LogFinding {
         log,

@@ -159,6 +159,19 @@ impl Filled {
         }
     }
 
+    /// Accepts a loss on a stopped broker. Returns what was printed.
+    fn accept_loss(&self, broker: u32, more: &[&str]) -> Result<String, String> {
+        let broker = self.scene.cluster.broker(broker);
+        let data_dir = broker.data_dir().to_str().unwrap();
+        let repair = ["repair", "--data-dir", data_dir, "--include-replicated"];
+        let arguments = [&repair, &["--accept-loss", "--yes"][..], more].concat();
+        let finished = broker.run(&arguments).unwrap();
+        match finished.status.success() {
+            true => Ok(finished.stdout),
+            false => Err(finished.stderr),
+        }
+    }
+
     fn critical_finding(&self, saying: &str) -> v1::HealthFinding {
         self.scene.wait_for(saying, || {
             let mut found = findings(&self.scene, "SEGMENT_DAMAGED").into_iter();
@@ -349,7 +362,7 @@ fn records_that_are_damaged_on_all_replicas_are_an_error_and_writes_go_on() {
         filled.while_stopped(broker, |filled| filled.damage(broker, EARLY));
     }
     assert_eq!(filled.read(), Err(Reason::DataLoss));
-    filled.critical_finding("--accept-loss --include-replicated");
+    filled.critical_finding("--accept-loss --include-replicated --log ");
     filled.send(10);
 }
 

@@ -360,7 +360,7 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
         1 => ("", ""),
         _ => (
             "first start those of its brokers that are down, if any. ",
-            " --include-replicated",
+            " --include-replicated --log ID",
         ),
     };
     let why = format!("broker {broker} is up, but its replica has failed");

@@ -1,7 +1,7 @@
 //! The wording of findings about a replica that runs with damaged ranges.
 
 use highwater_proto::{BrokerId, PartitionIndex};
-use highwater_storage::DamagedRange;
+use highwater_storage::{DamagedRange, LogId};
 
 use super::{HealthFinding, HealthState, finding};
 
@@ -10,6 +10,7 @@ use super::{HealthFinding, HealthState, finding};
 pub struct RangeFinding<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,
+    pub log: LogId,
     /// The first of the ranges.
     pub range: &'a DamagedRange,
     pub range_count: usize,
@@ -48,6 +49,7 @@ impl RangeFinding<'_> {
         let Self {
             topic,
             partition,
+            log,
             setback,
             repair_command,
             ..
@@ -93,13 +95,13 @@ impl RangeFinding<'_> {
                      (`highwater cluster transfer-leader {topic} {partition} --to BROKER`) and \
                      read them (`highwater consume {topic} -p {partition} -o {from} -n {count}`). \
                      The last resort, which deletes them on those brokers too: stop this broker \
-                     and run `{repair_command} --include-replicated`",
+                     and run `{repair_command} --include-replicated --log {log}`",
                     numbers(brokers)
                 ))
             }
             Prospect::NoSource => critical(format!(
                 "No replica is whole, and they cannot be fetched: {setback}. To continue without \
-                 them, stop the broker and run `{repair_command} --include-replicated`"
+                 them, stop the broker and run `{repair_command} --include-replicated --log {log}`"
             )),
             Prospect::Alone => critical(format!(
                 "No other broker holds the partition, which refuses writes once a reader meets \
@@ -150,6 +152,7 @@ mod tests {
         let found = RangeFinding {
             topic: "t",
             partition: PartitionIndex(2),
+            log: LogId(8),
             range: &range,
             range_count: 1,
             prospect,
@@ -166,7 +169,8 @@ mod tests {
         let (first, last) = advice.split_once("The last resort").unwrap();
         assert!(first.contains("Brokers 2, 3 may still hold"), "{advice}");
         assert!(first.contains("consume t -p 2 -o 500 -n 300`"), "{advice}");
-        assert!(last.ends_with("`repair --include-replicated`"), "{advice}");
+        let command = "`repair --include-replicated --log 8`";
+        assert!(last.ends_with(command), "{advice}");
     }
 
     #[test]

@@ -109,6 +109,7 @@ impl RangeRepairs {
                 let found = RangeFinding {
                     topic: &here.topic.name,
                     partition: here.index,
+                    log: here.reader.id(),
                     range,
                     range_count: ranges.len(),
                     prospect: &progress.prospect,
