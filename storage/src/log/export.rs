@@ -123,6 +123,12 @@ impl Log {
 }
 
 impl ExportedFrames {
+    /// Whether one of them stands for an entry that its replica has lost.
+    pub fn has_lost_frames(&self) -> bool {
+        let frames = self.decode().unwrap_or_default();
+        frames.iter().any(|frame| frame.kind == FrameKind::Lost)
+    }
+
     /// At least one frame.
     ///
     /// # Errors

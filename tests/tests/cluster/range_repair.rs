@@ -384,6 +384,36 @@ fn a_scrub_misses_no_file_that_was_deleted_while_it_is_open() {
 }
 
 #[test]
+fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
+    let mut filled = Filled::new(setup(), 3);
+    let other = filled.scene.topic_with("other", 1, 3, &[])[0];
+    let [lossy, hurt, _] = filled.holders()[..] else {
+        panic!("three brokers hold it")
+    };
+    let log_of = |place| {
+        let logs = || replicas(&filled.scene, lossy, place).pop_first();
+        let directory = filled.scene.wait_for("the replica", logs);
+        let (_, log) = directory.to_str().unwrap().rsplit_once('-').unwrap();
+        log.to_owned()
+    };
+    let (log, other_log) = (log_of(filled.place), log_of(other));
+    filled.while_stopped(lossy, |filled| {
+        fs::remove_file(filled.find(lossy, EARLY).unwrap().0).unwrap();
+        let refusal = filled
+            .accept_loss(lossy, &["--log", &other_log])
+            .unwrap_err();
+        assert!(refusal.contains("nothing was changed"), "{refusal}");
+        let accepted = filled.accept_loss(lossy, &["--log", &log]).unwrap();
+        assert!(accepted.contains("the loss is accepted"), "{accepted}");
+    });
+    filled.while_stopped(hurt, |filled| {
+        fs::remove_file(filled.find(hurt, EARLY).unwrap().0).unwrap();
+    });
+    let restored = || filled.find(hurt, EARLY);
+    filled.scene.wait_for("the records to be back", restored);
+}
+
+#[test]
 fn the_scrubber_finds_and_repairs_what_nobody_reads() {
     let mut filled = Filled::new(setup().set("scrub.interval_ms", 200), 2);
     let broker = filled.holders()[1];

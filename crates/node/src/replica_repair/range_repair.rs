@@ -295,16 +295,28 @@ impl RangeRepairs {
     ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
         let mut sources = Vec::new();
         let (mut why, mut misfit) = ("no other replica sent them".to_owned(), None);
-        for other in self.others(partition) {
-            let (source, frames) = self.ask(here, partition, other, wanted).await;
-            sources.push((other.broker, source));
-            let frames = match frames {
-                Ok(Some(frames)) => frames,
-                Ok(None) => continue,
-                Err(refusal) => {
-                    why = refusal;
-                    continue;
+        // A replica that has accepted a loss comes last: another may still have the records.
+        let (mut others, mut with_loss) = (self.others(partition).into_iter(), Vec::new());
+        loop {
+            let frames = if let Some(other) = others.next() {
+                let (source, frames) = self.ask(here, partition, other, wanted).await;
+                sources.push((other.broker, source));
+                match frames {
+                    Ok(Some(frames)) if frames.has_lost_frames() => {
+                        with_loss.push(frames);
+                        continue;
+                    }
+                    Ok(Some(frames)) => frames,
+                    Ok(None) => continue,
+                    Err(refusal) => {
+                        why = refusal;
+                        continue;
+                    }
                 }
+            } else if let Some(frames) = with_loss.pop() {
+                frames
+            } else {
+                break;
             };
             let taking = move || match repair.take(&frames) {
                 Ok(()) => Ok((repair, None)),
