@@ -414,6 +414,29 @@ fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
 }
 
 #[test]
+fn health_names_the_replica_that_holds_a_part_of_what_all_lack() {
+    let mut filled = Filled::new(setup(), 3);
+    for broker in 1..=3 {
+        filled.scene.cluster.terminate(broker).unwrap();
+    }
+    for broker in 1..=3 {
+        let (first, _) = filled.find(broker, EARLY).unwrap();
+        let mut later = (EARLY..).map(|number| filled.find(broker, number).unwrap().0);
+        let second = later.find(|path| *path != first).unwrap();
+        fs::remove_file(first).unwrap();
+        if broker != 2 {
+            fs::remove_file(second).unwrap();
+        }
+    }
+    for broker in 1..=3 {
+        filled.scene.cluster.spawn(broker).unwrap();
+    }
+    filled.scene.cluster.wait_ready().unwrap();
+    filled.critical_finding("Brokers 2 may still hold these records");
+    assert_eq!(filled.read(), Err(Reason::DataLoss));
+}
+
+#[test]
 fn the_scrubber_finds_and_repairs_what_nobody_reads() {
     let mut filled = Filled::new(setup().set("scrub.interval_ms", 200), 2);
     let broker = filled.holders()[1];

@@ -138,10 +138,22 @@ impl RangeRepairs {
             *progress = Progress::default();
             return;
         };
+        let (first, last) = (range.missing.from, range.missing.to.previous());
+        let survey = |index| self.survey(here, partition, range.missing, index);
         (progress.sources, progress.setback) = match setback {
             Setback::Sources { sources, why, .. } => (sources, why),
-            Setback::Here(why) => (self.survey(here, partition, range.missing).await, why),
+            Setback::Here(why) => (survey(first).await, why),
         };
+        // Their damage may have other bounds, so that they hold a part of the range.
+        for end in [first, last] {
+            if progress
+                .sources
+                .iter()
+                .all(|(_, at)| *at == Source::Damaged)
+            {
+                progress.sources = survey(end).await;
+            }
+        }
         progress.failures = progress.failures.saturating_add(1);
         if progress.failures == ATTEMPTS {
             let reason = &progress.setback;
@@ -336,20 +348,22 @@ impl RangeRepairs {
         Ok((repair, Err(setback)))
     }
 
-    /// Finds out how the other replicas stand, without taking their frames.
+    /// Finds out how the other replicas stand at one `index` of a range, without taking frames.
     async fn survey(
         &self,
         here: &HostedPartition,
         partition: &Partition,
         missing: MissingFrames,
+        index: RaftIndex,
     ) -> Vec<(BrokerId, Source)> {
-        let first = MissingFrames {
-            to: missing.from.next(),
+        let probe = MissingFrames {
+            from: index,
+            to: index.next(),
             ..missing
         };
         let mut sources = Vec::new();
         for other in self.others(partition) {
-            let (source, _) = self.ask(here, partition, other, first).await;
+            let (source, _) = self.ask(here, partition, other, probe).await;
             sources.push((other.broker, source));
         }
         sources
