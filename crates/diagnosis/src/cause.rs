@@ -84,6 +84,8 @@ causes! {
     LogFailed = "log_failed", Stuck;
     /// The only replica that counts is damaged.
     Quarantined = "quarantined", Stuck;
+    /// Old records of the leader are damaged, and no replica in reach gives them back.
+    SegmentDamaged = "segment_damaged", Stuck;
     /// A majority of the replicas is missing.
     NoQuorum = "no_quorum", Stuck;
     /// Enough replicas are there, and none leads yet.

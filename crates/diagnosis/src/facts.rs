@@ -14,6 +14,8 @@ pub(crate) struct Finding {
     pub(crate) message: String,
     /// When the broker first found it, in milliseconds since the Unix epoch.
     pub(crate) since_ms: Option<i64>,
+    /// Whether it needs an operator now.
+    pub(crate) is_critical: bool,
 }
 
 /// A replica, as its broker sees it.

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use highwater_client::election::Election;
 use highwater_client::protocol::{
     Broker, DescribeClusterResponse, DescribeTopicResponse, DescribedGroup, FencedMember,
-    FetchOffsetsResponse, GroupMember, GroupState, HealthFinding, MemberState, Move,
+    FetchOffsetsResponse, GroupMember, GroupState, HealthFinding, HealthState, MemberState, Move,
     PartitionDescription, PartitionMetadata, PausedPartition, RemovalReason, ReplicaStanding,
     TopicMetadata, TopicPartitions,
 };
@@ -327,6 +327,7 @@ impl From<&HealthFinding> for Finding {
             reason: finding.reason.clone(),
             message: finding.message.clone(),
             since_ms: finding.since_ms,
+            is_critical: finding.state() == HealthState::Critical,
         }
     }
 }

@@ -13,6 +13,7 @@ pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
     unreadable(facts, now_ms)
         .or_else(|| failed(facts, now_ms))
         .or_else(|| refusing(facts, now_ms))
+        .or_else(|| damaged(facts))
         .or_else(|| refusing_producers(facts))
         .or_else(|| crate::transaction::explain(facts))
         .or_else(|| moving(facts))
@@ -245,6 +246,18 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         ));
     }
     None
+}
+
+/// The leader cannot serve some old records, and no replica in reach gives them back.
+fn damaged(facts: &PartitionFacts) -> Option<Verdict> {
+    let (leader, finding) = (facts.leader?, facts.leading_replica_finding.as_ref()?);
+    (finding.reason == "SEGMENT_DAMAGED" && finding.is_critical).then(|| {
+        let why = format!(
+            "broker {leader} leads it and cannot serve all of its records: {}",
+            finding.text()
+        );
+        Verdict::new(Cause::SegmentDamaged, why)
+    })
 }
 
 /// The leader takes records only from the producers that it knows.

@@ -60,7 +60,7 @@ fn finding(reason: &str, message: &str) -> Finding {
     Finding {
         reason: reason.to_owned(),
         message: message.to_owned(),
-        since_ms: None,
+        ..Finding::default()
     }
 }
 
@@ -311,6 +311,18 @@ fn only_the_partition_that_refuses_new_producers_says_so() {
     facts.leading_replica_finding = Some(full);
     let words = ["broker 1 leads it and refuses new producers as THROTTLED: none can make room"];
     assert_said(&of_topic(&facts), Cause::TooManyProducers, &words);
+}
+
+#[test]
+fn damage_that_is_not_repaired_by_itself_is_stuck() {
+    let mut damage = finding("SEGMENT_DAMAGED", "start brokers 3");
+    let mut facts = replicated();
+    facts.leading_replica_finding = Some(damage.clone());
+    assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
+    damage.is_critical = true;
+    facts.leading_replica_finding = Some(damage);
+    let words = ["broker 1 leads it and cannot serve all of its records: start brokers 3"];
+    assert_said(&of_topic(&facts), Cause::SegmentDamaged, &words);
 }
 
 #[test]

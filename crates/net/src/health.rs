@@ -71,7 +71,7 @@ pub struct Health {
     /// The repair status of failed replicas, as of the last check.
     failed_replicas: Mutex<BTreeMap<LogId, HealthFinding>>,
     /// Findings about replicas that run with damaged ranges, as of the last check.
-    damaged_ranges: Mutex<Vec<HealthFinding>>,
+    damaged_ranges: Mutex<BTreeMap<LogId, HealthFinding>>,
     /// Findings about unclean recoveries and the controller replica, as of the last check.
     told: Mutex<Vec<HealthFinding>>,
     /// Set once the cluster has removed this broker.
@@ -149,7 +149,7 @@ impl Health {
     }
 
     /// Replaces the findings about replicas that run with damaged ranges.
-    pub fn set_damaged_ranges(&self, findings: Vec<HealthFinding>) {
+    pub fn set_damaged_ranges(&self, findings: BTreeMap<LogId, HealthFinding>) {
         *lock(&self.damaged_ranges) = findings;
     }
 
@@ -259,6 +259,11 @@ impl Health {
         Some(finding)
     }
 
+    /// What becomes of the damaged ranges of a log that goes on.
+    pub fn damaged_ranges_of(&self, log: LogId) -> Option<HealthFinding> {
+        lock(&self.damaged_ranges).get(&log).cloned()
+    }
+
     /// Free bytes of the data directory's file system.
     pub fn free_bytes(&self) -> u64 {
         self.store.space().free_bytes
@@ -310,7 +315,7 @@ impl Health {
         findings.extend(lock(&self.removed).clone());
         findings.extend(lock(&self.clock).clone());
         findings.extend(self.look_at_store());
-        findings.extend(lock(&self.damaged_ranges).iter().cloned());
+        findings.extend(lock(&self.damaged_ranges).values().cloned());
         findings.extend(lock(&self.told).iter().cloned());
         let now = u64::try_from(now_ms() / 1000).unwrap_or_default();
         if let Some(tls) = self.tls.get() {

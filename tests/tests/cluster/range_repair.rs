@@ -363,6 +363,12 @@ fn records_that_are_damaged_on_all_replicas_are_an_error_and_writes_go_on() {
     }
     assert_eq!(filled.read(), Err(Reason::DataLoss));
     filled.critical_finding("--accept-loss --include-replicated --log ");
+    filled.scene.wait_for("the replica's own finding", || {
+        let describing = filled.admin.raw().describe_topic("events");
+        let mut described = filled.scene.runtime.block_on(describing).ok()?;
+        let finding = described.partitions.remove(0).replica?.finding?;
+        (finding.reason == "SEGMENT_DAMAGED").then_some(())
+    });
     filled.send(10);
 }
 

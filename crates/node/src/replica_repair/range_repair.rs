@@ -101,7 +101,7 @@ impl RangeRepairs {
 
     fn tell(&self, damaged: &[&Arc<HostedPartition>], known: &BTreeMap<LogId, Progress>) {
         let repair_command = self.replicas.health.repair_command();
-        let (mut findings, mut count) = (Vec::new(), 0);
+        let (mut findings, mut count) = (BTreeMap::new(), 0);
         for here in damaged {
             let ranges = here.reader.damaged_ranges();
             count += ranges.len();
@@ -116,7 +116,7 @@ impl RangeRepairs {
                     setback: &progress.setback,
                     repair_command: &repair_command,
                 };
-                findings.push(found.into());
+                findings.insert(found.log, found.into());
             }
         }
         self.replicas.health.set_damaged_ranges(findings);

@@ -284,6 +284,7 @@ fn replica(
     };
     let newest = here.log.local_max_timestamp();
     let refusal = here.shared.producer_refusal(limits);
+    let finding = finding.or_else(|| health.damaged_ranges_of(LogId(id.0)));
     LocalReplica {
         role,
         finding: finding.or_else(|| refusal.map(too_many_producers)),
