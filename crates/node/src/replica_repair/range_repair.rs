@@ -4,11 +4,12 @@
 //! version that serves no ranges, a disk without room for the copy), the replica hands its
 //! leadership to a whole one, and is rebuilt as soon as the others can do without its vote.
 
+mod fetching;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cluster::{exported, fetch_range};
 use highwater_consensus::{Failure, FailureKind, RepairStep, ReplicaId, ShardOperation};
 use highwater_controller::{Partition, ReplicaAssignment};
 use highwater_machines::HostedPartition;
@@ -16,12 +17,9 @@ use highwater_net::health::{Prospect, RangeFinding};
 use highwater_net::metrics;
 use highwater_partition::PartitionRole;
 use highwater_proto::BrokerId;
-use highwater_storage::{
-    DamageKind, DamagedRange, ExportedFrames, LogId, MissingFrames, RaftIndex,
-};
+use highwater_storage::{DamageKind, DamagedRange, LogId, RaftIndex};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 use tracing::{debug, info, warn};
 
 use super::prospect::{Source, prospect};
@@ -269,153 +267,6 @@ impl RangeRepairs {
             "a damaged segment was repaired from another replica"
         );
         Ok(())
-    }
-
-    /// Fetches what `repair` lacks. The repair is lost with the outer error only.
-    async fn fetch_all(
-        &self,
-        here: &HostedPartition,
-        partition: &Partition,
-        mut repair: SegmentRepair,
-        commit: RaftIndex,
-        progress: &mut Progress,
-    ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
-        let mut fetched = Ok(());
-        while fetched.is_ok()
-            && let Some(wanted) = repair.wanted()
-        {
-            (repair, fetched) = if wanted.to <= commit.next() {
-                self.fetch(here, partition, repair, wanted, progress)
-                    .await?
-            } else {
-                let why = "they are not committed yet".to_owned();
-                (repair, Err(Setback::Here(why)))
-            };
-        }
-        Ok((repair, fetched))
-    }
-
-    /// Asks one replica after the other for the next piece. The repair is lost with the outer
-    /// error only.
-    async fn fetch(
-        &self,
-        here: &HostedPartition,
-        partition: &Partition,
-        mut repair: SegmentRepair,
-        wanted: MissingFrames,
-        progress: &mut Progress,
-    ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
-        let mut sources = Vec::new();
-        let (mut why, mut misfit) = ("no other replica sent them".to_owned(), None);
-        // A replica that has accepted a loss comes last: another may still have the records.
-        let (mut others, mut with_loss) = (self.others(partition).into_iter(), Vec::new());
-        loop {
-            let frames = if let Some(other) = others.next() {
-                let (source, frames) = self.ask(here, partition, other, wanted).await;
-                sources.push((other.broker, source));
-                match frames {
-                    Ok(Some(frames)) if frames.has_lost_frames() => {
-                        with_loss.push(frames);
-                        continue;
-                    }
-                    Ok(Some(frames)) => frames,
-                    Ok(None) => continue,
-                    Err(refusal) => {
-                        why = refusal;
-                        continue;
-                    }
-                }
-            } else if let Some(frames) = with_loss.pop() {
-                frames
-            } else {
-                break;
-            };
-            let taking = move || match repair.take(&frames) {
-                Ok(()) => Ok((repair, None)),
-                Err(highwater_storage::Error::Invalid { reason }) => Ok((repair, Some(reason))),
-                Err(error) => Err(error),
-            };
-            (repair, misfit) = on_disk(progress, taking).await?;
-            if misfit.is_none() {
-                return Ok((repair, Ok(())));
-            }
-        }
-        let setback = Setback::Sources {
-            sources,
-            is_misfit: misfit.is_some(),
-            why: misfit.unwrap_or(why),
-        };
-        Ok((repair, Err(setback)))
-    }
-
-    /// Finds out how the other replicas stand at one `index` of a range, without taking frames.
-    async fn survey(
-        &self,
-        here: &HostedPartition,
-        partition: &Partition,
-        missing: MissingFrames,
-        index: RaftIndex,
-    ) -> Vec<(BrokerId, Source)> {
-        let probe = MissingFrames {
-            from: index,
-            to: index.next(),
-            ..missing
-        };
-        let mut sources = Vec::new();
-        for other in self.others(partition) {
-            let (source, _) = self.ask(here, partition, other, probe).await;
-            sources.push((other.broker, source));
-        }
-        sources
-    }
-
-    /// The replicas on other brokers that hold the partition, or are being filled with it.
-    fn others(&self, partition: &Partition) -> Vec<ReplicaAssignment> {
-        let brokers = partition.one_per_broker().map(|at| at.broker);
-        let others = brokers.filter(|broker| *broker != self.replicas.me);
-        let others = others.filter_map(|broker| partition.replica_on(broker).copied());
-        others.collect()
-    }
-
-    /// How another replica stands, and its frames or why it will never send any.
-    async fn ask(
-        &self,
-        here: &HostedPartition,
-        partition: &Partition,
-        other: ReplicaAssignment,
-        wanted: MissingFrames,
-    ) -> (Source, Result<Option<ExportedFrames>, String>) {
-        let peers = &self.replicas.peers;
-        let is_up = peers.liveness().borrow().contains(&other.broker);
-        if !is_up {
-            return (Source::Unreachable, Ok(None));
-        }
-        let asking = fetch_range(peers, other.broker, here, wanted);
-        let answer = self.stop.run_until_cancelled(asking).await;
-        let keeps_up = self.keeps_up(partition, other.id);
-        let whole_if = |is_whole| match is_whole {
-            true => Source::Whole,
-            false => Source::Partial,
-        };
-        match answer {
-            Some(Ok(answer)) if answer.is_range_damaged => (Source::Damaged, Ok(None)),
-            Some(Ok(answer)) => {
-                let is_damaged = answer.is_damaged;
-                let frames = exported(answer);
-                let is_whole = !is_damaged && (keeps_up || frames.is_some());
-                (whole_if(is_whole), Ok(frames))
-            }
-            // Such a version leaves its group when it knows of damage.
-            Some(Err(status)) if status.code() == Code::Unimplemented => {
-                let why = format!("broker {} runs an older version", other.broker);
-                (whole_if(keeps_up), Err(why))
-            }
-            Some(Err(status)) => {
-                debug!(partition = ?here, broker = %other.broker, %status, "no range was fetched");
-                (Source::Unreachable, Ok(None))
-            }
-            None => (Source::Unreachable, Ok(None)),
-        }
     }
 
     fn keeps_up(&self, partition: &Partition, replica: ReplicaId) -> bool {
