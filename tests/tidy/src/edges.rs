@@ -1,0 +1,192 @@
+//! Crates depend only on those below them.
+
+use std::collections::BTreeMap;
+
+use crate::metadata;
+
+/// Which crate of ours may use which.
+const CRATE_EDGES: &[(&str, &[&str])] = &[
+    ("highwater-proto", &[]),
+    ("highwater-storage", &[]),
+    ("highwater-auth", &[]),
+    ("highwater-kafka", &[]),
+    ("highwater-testscript", &[]),
+    ("highwater-tidy", &[]),
+    (
+        "highwater-consensus",
+        &[
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-testscript",
+        ],
+    ),
+    ("highwater-access", &["highwater-auth", "highwater-proto"]),
+    ("highwater-topic", &["highwater-proto"]),
+    (
+        "highwater-partition",
+        &[
+            "highwater-consensus",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-testscript",
+            "highwater-topic",
+        ],
+    ),
+    (
+        "highwater-controller",
+        &[
+            "highwater-access",
+            "highwater-consensus",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-topic",
+        ],
+    ),
+    (
+        "highwater-coordinator",
+        &[
+            "highwater-access",
+            "highwater-consensus",
+            "highwater-kafka",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-testscript",
+        ],
+    ),
+    (
+        "highwater-broker",
+        &[
+            "highwater-access",
+            "highwater-auth",
+            "highwater-kafka",
+            "highwater-topic",
+            "highwater-partition",
+            "highwater-controller",
+            "highwater-coordinator",
+            "highwater-consensus",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-testscript",
+        ],
+    ),
+    (
+        "highwater-client",
+        &["highwater-access", "highwater-auth", "highwater-proto"],
+    ),
+    ("highwater-diagnosis", &["highwater-client"]),
+    ("highwater-terminal", &[]),
+    (
+        "highwater-formats",
+        &["highwater-client", "highwater-terminal"],
+    ),
+    ("highwater-streams-plan", &[]),
+    // The broker is for its tests only.
+    (
+        "highwater-streams",
+        &[
+            "highwater-broker",
+            "highwater-client",
+            "highwater-proto",
+            "highwater-streams-plan",
+        ],
+    ),
+    (
+        "highwater-bench",
+        &["highwater-client", "highwater-proto", "highwater-terminal"],
+    ),
+    (
+        "highwater-mirror",
+        &[
+            "highwater-auth",
+            "highwater-client",
+            "highwater-kafka",
+            "highwater-proto",
+        ],
+    ),
+    (
+        "highwater-cli",
+        &[
+            "highwater-auth",
+            "highwater-bench",
+            "highwater-broker",
+            "highwater-client",
+            "highwater-diagnosis",
+            "highwater-mirror",
+            "highwater-proto",
+            // Only in tests.
+            "highwater-streams",
+            "highwater-streams-plan",
+            "highwater-formats",
+            "highwater-terminal",
+        ],
+    ),
+    (
+        "highwater-simulator",
+        &[
+            "highwater-cluster",
+            "highwater-consensus",
+            "highwater-coordinator",
+            "highwater-machines",
+            "highwater-partition",
+            "highwater-proto",
+            "highwater-storage",
+            "highwater-topic",
+        ],
+    ),
+    (
+        "highwater-tests",
+        &[
+            "highwater-auth",
+            "highwater-broker",
+            "highwater-client",
+            "highwater-proto",
+            "highwater-storage",
+        ],
+    ),
+];
+
+/// The crates that the broker is made of, from the lowest layer to the highest. Each may use those
+/// of lower layers, and what the broker may.
+pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
+    &["config", "machines"],
+    &["net"],
+    &["cluster"],
+    &["node", "operations"],
+    &["grpc", "http", "kafka-server"],
+];
+
+#[test]
+fn crates_depend_only_downward() {
+    let metadata = metadata();
+    let names = |edges: &[&str]| -> Vec<_> { edges.iter().map(ToString::to_string).collect() };
+    let edges = CRATE_EDGES.iter();
+    let edges = edges.map(|(name, edges)| (name.to_string(), names(edges)));
+    let mut allowed: BTreeMap<_, _> = edges.collect();
+    let mut below = allowed["highwater-broker"].clone();
+    for layer in BROKER_LAYERS {
+        let layer: Vec<_> = layer
+            .iter()
+            .map(|name| format!("highwater-{name}"))
+            .collect();
+        allowed.extend(layer.iter().map(|name| (name.clone(), below.clone())));
+        below.extend(layer);
+    }
+    allowed.insert("highwater-broker".to_owned(), below);
+    let mut wrong = Vec::new();
+    let mut seen = 0;
+    for package in metadata["packages"].as_array().expect("packages") {
+        let name = package["name"].as_str().expect("name");
+        let Some(edges) = allowed.get(name) else {
+            continue;
+        };
+        seen += 1;
+        for dependency in package["dependencies"].as_array().expect("dependencies") {
+            let target = dependency["name"].as_str().expect("name");
+            if target.starts_with("highwater") && !edges.iter().any(|edge| edge == target) {
+                wrong.push(format!("{name} -> {target}"));
+            }
+        }
+    }
+    assert_eq!(seen, allowed.len(), "a crate of CRATE_EDGES is gone");
+    assert!(wrong.is_empty(), "edges that the design forbids: {wrong:?}");
+}
