@@ -35,6 +35,22 @@ fn value(number: usize) -> String {
     format!("record {number:04} {}", ".".repeat(1000))
 }
 
+/// Sends records, ten in a batch.
+fn send(scene: &Scene, topic: &str, numbers: std::ops::Range<usize>) {
+    let client = client(scene);
+    scene.runtime.block_on(async {
+        let producer = client.producer().build().unwrap();
+        for number in numbers {
+            let value = value(number);
+            let record = Record::to(topic).value(&value);
+            let delivery = producer.send(record).await.unwrap();
+            if number % 10 == 9 {
+                delivery.await.unwrap();
+            }
+        }
+    });
+}
+
 impl Filled {
     fn new(setup: Setup, replicas: u32) -> Self {
         // On a busy machine no broker must seem to be down by chance.
@@ -64,20 +80,8 @@ impl Filled {
         described.partitions[0].replica_broker_ids.clone()
     }
 
-    /// Sends records, ten in a batch.
     fn send(&mut self, count: usize) {
-        let client = client(&self.scene);
-        self.scene.runtime.block_on(async {
-            let producer = client.producer().build().unwrap();
-            for number in self.sent..self.sent + count {
-                let value = value(number);
-                let record = Record::to("events").value(&value);
-                let delivery = producer.send(record).await.unwrap();
-                if number % 10 == 9 {
-                    delivery.await.unwrap();
-                }
-            }
-        });
+        send(&self.scene, "events", self.sent..self.sent + count);
         self.sent += count;
     }
 
@@ -396,21 +400,21 @@ fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
     let [lossy, hurt, _] = filled.holders()[..] else {
         panic!("three brokers hold it")
     };
-    let log_of = |place| {
-        let logs = || replicas(&filled.scene, lossy, place).pop_first();
-        let directory = filled.scene.wait_for("the replica", logs);
-        let (_, log) = directory.to_str().unwrap().rsplit_once('-').unwrap();
-        log.to_owned()
-    };
-    let (log, other_log) = (log_of(filled.place), log_of(other));
+    send(&filled.scene, "other", 0..RECORDS);
+    let all = || held(&filled.scene, lossy, other, Offset(RECORDS as u64));
+    filled.scene.wait_for("all records", all);
+    let directory = replicas(&filled.scene, lossy, filled.place).pop_first();
+    let directory = directory.unwrap().display().to_string();
+    let (_, log) = directory.rsplit_once('-').unwrap();
     filled.while_stopped(lossy, |filled| {
         fs::remove_file(filled.find(lossy, EARLY).unwrap().0).unwrap();
-        let refusal = filled
-            .accept_loss(lossy, &["--log", &other_log])
-            .unwrap_err();
-        assert!(refusal.contains("nothing was changed"), "{refusal}");
-        let accepted = filled.accept_loss(lossy, &["--log", &log]).unwrap();
+        let data_dir = filled.scene.cluster.broker(lossy).data_dir();
+        fs::remove_file(&files(data_dir, FileKind::Segment(other)).unwrap()[0]).unwrap();
+        let refusal = filled.accept_loss(lossy, &["--log", "999"]).unwrap_err();
+        assert!(refusal.contains("no log 999 is damaged"), "{refusal}");
+        let accepted = filled.accept_loss(lossy, &["--log", log]).unwrap();
         assert!(accepted.contains("the loss is accepted"), "{accepted}");
+        assert!(!accepted.contains(&other.topic.to_string()), "{accepted}");
     });
     filled.while_stopped(hurt, |filled| {
         fs::remove_file(filled.find(hurt, EARLY).unwrap().0).unwrap();
@@ -425,14 +429,12 @@ fn health_names_the_replica_that_holds_a_part_of_what_all_lack() {
     for broker in 1..=3 {
         filled.scene.cluster.terminate(broker).unwrap();
     }
-    for broker in 1..=3 {
-        let (first, _) = filled.find(broker, EARLY).unwrap();
-        let mut later = (EARLY..).map(|number| filled.find(broker, number).unwrap().0);
-        let second = later.find(|path| *path != first).unwrap();
-        fs::remove_file(first).unwrap();
-        if broker != 2 {
-            fs::remove_file(second).unwrap();
-        }
+    // Broker 2 lacks only the first batch of the segment that the others lack.
+    let file = |broker, number| filled.find(broker, number).unwrap().0;
+    let first = (0..LATE).find(|number| file(1, *number) == file(1, LATE));
+    filled.damage(2, first.unwrap_or(LATE));
+    for broker in [1, 3] {
+        fs::remove_file(file(broker, LATE)).unwrap();
     }
     for broker in 1..=3 {
         filled.scene.cluster.spawn(broker).unwrap();

@@ -47,35 +47,33 @@ impl RangeRepairs {
     ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
         let mut sources = Vec::new();
         let (mut why, mut misfit) = ("no other replica sent them".to_owned(), None);
-        // A replica that has accepted a loss comes last: another may still have the records.
-        let (mut others, mut with_loss) = (self.others(partition).into_iter(), Vec::new());
-        loop {
-            let frames = if let Some(other) = others.next() {
-                let (source, frames) = self.ask(here, partition, other, wanted).await;
-                sources.push((other.broker, source));
-                match frames {
-                    Ok(Some(frames)) if frames.has_lost_frames() => {
-                        with_loss.push(frames);
-                        continue;
-                    }
-                    Ok(Some(frames)) => frames,
-                    Ok(None) => continue,
-                    Err(refusal) => {
-                        why = refusal;
-                        continue;
+        // A replica that has accepted a loss counts only once all have answered: another may still
+        // have the records. What a cached log has lost, all of its replicas lack.
+        let (mut with_loss, is_cached) = (Vec::new(), here.shared.config().write_caching);
+        for other in self.others(partition) {
+            let (source, frames) = self.ask(here, partition, other, wanted).await;
+            match frames {
+                Ok(Some(frames)) if !is_cached && frames.has_lost_frames() => {
+                    with_loss.push(frames)
+                }
+                Ok(Some(frames)) => {
+                    (repair, misfit) = offer(repair, frames, progress).await?;
+                    if misfit.is_none() {
+                        return Ok((repair, Ok(())));
                     }
                 }
-            } else if let Some(frames) = with_loss.pop() {
-                frames
-            } else {
-                break;
-            };
-            let taking = move || match repair.take(&frames) {
-                Ok(()) => Ok((repair, None)),
-                Err(highwater_storage::Error::Invalid { reason }) => Ok((repair, Some(reason))),
-                Err(error) => Err(error),
-            };
-            (repair, misfit) = on_disk(progress, taking).await?;
+                Ok(None) => {}
+                Err(refusal) => why = refusal,
+            }
+            sources.push((other.broker, source));
+        }
+        if !with_loss.is_empty() && sources.iter().any(|(_, at)| *at == Source::Unreachable) {
+            // Nor is this replica rebuilt from it meanwhile.
+            sources.retain(|(_, at)| *at != Source::Whole);
+            with_loss.clear();
+        }
+        for frames in with_loss {
+            (repair, misfit) = offer(repair, frames, progress).await?;
             if misfit.is_none() {
                 return Ok((repair, Ok(())));
             }
@@ -157,4 +155,18 @@ impl RangeRepairs {
             None => (Source::Unreachable, Ok(None)),
         }
     }
+}
+
+/// Gives frames to a repair, and says why they do not fit, if so.
+async fn offer(
+    mut repair: SegmentRepair,
+    frames: ExportedFrames,
+    progress: &mut Progress,
+) -> Result<(SegmentRepair, Option<String>), Setback> {
+    let taking = move || match repair.take(&frames) {
+        Ok(()) => Ok((repair, None)),
+        Err(highwater_storage::Error::Invalid { reason }) => Ok((repair, Some(reason))),
+        Err(error) => Err(error),
+    };
+    on_disk(progress, taking).await
 }
