@@ -128,7 +128,8 @@ fn a_segment_is_repaired_while_another_replica_is_filled() {
 
 #[test]
 fn a_segment_is_fetched_whole_where_logs_are_compacted() {
-    let is_refilled = (0..400).any(|seed| {
+    // Few seeds do. The first does today, and may be another one after a change of the simulator.
+    let is_refilled = std::iter::once(40).chain(0..400).any(|seed| {
         let summary = sim::run(seed, Options::default()).unwrap_or_else(|red| panic!("{red}"));
         summary.refilled_segments > 0 && summary.compacted_records > 0
     });
