@@ -246,7 +246,7 @@ mod tests {
         pool.take(Path::new("c"), 4096).unwrap();
         pool.take(Path::new("d"), 4096).unwrap();
         assert_eq!(waiting(), 0);
-        assert!(pool.take(Path::new("e"), 4096).is_err());
+        assert!(pool.take(Path::new("e"), 4096).err().unwrap().is_no_space());
     }
 
     #[test]

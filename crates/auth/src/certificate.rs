@@ -255,7 +255,8 @@ mod tests {
             );
         }
         for mapping in ["", "cn", "RULE:a/b", "RULE:(/b/", "RULE:a/b/X", "DEFAULT,,"] {
-            assert!(mapping.parse::<Mapping>().is_err(), "{mapping}");
+            let refusal = mapping.parse::<Mapping>().err();
+            assert_eq!(refusal, Some(Malformed("invalid rules")), "{mapping}");
         }
     }
 

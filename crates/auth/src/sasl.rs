@@ -131,7 +131,8 @@ mod tests {
     #[test]
     fn nobody_acts_as_another_user() {
         assert!(decode_plain(b"ada\0ada\0secret").is_ok());
-        assert!(decode_plain(b"root\0ada\0secret").is_err());
+        let Malformed(why) = decode_plain(b"root\0ada\0secret").unwrap_err();
+        assert!(why.starts_with("the authorization id must be"), "{why}");
     }
 
     #[test]
@@ -155,7 +156,8 @@ mod tests {
 
         #[test]
         fn noise_is_refused(message in "([nyp],|,|a=|=|\x01|auth=|ä| ){0,9}") {
-            prop_assert!(decode_plain(message.as_bytes()).is_err());
+            let refusal = Malformed("a PLAIN message must have three fields");
+            prop_assert_eq!(decode_plain(message.as_bytes()).err(), Some(refusal));
             prop_assert!(decode_bearer(message.as_bytes()).is_err());
         }
     }

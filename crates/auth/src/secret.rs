@@ -102,9 +102,14 @@ mod tests {
         set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
         let error = Secret::read_private(file.path()).unwrap_err();
         assert!(error.to_string().contains("600"), "{error}");
-        for content in [vec![b'\n'], vec![0xff], vec![b'x'; MAX_FILE_BYTES + 1]] {
+        for (content, told) in [
+            (vec![b'\n'], "is empty"),
+            (vec![0xff], "is not UTF-8"),
+            (vec![b'x'; MAX_FILE_BYTES + 1], "is larger than 64 KiB"),
+        ] {
             write(&file, content).unwrap();
-            assert!(Secret::read(&file).is_err());
+            let error = Secret::read(&file).unwrap_err();
+            assert!(error.to_string().contains(told), "{error}");
         }
     }
 }

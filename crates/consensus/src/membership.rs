@@ -203,7 +203,8 @@ mod tests {
             ..Members::default()
         };
         for members in [Members::of_voters([ReplicaId(0)]), learner_alone, twice] {
-            assert!(members.encode().is_err(), "{members:?}");
+            let error = members.encode().unwrap_err().to_string();
+            assert!(error.contains("a new group needs"), "{members:?}: {error}");
         }
     }
 

@@ -336,8 +336,13 @@ fn unknown_tagged_fields_are_skipped_and_repeated_ones_refused() {
 #[test]
 fn frames_have_a_size_within_the_limit() {
     assert_eq!(frame_size([0, 0, 1, 0], 256), Ok(256));
-    assert!(frame_size([0, 0, 1, 1], 256).is_err());
-    assert!(frame_size([0xff; 4], 256).is_err());
+    for (prefix, claimed) in [([0, 0, 1, 1], 257), ([0xff; 4], -1)] {
+        let problem = Problem::FrameSize {
+            claimed,
+            limit: 256,
+        };
+        assert_eq!(frame_size(prefix, 256), Err(problem.into()));
+    }
 }
 
 #[test]

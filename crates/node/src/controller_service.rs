@@ -347,9 +347,11 @@ mod tests {
             confirmed(forwarded_by_older_broker, &other, 0).as_ref(),
             Ok(&plain)
         );
-        assert!(confirmed(set_back.clone(), &other, 0).is_err());
+        let why = confirmed(set_back.clone(), &other, 0).unwrap_err();
+        assert!(why.contains("differs from the forwarded one"), "{why}");
         let older_version = described(None);
-        assert!(confirmed(set_back, &older_version, 0).is_err());
+        let why = confirmed(set_back, &older_version, 0).unwrap_err();
+        assert!(why.contains("only to the active controller"), "{why}");
         let number =
             |known| confirmed(plain.clone(), &older_version, known).map(|it| it.start.number);
         assert_eq!((number(0), number(1)), (Ok(0), Ok(1)));

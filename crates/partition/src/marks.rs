@@ -250,8 +250,9 @@ mod tests {
             })
         };
         assert!(decode(&[(1, 5), (2, 5)]).is_ok());
-        assert!(decode(&[(1, 5), (1, 6)]).is_err());
-        assert!(decode(&[(1, 5), (2, 4)]).is_err());
+        for marks in [[(1, 5), (1, 6)], [(1, 5), (2, 4)]] {
+            assert!(decode(&marks).unwrap_err().ends_with("not in order"));
+        }
         let many: Vec<_> = (1..200_i64)
             .map(|number| (number.unsigned_abs(), number))
             .collect();

@@ -516,13 +516,14 @@ mod tests {
             ],
         };
         assert!(ProducerTable::decode(vec![state(1)]).is_ok());
-        assert!(ProducerTable::decode(vec![state(0)]).is_err());
-        assert!(ProducerTable::decode(vec![state(REMEMBERED_BATCHES + 1)]).is_err());
-        assert!(ProducerTable::decode(vec![state(1), state(1)]).is_err());
+        let refusal = |states| ProducerTable::decode(states).unwrap_err();
+        assert!(refusal(vec![state(0)]).ends_with("is invalid"));
+        assert!(refusal(vec![state(REMEMBERED_BATCHES + 1)]).ends_with("is invalid"));
+        assert!(refusal(vec![state(1), state(1)]).ends_with("appears twice"));
         let epoch = wire::ProducerState {
             epoch: 40_000,
             ..state(1)
         };
-        assert!(ProducerTable::decode(vec![epoch]).is_err());
+        assert!(refusal(vec![epoch]).ends_with("is invalid"));
     }
 }

@@ -369,7 +369,13 @@ mod tests {
         let mut builder = BatchBuilder::new();
         builder.append(&value(b"x", i64::MIN)).unwrap();
         let bytes = builder.batch_bytes();
-        assert!(builder.append(&value(b"y", i64::MAX)).is_err());
+        assert!(matches!(
+            builder.append(&value(b"y", i64::MAX)),
+            Err(Error::Record {
+                record: 1,
+                problem: record::Problem::Timestamp
+            })
+        ));
         assert_eq!((builder.record_count(), builder.batch_bytes()), (1, bytes));
     }
 }

@@ -124,8 +124,12 @@ mod tests {
     #[test]
     fn what_is_no_batch_is_left_alone() {
         let mut short = vec![0; 60];
-        assert!(set_position(&mut short, Offset(1), 1).is_err());
-        assert!(set_log_append_time(&mut short, 1).is_err());
+        for patched in [
+            set_position(&mut short, Offset(1), 1),
+            set_log_append_time(&mut short, 1),
+        ] {
+            assert!(matches!(patched, Err(Error::Cut { found: 60, .. })));
+        }
         assert_eq!(short, vec![0; 60]);
     }
 }

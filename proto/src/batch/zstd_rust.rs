@@ -100,7 +100,11 @@ mod tests {
         let skippable = b"\x50\x2a\x4d\x18\x02\0\0\0ab";
         let frames = [&skippable[..], &frame, skippable, &frame].concat();
         assert!(read(&frames, 23).unwrap() == text.repeat(2));
-        assert!(read(&frame, 10).is_err(), "the window is too large");
+        let error = read(&frame, 10).unwrap_err().downcast().unwrap();
+        assert!(
+            matches!(error, FrameDecoderError::WindowSizeTooBig { .. }),
+            "{error}"
+        );
     }
 
     #[test]

@@ -268,11 +268,21 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(Contents::decode(&flipped.into()).is_err(), "bit {bit}");
+            let why = if bit / 8 < HEADER_BYTES {
+                "its header is corrupt or of another version"
+            } else {
+                "a section is corrupt"
+            };
+            assert_eq!(Contents::decode(&flipped.into()), Err(why), "bit {bit}");
         }
         for len in 0..bytes.len() {
             let cut = Bytes::from(bytes.clone()).slice(..len);
-            assert!(Contents::decode(&cut).is_err(), "{len} bytes");
+            let why = if len < HEADER_BYTES {
+                "it is shorter than its header"
+            } else {
+                "a section is corrupt"
+            };
+            assert_eq!(Contents::decode(&cut), Err(why), "{len} bytes");
         }
     }
 

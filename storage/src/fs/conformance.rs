@@ -1,6 +1,6 @@
 //! What every implementation of [`Fs`] keeps to.
 
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -51,9 +51,13 @@ fn missing_names_are_told_apart_from_other_errors() {
 fn writes_outside_of_the_file_are_refused() {
     on_each(|fs| {
         let file = fs.create(path("file"), 100).unwrap();
-        assert!(file.write_all_at(&[1; 51], 50).is_err());
-        assert!(file.write_all_at(&[1], u64::MAX).is_err());
-        assert!(file.read_exact_at(&mut [0; 51], 50).is_err());
+        for outside in [
+            file.write_all_at(&[1; 51], 50),
+            file.write_all_at(&[1], u64::MAX),
+            file.read_exact_at(&mut [0; 51], 50),
+        ] {
+            assert_eq!(outside.unwrap_err().kind(), ErrorKind::UnexpectedEof);
+        }
         assert_eq!(fs.len(path("file")).unwrap(), Some(100));
     });
 }
@@ -113,7 +117,8 @@ fn directory_is_removed_only_when_it_is_empty() {
     on_each(|fs| {
         fs.create_dir_all(path("a")).unwrap();
         fs.create(path("a/file"), 1).unwrap();
-        assert!(fs.remove_dir(path("a")).is_err());
+        let error = fs.remove_dir(path("a")).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::DirectoryNotEmpty);
         fs.remove_file(path("a/file")).unwrap();
         fs.remove_dir(path("a")).unwrap();
         assert_eq!(fs.list(path("")).unwrap(), []);

@@ -795,7 +795,17 @@ fn missing_or_short_file_is_damage_of_all_of_it() {
     assert_eq!(hole_of(read().unwrap_err()), whole);
     fs.create(&path, 4096).unwrap();
     assert_eq!(hole_of(read().unwrap_err()), whole);
-    assert!(files(&fs).reopen(LOG, directory(), spec, end).is_err());
+    let reopened = files(&fs).reopen(LOG, directory(), spec, end);
+    assert_eq!(hole_of(reopened.err().unwrap()), whole);
+}
+
+const INJECTED: &str = "simulated fault of the disk";
+const FAILED_EARLIER: &str = "an earlier write or sync of this segment failed";
+
+#[track_caller]
+fn assert_fails<T>(result: Result<T>, why: &str) {
+    let error = result.err().unwrap().to_string();
+    assert!(error.contains(why), "{error}");
 }
 
 #[test]
@@ -803,13 +813,11 @@ fn failed_sync_is_final() {
     let fs = SimFs::new(1);
     let mut active = written(&files(&fs), 65536, 3, 100);
     fs.inject(Fault::new(FsOperation::SyncData, "segment"));
-    assert!(active.segment().sync().is_err());
-    assert!(
-        active.segment().sync().is_err(),
-        "though the disk would answer well now"
-    );
+    assert_fails(active.segment().sync(), INJECTED);
+    // Though the disk would answer well this time.
+    assert_fails(active.segment().sync(), FAILED_EARLIER);
     let more = encode(&active, &[batch(4, 2, 100)]);
-    assert!(active.append(&more).is_err());
+    assert_fails(active.append(&more), FAILED_EARLIER);
     assert_eq!(
         active
             .segment()
@@ -827,9 +835,9 @@ fn failed_write_is_final_and_shows_nothing() {
     let mut active = written(&files(&fs), 65536, 3, 100);
     fs.inject(Fault::new(FsOperation::Write, "segment"));
     let more = encode(&active, &[batch(4, 2, 100)]);
-    assert!(active.append(&more).is_err());
-    assert!(active.append(&more).is_err());
-    assert!(active.segment().sync().is_err());
+    assert_fails(active.append(&more), INJECTED);
+    assert_fails(active.append(&more), FAILED_EARLIER);
+    assert_fails(active.segment().sync(), FAILED_EARLIER);
     assert_eq!(all(active.segment()).unwrap().len(), 3);
 }
 
@@ -840,8 +848,9 @@ fn write_without_room_ends_the_segment_where_it_was() {
     let end = active.end();
     fs.inject(Fault::new(FsOperation::Write, "segment").no_space());
     let more = encode(&active, &[batch(4, 2, 100)]);
-    assert!(active.append(&more).is_err());
-    assert!(active.append(&more).is_err(), "positions are written once");
+    assert!(matches!(active.append(&more), Err(Error::Io(error)) if error.is_no_space()));
+    // Positions are written once.
+    assert_fails(active.append(&more), "the segment takes no more frames");
     assert_eq!(active.segment().sync().unwrap(), end);
     assert_eq!(all(active.segment()).unwrap().len(), 3);
 }

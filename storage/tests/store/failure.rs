@@ -87,9 +87,11 @@ fn journal_fails(fault: Fault) {
     assert!(logs.store.synced() < ticket, "never done");
     assert!(logs.store.health().poisoned.is_some());
     if let Ok(later) = append(&logs.store, &mut logs.two) {
-        assert!(logs.store.sync().is_err() && logs.store.synced() < later);
+        assert_poisoned(&logs.store.sync().unwrap_err(), Scope::Directory);
+        assert!(logs.store.synced() < later);
     }
-    assert!(checkpoint(&logs.store, &mut [&mut logs.one, &mut logs.two]).is_err());
+    let refused = checkpoint(&logs.store, &mut [&mut logs.one, &mut logs.two]);
+    assert_poisoned(&refused.unwrap_err(), Scope::Directory);
     assert!(logs.store.synced() < ticket, "never done");
     assert!(!frames_of(&logs.one).is_empty(), "reads go on");
     for mode in [

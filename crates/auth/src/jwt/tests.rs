@@ -141,11 +141,13 @@ fn a_key_set_needs_a_public_key_for_signatures() {
     let for_encryption = OURS.key_set().replace("\"kty\"", "\"use\":\"enc\",\"kty\"");
     let symmetric = r#"{"keys":[{"kty":"oct","k":"AA"}]}"#;
     for json in ["", "[]", "{}"] {
-        assert!(KeySet::parse(json.as_bytes()).is_err(), "{json}");
+        let refusal = KeySet::parse(json.as_bytes()).err().unwrap();
+        assert!(refusal.0.contains("not a JSON Web Key Set"), "{json}");
     }
     for json in [r#"{"keys":[]}"#, symmetric, &for_encryption] {
         let set = KeySet::parse(json.as_bytes()).unwrap();
-        assert!(set.check_usable().is_err(), "{json}");
+        let refusal = set.check_usable().unwrap_err();
+        assert!(refusal.0.ends_with("key for signatures"), "{json}");
     }
     let marked = format!("\u{feff}{}", OURS.key_set());
     verify_with(&marked, &OURS.token("ada", 2 * NOW_MS)).unwrap();

@@ -111,10 +111,8 @@ fn the_client_refuses_foreign_nonces_and_extreme_iteration_counts() {
     let client = Client::new(Hash::Sha512, "ada", "n");
     assert!(client.challenge(b"r=n1,s=,i=4096").is_ok());
     for challenge in ["", "r=x,s=,i=4096", "r=n1,s=,i=1", "r=n1,s=,i=4000000000"] {
-        assert!(
-            client.challenge(challenge.as_bytes()).is_err(),
-            "{challenge}"
-        );
+        let refusal = client.challenge(challenge.as_bytes()).err().unwrap();
+        assert!(refusal.0.contains("invalid SCRAM challenge"), "{challenge}");
     }
 }
 

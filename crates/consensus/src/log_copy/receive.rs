@@ -410,18 +410,21 @@ mod tests {
         let large = entry::from_peer(FrameKind::Events, 13, 3, vec![0; ENTRY_BYTES + 1].into());
         let no_batch = entry::from_peer(FrameKind::Batch, 13, 3, Bytes::from_static(b"records"));
         let pieces = [
-            vec![batch(14, 3)],
-            vec![batch(13, 3), batch(15, 3)],
-            batches(13..=21),
-            vec![batch(13, 4)],
-            vec![batch(13, 3), batch(14, 2), batch(15, 3)],
-            vec![forged],
-            vec![large],
-            vec![no_batch],
+            (vec![batch(14, 3)], "from index 14 on are out of sequence"),
+            (vec![batch(13, 3), batch(15, 3)], "out of sequence"),
+            (batches(13..=21), "out of sequence"),
+            (vec![batch(13, 4)], "entry 13 has a higher term"),
+            (
+                vec![batch(13, 3), batch(14, 2), batch(15, 3)],
+                "staged frame 14",
+            ),
+            (vec![forged], "its checksum is wrong"),
+            (vec![large], "invalid entry"),
+            (vec![no_batch], "invalid entry"),
         ];
-        for piece in pieces {
-            let refused = receiving.append(&piece);
-            assert!(refused.is_err(), "{piece:?}");
+        for (piece, why) in pieces {
+            let refusal = receiving.append(&piece).unwrap_err().to_string();
+            assert!(refusal.contains(why), "{piece:?}: {refusal}");
             assert_eq!(receiving.next_index(), Some(RaftIndex(13)));
         }
         receiving.append(&batches(13..=20)).unwrap();

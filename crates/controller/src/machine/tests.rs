@@ -885,7 +885,8 @@ fn a_snapshot_of_another_version_is_refused() {
     let mut snapshot = Controller::of(1).machine.snapshot().to_vec();
     assert_eq!(snapshot[..2], [0x08, 1]);
     snapshot[1] = 99;
-    assert!(ControllerMachine::new(&snapshot, LIMITS).is_err());
+    let error = ControllerMachine::new(&snapshot, LIMITS).err().unwrap();
+    assert!(error.to_string().contains("version 99"), "{error}");
 }
 
 #[derive(Clone, Debug)]

@@ -591,7 +591,8 @@ mod tests {
         assert!(futures::poll!(&mut next).is_pending());
         assert_eq!(refused.read(&mut [0]).await.unwrap(), 0);
         accepted.connect_info().cut.token().cancel();
-        assert!(accepted.read_u8().await.is_err());
+        let error = accepted.read_u8().await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
     }
 
     #[tokio::test]

@@ -425,12 +425,17 @@ mod tests {
     #[test]
     fn lengths_beyond_their_message_are_malformed() {
         let path = "/highwater.v1.FetchService/Fetch";
-        assert!(count(path, &[0x0a, 0x05, 0x00], 1).is_err());
-        assert!(count(path, &[0x0a], 1).is_err());
-        assert!(count(path, &[0x0b], 1).is_err());
-        assert!(count(path, &[0xff; 11], 1).is_err());
-        // a partition of 2 bytes with a topic of 4
-        assert!(count(path, &[0x0a, 0x02, 0x0a, 0x04, 0, 0, 0, 0], 1).is_err());
+        let too_long = "a field is longer than its enclosing message";
+        for (bytes, why) in [
+            (&[0x0a, 0x05, 0x00][..], too_long),
+            (&[0x0a], "a field is cut short"),
+            (&[0x0b], "a field has an unknown wire type"),
+            (&[0xff; 11], "a number has more than 10 bytes"),
+            // a partition of 2 bytes with a topic of 4
+            (&[0x0a, 0x02, 0x0a, 0x04, 0, 0, 0, 0], too_long),
+        ] {
+            assert_eq!(count(path, bytes, 1), Err(Malformed(why)), "{bytes:?}");
+        }
     }
 
     proptest! {

@@ -582,7 +582,8 @@ fn a_snapshot_of_another_version_is_refused() {
     let mut snapshot = Leader::new().machine.snapshot().to_vec();
     assert_eq!(snapshot[..2], [0x08, 1]);
     snapshot[1] = 3;
-    assert!(PartitionMachine::new(&snapshot, LIMITS).is_err());
+    let error = PartitionMachine::new(&snapshot, LIMITS).err().unwrap();
+    assert!(error.to_string().contains("version 3"), "{error}");
 }
 
 #[test]

@@ -214,7 +214,10 @@ fn failed_sync_of_the_journal_is_final_for_the_directory() {
         Err(Error::Poisoned { .. })
     ));
     assert!(store.health().poisoned.is_some());
-    assert!(store.begin_checkpoint().is_err());
+    assert!(matches!(
+        store.begin_checkpoint(),
+        Err(Error::Poisoned { .. })
+    ));
     assert_eq!(
         log.reader()
             .read(Offset(0), Offset(2), 1)
@@ -251,10 +254,8 @@ fn failed_write_of_a_segment_is_final_for_its_log_only() {
     store.submit(turn);
     store.sync().unwrap();
     let mut turn = store.turn();
-    assert!(
-        log.append(&mut turn, &[batch(2, 1, 100)]).is_err(),
-        "sticky"
-    );
+    let again = log.append(&mut turn, &[batch(2, 1, 100)]);
+    assert!(matches!(again, Err(Error::Poisoned { .. })), "{again:?}");
     assert_eq!(store.health().poisoned_logs.len(), 1);
     let reopened = open(&crash(&fs, CrashMode::PowerDropped));
     assert_eq!(entries(&reopened.logs[0].log), [(1, 1, 0)]);
