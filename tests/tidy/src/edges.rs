@@ -73,6 +73,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         "highwater-client",
         &["highwater-access", "highwater-auth", "highwater-proto"],
     ),
+    ("highwater-sqlite-example", &["highwater-client"]),
     ("highwater-diagnosis", &["highwater-client"]),
     ("highwater-terminal", &[]),
     (
