@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use highwater_kit::PATIENCE;
 use highwater_proto::v1;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
@@ -28,8 +29,6 @@ use v1::auth_service_client::AuthServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-/// The whole test takes a second; a broker that exports nothing must end it, too.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A collector that hands on what it gets.
 struct Collector(mpsc::Sender<Span>);

@@ -7,10 +7,9 @@
 use std::time::{Duration, Instant};
 
 use highwater_broker::Broker;
+use highwater_kit::PATIENCE;
 
 const BROKERS: usize = 50;
-/// Far more than threads need to end.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The threads of this process that belong to brokers. Those of tokio's pool for blocking calls
 /// stay for a while, and serve all brokers.

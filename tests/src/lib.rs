@@ -1,11 +1,8 @@
 //! Harness of the whole-system tests of Highwater: real processes, faults, checkers.
 //!
-//! A test starts a broker as a process of its own ([`process`]), puts load on it ([`workload`]),
-//! does something terrible to it, and lets the checker decide whether the clients saw anything that
-//! must not be:
-//!
-//! Several brokers are a [`cluster`], whose brokers reach each other through a [`network`] that a
-//! test can cut.
+//! A test starts brokers as processes of their own ([`highwater_kit`]), puts load on them
+//! ([`workload`]), does something terrible to them, and lets the checker decide whether the clients
+//! saw anything that must not be:
 //!
 //! - [`stamp`]: records that carry their own writer, sequence and partition.
 //! - [`history`]: every client's requests and answers, in real-time order.
@@ -17,16 +14,12 @@
 //! manual.
 
 pub mod checker;
-pub mod cluster;
 pub mod data_files;
 pub mod group_diary;
 pub mod history;
-pub mod network;
 pub mod ordeal;
 pub mod page_cache;
-pub mod process;
 mod skip;
-mod socket_owner;
 pub mod stamp;
 pub mod topic_model;
 pub mod workload;

@@ -1,13 +1,13 @@
 //! Expiry by age, with clocks that are wrong and records that carry old times.
 
-use std::net::TcpListener;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_broker::fs::{Fs, MemoryFs};
 use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{Client, NewTopic, Record, StartOffset};
+use highwater_kit::embedded::start_brokers;
+use highwater_kit::{PATIENCE, eventually};
 use highwater_proto::v1;
 use highwater_tests::workload::api::Api;
 use v1::cluster_service_client::ClusterServiceClient;
@@ -16,8 +16,6 @@ const MINUTE_MS: u32 = 60_000;
 const HOUR_MS: u32 = 60 * MINUTE_MS;
 const DAY_MS: u32 = 24 * HOUR_MS;
 const MONTH_MS: i64 = 30 * DAY_MS as i64;
-/// Whatever is waited for comes by then, or not at all.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A broker in memory that looks at retention all the time.
 fn broker(clock: &Clock, fs: &Arc<MemoryFs>) -> BrokerBuilder {
@@ -31,29 +29,12 @@ fn broker(clock: &Clock, fs: &Arc<MemoryFs>) -> BrokerBuilder {
 
 /// A cluster of three, each with its clock.
 async fn cluster(clocks: &[Clock; 3]) -> Vec<Broker> {
-    let listeners =
-        [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("it works in this test"));
-    let seeds: Vec<_> = (1..)
-        .zip(&listeners)
-        .map(|(id, listener)| {
-            format!(
-                "{id}@{}",
-                listener.local_addr().expect("it works in this test")
-            )
-        })
-        .collect();
-    let starting = (1..)
-        .zip(listeners)
-        .zip(clocks)
-        .map(|((id, listener), clock)| {
-            let broker = broker(clock, &memory()).broker_id(id);
-            let broker = broker.peer_listener(listener);
-            // A busy machine must not move leaders.
-            let broker = broker.configure(|config| config.cluster.missed_heartbeats = 15);
-            broker.seeds(seeds.join(",")).start()
-        });
-    let started = join_all(starting).await.into_iter();
-    started.map(|broker| broker.expect("it starts")).collect()
+    start_brokers(3, |id| {
+        // A busy machine must not move leaders.
+        broker(&clocks[id as usize - 1], &memory())
+            .configure(|config| config.cluster.missed_heartbeats = 15)
+    })
+    .await
 }
 
 fn memory() -> Arc<MemoryFs> {
@@ -178,18 +159,11 @@ async fn skew(client: &Client) -> Option<String> {
 /// Waits until `cluster health` says that the clock is wrong, or no longer does. Findings cannot be
 /// watched, so it is asked again.
 async fn wait_for_skew(client: &Client, is_wanted: bool) -> String {
-    let told = async {
-        loop {
-            let skew = skew(client).await;
-            if skew.is_some() == is_wanted {
-                return skew.unwrap_or_default();
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, told)
-        .await
-        .expect("it works in this test")
+    eventually(async || {
+        let skew = skew(client).await;
+        (skew.is_some() == is_wanted).then(|| skew.unwrap_or_default())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,8 @@
 //! Compacted topics on several brokers. Records are written as `key=value`; an empty side is null.
 
 use bytes::Bytes;
+use highwater_kit::embedded::Cluster;
+use highwater_kit::{eventually, until};
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, ProducerStamp, Records};
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId, Reason, Sequence, v1};
 use v1::admin_service_client::AdminServiceClient;
@@ -8,7 +10,7 @@ use v1::fetch_service_client::FetchServiceClient;
 use v1::offsets_service_client::OffsetsServiceClient;
 use v1::produce_service_client::ProduceServiceClient;
 
-use crate::cluster::brokers::{Client, Cluster, look_again, named, within};
+use crate::cluster::brokers::{Client, Clients as _, named, running};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_back() {
@@ -16,25 +18,28 @@ async fn a_replica_that_was_away_longer_than_the_delete_retention_brings_no_key_
     write(&cluster, "a=1 b=1 c=1 c=2").await.unwrap();
     until_all_hold(&cluster, "0:a=1 1:b=1 3:c=2").await;
 
-    cluster.stop(&[3]).await;
+    cluster.stop_all(&[3]).await;
     for records in ["b=2", "b=3", "a= b=4"] {
         write(&cluster, records).await.unwrap();
     }
     until_status(&cluster, |status| status.awaited_broker_ids == [3]).await;
     until_all_hold(&cluster, "3:c=2 6:a= 7:b=4").await;
 
-    cluster.start(&[3]).await;
+    cluster.start_all(&[3]).await;
     until_all_hold(&cluster, "3:c=2 7:b=4").await;
-    cluster.stop(&[1, 2, 3]).await;
-    cluster.start(&[2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
+    cluster.start_all(&[2, 3]).await;
     write(&cluster, "c=3").await.unwrap();
     until_all_hold(&cluster, "7:b=4 8:c=3").await;
 
     // With the default wait, a broker that is down holds cleaning back for a while.
-    cluster.stop(&[2]).await;
+    cluster.stop_all(&[2]).await;
     cluster
-        .start_with(2, |config| config.compaction.replica_wait_ms = 300_000)
-        .await;
+        .start_all_with(&[2], |_, config| {
+            config.compaction.replica_wait_ms = 300_000
+        })
+        .await
+        .unwrap();
     write(&cluster, "c=4").await.unwrap();
     until_status(&cluster, |status| status.clean_offset == 10).await;
     until_status(&cluster, |status| status.code == "REPLICATION").await;
@@ -51,12 +56,12 @@ async fn a_log_whose_first_batches_were_removed_is_copied() {
     let mut cluster = with_table(3).await;
     write(&cluster, "a=1").await.unwrap();
     until_all_hold(&cluster, "0:a=1").await;
-    cluster.stop(&[3]).await;
+    cluster.stop_all(&[3]).await;
     for records in ["a=2", "a=3", "b=1", "a=4"] {
         write(&cluster, records).await.unwrap();
     }
     until_all_hold(&cluster, "3:b=1 4:a=4").await;
-    cluster.start(&[3]).await;
+    cluster.start_all(&[3]).await;
     until_all_hold(&cluster, "3:b=1 4:a=4").await;
 }
 
@@ -116,14 +121,18 @@ async fn a_batch_with_a_record_without_a_key_is_refused_whatever_its_size() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cleaner_that_is_turned_off_removes_nothing_and_health_says_so() {
     let mut cluster = with_table(1).await;
-    cluster.stop(&[1]).await;
+    cluster.stop_all(&[1]).await;
     cluster
-        .start_with(1, |config| config.compaction.enabled = false)
-        .await;
+        .start_all_with(&[1], |_, config| config.compaction.enabled = false)
+        .await
+        .unwrap();
     write(&cluster, "a=1 a=2").await.unwrap();
     let is_stuck = |finding: &v1::HealthFinding| finding.reason == "COMPACTION_STUCK";
-    until(async || cluster.client(1).findings().await.iter().any(is_stuck)).await;
-    until(async || {
+    until("the finding", async || {
+        cluster.client(1).findings().await.iter().any(is_stuck)
+    })
+    .await;
+    until("the metric", async || {
         cluster
             .pages("/metrics")
             .await
@@ -135,7 +144,7 @@ async fn a_cleaner_that_is_turned_off_removes_nothing_and_health_says_so() {
 
 /// A cluster whose topic `t` is cleaned as soon as possible.
 async fn with_table(brokers: u32) -> Cluster {
-    let cluster = Cluster::running(brokers).await;
+    let cluster = running(brokers).await;
     let configs = [
         ("cleanup.policy", "compact"),
         ("max.compaction.lag.ms", "1"),
@@ -184,22 +193,24 @@ async fn write(cluster: &Cluster, records: &str) -> Result<(), ApiError> {
         items: vec![item],
         ..Default::default()
     };
-    within(async {
-        loop {
-            for client in cluster.clients() {
-                let answer = ProduceServiceClient::new(client.channel)
-                    .produce(request.clone())
-                    .await;
-                let error = match answer?.into_inner().outcomes.remove(0).outcome.unwrap() {
-                    v1::produce_outcome::Outcome::Ack(_) => return Ok(()),
-                    v1::produce_outcome::Outcome::Error(error) => ApiError::from(error),
-                };
-                if !error.is_retriable() {
-                    return Err(error);
-                }
+    eventually(async || {
+        for client in cluster.clients() {
+            let mut producer = ProduceServiceClient::new(client.channel);
+            let mut answer = match producer.produce(request.clone()).await {
+                Ok(answer) => answer.into_inner(),
+                Err(status) => return Some(Err(status.into())),
+            };
+            let v1::produce_outcome::Outcome::Error(error) =
+                answer.outcomes.remove(0).outcome.unwrap()
+            else {
+                return Some(Ok(()));
+            };
+            let error = ApiError::from(error);
+            if !error.is_retriable() {
+                return Some(Err(error));
             }
-            look_again().await;
         }
+        None
     })
     .await
 }
@@ -246,14 +257,16 @@ async fn fetch(
 }
 
 async fn until_all_hold(cluster: &Cluster, records: &str) {
-    println!("waiting for {records}");
     for client in cluster.clients() {
-        until(async || fetch(&client, 0, 1 << 20, true).await.0.join(" ") == records).await;
+        until(records, async || {
+            fetch(&client, 0, 1 << 20, true).await.0.join(" ") == records
+        })
+        .await;
     }
 }
 
 async fn until_status(cluster: &Cluster, holds: fn(&v1::CompactionStatus) -> bool) {
-    until(async || {
+    until("the status", async || {
         let mut statuses = Vec::new();
         for client in cluster.clients() {
             let described = client.describe("t").await.ok();
@@ -262,15 +275,6 @@ async fn until_status(cluster: &Cluster, holds: fn(&v1::CompactionStatus) -> boo
             );
         }
         statuses.iter().any(holds)
-    })
-    .await;
-}
-
-async fn until(holds: impl AsyncFn() -> bool) {
-    within(async {
-        while !holds().await {
-            look_again().await;
-        }
     })
     .await;
 }

@@ -2,109 +2,93 @@
 
 use std::collections::BTreeMap;
 
+use highwater_kit::embedded::Cluster;
+use highwater_kit::{eventually, until};
 use highwater_proto::{ApiError, Reason, v1};
 
-use crate::cluster::brokers::{Client, Cluster, look_again, named, within};
-
-/// Asks the broker that coordinates the group, wherever that is.
-async fn ask<T, F>(cluster: &Cluster, mut question: impl FnMut(Client) -> F) -> T
-where
-    F: Future<Output = Result<T, ApiError>>,
-{
-    within(async {
-        loop {
-            for client in cluster.clients() {
-                match question(client).await {
-                    Ok(answer) => return answer,
-                    Err(error) => assert!(error.is_retriable(), "{error}"),
-                }
-            }
-            look_again().await;
-        }
-    })
-    .await
-}
+use crate::cluster::brokers::{Clients as _, named, running, stopped};
 
 async fn commit(cluster: &Cluster, group: &str, offset: u64) {
-    ask(cluster, |client| async move {
-        let request = v1::CommitOffsetsRequest {
-            group_id: group.to_owned(),
-            offsets: vec![v1::OffsetToCommit {
-                partition: Some(named("t", 0)),
-                offset,
+    cluster
+        .ask(async |client| {
+            let request = v1::CommitOffsetsRequest {
+                group_id: group.to_owned(),
+                offsets: vec![v1::OffsetToCommit {
+                    partition: Some(named("t", 0)),
+                    offset,
+                    ..Default::default()
+                }],
                 ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let answer = client.groups().commit_offsets(request).await?.into_inner();
-        let error = answer.results.into_iter().find_map(|result| result.error);
-        error.map_or(Ok(()), |error| Err(error.into()))
-    })
-    .await;
+            };
+            let answer = client.groups().commit_offsets(request).await?.into_inner();
+            let error = answer.results.into_iter().find_map(|result| result.error);
+            error.map_or(Ok(()), |error| Err(error.into()))
+        })
+        .await;
 }
 
 async fn committed(cluster: &Cluster, group: &str) -> Option<u64> {
-    ask(cluster, |client| async move {
-        let request = v1::FetchOffsetsRequest {
-            group_id: group.to_owned(),
-            partitions: vec![named("t", 0)],
-            ..Default::default()
-        };
-        let mut answer = client.groups().fetch_offsets(request).await?.into_inner();
-        Ok(answer.offsets.remove(0).offset)
-    })
-    .await
+    cluster
+        .ask(async |client| {
+            let request = v1::FetchOffsetsRequest {
+                group_id: group.to_owned(),
+                partitions: vec![named("t", 0)],
+                ..Default::default()
+            };
+            let mut answer = client.groups().fetch_offsets(request).await?.into_inner();
+            Ok(answer.offsets.remove(0).offset)
+        })
+        .await
 }
 
 async fn heartbeat(cluster: &Cluster, request: &v1::HeartbeatRequest) -> v1::HeartbeatResponse {
-    ask(cluster, |client| async move {
-        Ok(client
-            .groups()
-            .heartbeat(request.clone())
-            .await?
-            .into_inner())
-    })
-    .await
+    cluster
+        .ask(async |client| {
+            Ok(client
+                .groups()
+                .heartbeat(request.clone())
+                .await?
+                .into_inner())
+        })
+        .await
 }
 
 /// The groups that there are, from all brokers together, with their numbers of members.
 async fn listed(cluster: &Cluster) -> BTreeMap<String, u32> {
-    within(async {
-        loop {
-            let mut groups = BTreeMap::new();
-            let mut answers = Vec::new();
-            for client in cluster.clients() {
-                let answer = client
-                    .groups()
-                    .list_groups(v1::ListGroupsRequest {})
-                    .await
-                    .unwrap();
-                answers.push(answer.into_inner());
-            }
-            // Each share must be where the others say it is.
-            let is_known = |share: &v1::ElsewhereCoordinated| share.broker_id.is_some();
-            let missing: usize = answers.iter().map(|answer| answer.elsewhere.len()).sum();
-            let is_complete = missing == 4 * (answers.len() - 1);
-            if is_complete
-                && answers
-                    .iter()
-                    .flat_map(|answer| &answer.elsewhere)
-                    .all(is_known)
-            {
-                for group in answers.into_iter().flat_map(|answer| answer.groups) {
-                    groups.insert(group.group_id, group.members);
-                }
-                return groups;
-            }
-            look_again().await;
+    eventually(async || {
+        let mut groups = BTreeMap::new();
+        let mut answers = Vec::new();
+        for client in cluster.clients() {
+            let answer = client
+                .groups()
+                .list_groups(v1::ListGroupsRequest {})
+                .await
+                .unwrap();
+            answers.push(answer.into_inner());
         }
+        // Each share must be where the others say it is.
+        let is_known = |share: &v1::ElsewhereCoordinated| share.broker_id.is_some();
+        let missing: usize = answers.iter().map(|answer| answer.elsewhere.len()).sum();
+        let is_complete = missing == 4 * (answers.len() - 1);
+        if is_complete
+            && answers
+                .iter()
+                .flat_map(|answer| &answer.elsewhere)
+                .all(is_known)
+        {
+            for group in answers.into_iter().flat_map(|answer| answer.groups) {
+                groups.insert(group.group_id, group.members);
+            }
+            return Some(groups);
+        }
+        None
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_and_commits_outlive_any_one_broker() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = running(3).await;
     cluster.client(1).create("t", 2, 3).await.unwrap();
     let mut offset = cluster.produce("t", 0, "a").await + 1;
     let join = v1::HeartbeatRequest {
@@ -126,7 +110,7 @@ async fn members_and_commits_outlive_any_one_broker() {
         for name in &names {
             commit(&cluster, name, offset).await;
         }
-        cluster.stop(&[lost]).await;
+        cluster.stop_all(&[lost]).await;
         for name in &names {
             assert_eq!(
                 committed(&cluster, name).await,
@@ -147,28 +131,27 @@ async fn members_and_commits_outlive_any_one_broker() {
         );
         cluster.until_down(lost).await;
         offset = cluster.produce("t", 0, "b").await + 1;
-        cluster.start(&[lost]).await;
+        cluster.start_all(&[lost]).await;
     }
     let groups = listed(&cluster).await;
     assert_eq!(groups.len(), 9);
     assert_eq!(groups["g0"], 1);
-    cluster.stop(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_beyond_the_end_are_refused_by_whoever_leads_the_partition() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = running(3).await;
     // Each partition is on one broker, so most coordinators know nothing of it.
     cluster.client(1).create("t", 1, 1).await.unwrap();
     let end = cluster.produce("t", 0, "a").await + 1;
     for number in 0..6 {
         let group = format!("g{number}");
         commit(&cluster, &group, end).await;
-        let beyond = ask(&cluster, |client| {
-            let group_id = group.clone();
-            async move {
+        let beyond = cluster
+            .ask(async |client| {
                 let request = v1::CommitOffsetsRequest {
-                    group_id,
+                    group_id: group.clone(),
                     offsets: vec![v1::OffsetToCommit {
                         partition: Some(named("t", 0)),
                         offset: end + 1,
@@ -183,19 +166,18 @@ async fn offsets_beyond_the_end_are_refused_by_whoever_leads_the_partition() {
                 } else {
                     Ok(error)
                 }
-            }
-        })
-        .await;
+            })
+            .await;
         assert_eq!(beyond.reason, Reason::OffsetOutOfRange);
         assert_eq!(committed(&cluster, &group).await, Some(end));
     }
-    cluster.stop(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_of_a_broker_that_was_alone_outlive_it_once_there_are_three() {
-    let mut cluster = Cluster::of(3, 1);
-    cluster.start(&[1]).await;
+    let mut cluster = stopped(3, 1);
+    cluster.start_all(&[1]).await;
     let first = cluster.client(1);
     first.create("t", 1, 1).await.unwrap();
     let offset = cluster.produce("t", 0, "a").await + 1;
@@ -203,14 +185,12 @@ async fn groups_of_a_broker_that_was_alone_outlive_it_once_there_are_three() {
     for name in &names {
         commit(&cluster, name, offset).await;
     }
-    let seen = within(async {
-        while first.moves().await.unwrap_or_default().is_empty() {
-            look_again().await;
-        }
+    let seen = until("a move", async || {
+        !first.moves().await.unwrap_or_default().is_empty()
     });
-    tokio::join!(cluster.start(&[2, 3]), seen);
+    tokio::join!(cluster.start_all(&[2, 3]), seen);
     first.until_moved().await;
-    cluster.stop(&[1]).await;
+    cluster.stop_all(&[1]).await;
     for name in &names {
         assert_eq!(committed(&cluster, name).await, Some(offset), "{name}");
     }
@@ -234,20 +214,12 @@ async fn lag(cluster: &Cluster) -> Option<(f64, f64)> {
 }
 
 async fn until_told(cluster: &Cluster) -> (f64, f64) {
-    within(async {
-        loop {
-            if let Some(told) = lag(cluster).await {
-                return told;
-            }
-            look_again().await;
-        }
-    })
-    .await
+    eventually(async || lag(cluster).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lag_is_right_as_soon_as_it_is_told_after_a_change_of_leaders() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = running(3).await;
     let began = std::time::Instant::now();
     cluster.client(1).create("t", 1, 3).await.unwrap();
     for value in ["a", "b", "c"] {
@@ -260,16 +232,16 @@ async fn lag_is_right_as_soon_as_it_is_told_after_a_change_of_leaders() {
     for _ in 0..2 {
         let running = cluster.clients();
         let leader = running[0].leader("t", 0).await;
-        cluster.stop(&[leader]).await;
+        cluster.stop_all(&[leader]).await;
         // The leader of the partition changed, and with it maybe the coordinator: what is told is
         // right, or nothing is.
         let (records, seconds) = until_told(&cluster).await;
         assert_eq!(records, 2.0, "after broker {leader} has stopped");
         assert!(before <= seconds, "{before} to {seconds}");
         assert!(seconds <= began.elapsed().as_secs_f64() + 1.0, "{seconds}");
-        cluster.start(&[leader]).await;
+        cluster.start_all(&[leader]).await;
     }
     commit(&cluster, "g", 3).await;
     assert_eq!(until_told(&cluster).await, (0.0, 0.0));
-    cluster.stop(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }

@@ -1,10 +1,11 @@
 //! Brokers leave, and are replaced.
 
+use highwater_kit::{in_time, until};
 use highwater_proto::{ApiError, Reason, v1};
 use serde_json::Value;
 use tonic::transport::Endpoint;
 
-use crate::cluster::brokers::{Client, Cluster, look_again, within};
+use crate::cluster::brokers::{Client, Clients as _, running};
 
 async fn decommission(client: &Client, broker_id: u32) -> Result<Vec<v1::PlannedMove>, ApiError> {
     let request = v1::DecommissionBrokerRequest {
@@ -21,10 +22,8 @@ async fn brokers(client: &Client) -> Vec<u32> {
 }
 
 async fn until_gone(client: &Client, broker: u32) {
-    within(async {
-        while brokers(client).await.contains(&broker) {
-            look_again().await;
-        }
+    until("the broker to be gone", async || {
+        !brokers(client).await.contains(&broker)
     })
     .await;
 }
@@ -33,14 +32,14 @@ async fn until_gone(client: &Client, broker: u32) {
 async fn a_decommissioned_broker_leaves_nothing_behind() {
     // The one that leads the controller, one that follows, and one that is down.
     for (leaving, is_up) in [(1, true), (4, true), (2, false)] {
-        let mut cluster = Cluster::running(4).await;
+        let mut cluster = running(4).await;
         let other = cluster.client(3);
         other.create("t", 4, 3).await.unwrap();
         for partition in 0..4 {
             cluster.produce("t", partition, "a").await;
         }
         if !is_up {
-            cluster.stop(&[leaving]).await;
+            cluster.stop_all(&[leaving]).await;
             cluster.until_down(leaving).await;
         }
         let moves = decommission(&other, leaving).await.unwrap();
@@ -50,26 +49,26 @@ async fn a_decommissioned_broker_leaves_nothing_behind() {
             assert!(!other.replicas("t", partition).await.contains(&leaving));
         }
         if is_up {
-            cluster.stop(&[leaving]).await;
+            cluster.stop_all(&[leaving]).await;
         }
         // Those that are left are a whole cluster, which outlives any one of them.
         let left: Vec<_> = (1..=4).filter(|id| *id != leaving).collect();
         let refused = decommission(&other, left[0]).await.unwrap_err();
         assert_eq!(refused.reason, Reason::PolicyViolation);
         let lost = if leaving == 4 { 1 } else { 4 };
-        cluster.stop(&[lost]).await;
+        cluster.stop_all(&[lost]).await;
         for partition in 0..4 {
             assert_eq!(cluster.produce("t", partition, "b").await, 1);
             assert_eq!(cluster.values("t", partition).await, ["a", "b"]);
         }
         let left: Vec<_> = left.into_iter().filter(|id| *id != lost).collect();
-        cluster.stop(&left).await;
+        cluster.stop_all(&left).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_broker_is_replaced_where_that_was_asked_for_and_nobody_else_is() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = running(3).await;
     let first = cluster.client(1);
     first.create("t", 2, 3).await.unwrap();
     for partition in 0..2 {
@@ -84,55 +83,50 @@ async fn a_wiped_broker_is_replaced_where_that_was_asked_for_and_nobody_else_is(
     let up = ApiError::from_status(&up.unwrap_err());
     assert_eq!(up.reason, Reason::PolicyViolation);
 
-    cluster.stop(&[3]).await;
-    cluster.wipe(3);
-    let refused = cluster.try_start(3).await.unwrap_err();
+    cluster.stop_all(&[3]).await;
+    cluster.lose_disk(3);
+    let refused = cluster.start_all_with(&[3], |_, _| ()).await.unwrap_err();
     let message = refused.to_string();
     let source = std::error::Error::source(&refused).map(ToString::to_string);
     let said = format!("{message} {}", source.unwrap_or_default());
     assert!(said.contains("highwater cluster replace 3"), "{said}");
 
     // What was refused may still be on its way out of that directory.
-    cluster.wipe(3);
+    cluster.lose_disk(3);
     cluster.until_down(3).await;
     first.placement().replace_broker(replace()).await.unwrap();
-    cluster.start(&[3]).await;
+    cluster.start_all(&[3]).await;
     first.until_moved().await;
-    within(async {
-        loop {
-            let described = first.describe("t").await.unwrap();
-            let whole =
-                |partition: &v1::PartitionDescription| partition.in_sync_broker_ids == [1, 2, 3];
-            if described.partitions.iter().all(whole) {
-                return;
-            }
-            look_again().await;
-        }
+    until("all replicas to be in sync", async || {
+        let described = first.describe("t").await.unwrap();
+        let whole =
+            |partition: &v1::PartitionDescription| partition.in_sync_broker_ids == [1, 2, 3];
+        described.partitions.iter().all(whole)
     })
     .await;
     assert_eq!(first.replicas("t", 0).await, before);
     // What it has now counts: any other may be lost.
-    cluster.stop(&[2]).await;
+    cluster.stop_all(&[2]).await;
     for partition in 0..2 {
         assert_eq!(cluster.produce("t", partition, "b").await, 1);
         assert_eq!(cluster.values("t", partition).await, ["a", "b"]);
     }
-    cluster.stop(&[1, 3]).await;
-    cluster.start(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 3]).await;
+    cluster.start_all(&[1, 2, 3]).await;
     for partition in 0..2 {
         assert_eq!(cluster.produce("t", partition, "c").await, 2);
     }
-    cluster.stop(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_and_a_decommissioning_name_their_user_in_the_audit_log() {
-    let mut cluster = Cluster::running(4).await;
+    let mut cluster = running(4).await;
     let file = tempfile::NamedTempFile::new().unwrap();
-    cluster.stop(&[3]).await;
+    cluster.stop_all(&[3]).await;
     let audited = cluster.builder(3);
     let audited = audited.configure(|config| config.audit.file = file.path().to_owned());
-    let audited = within(audited.start()).await.unwrap();
+    let audited = in_time(audited.start()).await.unwrap();
     let address = format!("http://{}", audited.address());
     let client = Client {
         channel: Endpoint::from_shared(address).unwrap().connect_lazy(),
@@ -143,15 +137,13 @@ async fn a_move_and_a_decommissioning_name_their_user_in_the_audit_log() {
     let mut wanted = client.replicas("t", 0).await;
     wanted[2] = (1..=4).find(|id| !wanted.contains(id)).unwrap();
     client.move_to("t", 0, &wanted).await.unwrap();
-    within(async {
-        while !client.moves().await.unwrap().is_empty() {
-            look_again().await;
-        }
+    until("the end of the move", async || {
+        client.moves().await.unwrap().is_empty()
     })
     .await;
     decommission(&client, 4).await.unwrap();
     drop(client);
-    within(audited.shutdown()).await;
+    in_time(audited.shutdown()).await;
 
     let text = std::fs::read_to_string(&file).unwrap();
     let lines = Vec::from_iter(text.lines().map(|line| line.parse::<Value>().unwrap()));

@@ -7,4 +7,3 @@ mod groups;
 mod members;
 mod moves;
 mod replication;
-mod reserved_port;

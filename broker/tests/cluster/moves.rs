@@ -1,12 +1,13 @@
 //! Replicas go from broker to broker.
 
+use highwater_kit::{eventually, until};
 use highwater_proto::{Reason, v1};
 
-use crate::cluster::brokers::{Cluster, look_again, named, within};
+use crate::cluster::brokers::{Clients as _, named, running};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_moves_with_its_records() {
-    let mut cluster = Cluster::running(4).await;
+    let mut cluster = running(4).await;
     let first = cluster.client(1);
     first.create("t", 1, 3).await.unwrap();
     let before = first.replicas("t", 0).await;
@@ -37,35 +38,30 @@ async fn a_partition_moves_with_its_records() {
     assert_eq!(other.reason, Reason::InvalidReplicaAssignment);
 
     // The new replica counts.
-    cluster.stop(&[before[1]]).await;
+    cluster.stop_all(&[before[1]]).await;
     assert!(cluster.produce("t", 0, "last").await > last);
     let values = cluster.values("t", 0).await;
     assert!(values.len() >= 21 && values.ends_with(&["last".to_owned()]));
     // Everything is as it was after all brokers started again.
     let left: Vec<_> = (1..=4).filter(|id| *id != before[1]).collect();
-    cluster.stop(&left).await;
-    cluster.start(&[1, 2, 3, 4]).await;
+    cluster.stop_all(&left).await;
+    cluster.start_all(&[1, 2, 3, 4]).await;
     assert_eq!(cluster.client(1).replicas("t", 0).await, target);
     // No broker has what it does not know.
     for id in 1..=4 {
         let client = cluster.client(id);
-        within(async {
-            while !client.findings().await.is_empty() {
-                look_again().await;
-            }
-        })
-        .await;
+        until("no findings", async || client.findings().await.is_empty()).await;
     }
     cluster.produce("t", 0, "again").await;
     let after = cluster.values("t", 0).await;
     assert_eq!(after[..values.len()], values);
     assert!(after.ends_with(&["again".to_owned()]));
-    cluster.stop(&[1, 2, 3, 4]).await;
+    cluster.stop_all(&[1, 2, 3, 4]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_gets_more_replicas_and_fewer() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = running(3).await;
     let first = cluster.client(1);
     first.create("t", 3, 1).await.unwrap();
     for partition in 0..3 {
@@ -90,18 +86,18 @@ async fn a_topic_gets_more_replicas_and_fewer() {
     for partition in 0..3 {
         assert_eq!(cluster.values("t", partition).await.len(), 4);
     }
-    cluster.stop(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_to_a_broker_that_is_down_is_cancelled() {
-    let mut cluster = Cluster::running(4).await;
+    let mut cluster = running(4).await;
     let first = cluster.client(1);
     first.create("t", 1, 3).await.unwrap();
     let before = first.replicas("t", 0).await;
     let down = (1..=4).find(|id| !before.contains(id)).unwrap();
     let up: Vec<_> = before.clone();
-    cluster.stop(&[down]).await;
+    cluster.stop_all(&[down]).await;
     let client = cluster.client(up[0]);
     client.move_to("t", 0, &[up[0], up[1], down]).await.unwrap();
     let again = client.move_to("t", 0, &[up[0], up[1], down]).await;
@@ -122,18 +118,18 @@ async fn a_move_to_a_broker_that_is_down_is_cancelled() {
     assert_eq!(nothing.reason, Reason::NoReassignmentInProgress);
     assert_eq!(cluster.produce("t", 0, "a").await, 0);
     // It comes back to nothing, and moves there when it is asked again.
-    cluster.start(&[down]).await;
+    cluster.start_all(&[down]).await;
     let client = cluster.client(up[0]);
     client.move_to("t", 0, &[up[0], up[1], down]).await.unwrap();
     client.until_moved().await;
     assert_eq!(client.replicas("t", 0).await, [up[0], up[1], down]);
     assert_eq!(cluster.values("t", 0).await, ["a"]);
-    cluster.stop(&[1, 2, 3, 4]).await;
+    cluster.stop_all(&[1, 2, 3, 4]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_goes_where_it_is_wanted() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = running(3).await;
     let first = cluster.client(1);
     first.create("t", 1, 3).await.unwrap();
     cluster.produce("t", 0, "a").await;
@@ -144,17 +140,12 @@ async fn leadership_goes_where_it_is_wanted() {
         to_broker_id: to,
     };
     let elsewhere = cluster.client(to).placement();
-    let reason = within(async {
-        loop {
-            let refused = elsewhere.clone().transfer_leader(request(None)).await;
-            let refused = highwater_proto::ApiError::from_status(&refused.unwrap_err());
-            match refused.reason {
-                // It may not have heard of the topic yet.
-                Reason::UnknownTopicOrPartition | Reason::LeaderNotAvailable => {
-                    look_again().await;
-                }
-                reason => return reason,
-            }
+    let reason = eventually(async || {
+        let refused = elsewhere.clone().transfer_leader(request(None)).await;
+        match highwater_proto::ApiError::from_status(&refused.unwrap_err()).reason {
+            // It may not have heard of the topic yet.
+            Reason::UnknownTopicOrPartition | Reason::LeaderNotAvailable => None,
+            reason => Some(reason),
         }
     });
     assert_eq!(reason.await, Reason::NotLeaderOrFollower);
@@ -163,12 +154,7 @@ async fn leadership_goes_where_it_is_wanted() {
     let stranger = highwater_proto::ApiError::from_status(&stranger.unwrap_err());
     assert_eq!(stranger.reason, Reason::InvalidReplicaAssignment);
     at_leader.transfer_leader(request(Some(to))).await.unwrap();
-    within(async {
-        while first.leader("t", 0).await != to {
-            look_again().await;
-        }
-    })
-    .await;
+    until("the new leader", async || first.leader("t", 0).await == to).await;
     assert_eq!(cluster.produce("t", 0, "b").await, 1);
-    cluster.stop(&[1, 2, 3]).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }

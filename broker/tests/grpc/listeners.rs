@@ -1,12 +1,11 @@
 //! Named listeners: what clients are told depends on where they came in.
 
 use highwater_broker::Broker;
+use highwater_kit::http_get;
 use highwater_proto::v1;
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 use v1::cluster_service_client::ClusterServiceClient;
-
-use crate::grpc::metrics::get_at;
 
 async fn connect(address: impl std::fmt::Display) -> ClusterServiceClient<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
@@ -79,7 +78,7 @@ async fn each_listener_has_connections_of_its_own() {
     told(&mut other).await;
 
     let http = broker.addresses().http.unwrap();
-    let (_, page) = get_at(http, "/metrics").await;
+    let (_, page) = http_get(http, "/metrics").await;
     for listener in ["client", "host"] {
         let line = format!("highwater_connections{{listener=\"{listener}\"}} 1");
         assert!(page.contains(&line), "{line} in {page}");

@@ -1,31 +1,17 @@
 //! What a broker shows on its HTTP listener, after it was used.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::time::UNIX_EPOCH;
 
+use highwater_kit::http_get;
 use highwater_proto::v1;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio_stream::StreamExt as _;
 
 use crate::grpc::test_broker::{TestBroker, batch, fetch_from, named};
 
 /// Status and body of a page.
 async fn get(broker: &TestBroker, path: &str) -> (u16, String) {
-    get_at(broker.broker.addresses().http.unwrap(), path).await
-}
-
-/// The same of the broker whose HTTP listener is at `address`.
-pub(crate) async fn get_at(address: SocketAddr, path: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: b\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    (status, body.to_owned())
+    http_get(broker.broker.addresses().http.unwrap(), path).await
 }
 
 /// The values of a page by name and labels.

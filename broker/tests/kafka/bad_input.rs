@@ -3,6 +3,7 @@
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::eventually;
 use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 use tokio::io::AsyncWriteExt as _;

@@ -2,6 +2,7 @@
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::eventually;
 use highwater_proto::v1;
 
 use crate::kafka::records::*;

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use highwater_broker::Broker;
 use highwater_kafka::ErrorCode;
+use highwater_kit::eventually;
 use highwater_proto::batch::Records;
 use highwater_proto::{ApiError, Reason, v1};
 use tempfile::TempDir;

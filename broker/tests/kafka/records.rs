@@ -1,7 +1,5 @@
 //! Short ways to write and read partition 0 of the topic `t`.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
@@ -44,23 +42,6 @@ pub(crate) fn grpc(broker: &Broker) -> Channel {
     Endpoint::from_shared(format!("http://{}", broker.address()))
         .unwrap()
         .connect_lazy()
-}
-
-/// Looks until something is there that no message tells of.
-pub(crate) async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut looks = tokio::time::interval(Duration::from_millis(10));
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let looking = async {
-        loop {
-            looks.tick().await;
-            if let Some(found) = look().await {
-                return found;
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), looking)
-        .await
-        .expect("it never happened")
 }
 
 /// A batch with `value` at each of these times, of an idempotent producer if it has a `sequence`.

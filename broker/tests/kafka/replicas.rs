@@ -1,11 +1,10 @@
 //! Kafka's clients and a partition on several brokers.
 
-use std::net::TcpListener;
-
-use futures::future::try_join_all;
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::embedded;
+use highwater_kit::eventually;
 use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 
@@ -17,22 +16,10 @@ pub(crate) async fn start_brokers(
     count: u32,
     adapt: impl Fn(BrokerBuilder) -> BrokerBuilder,
 ) -> Vec<Broker> {
-    let listen = |id| (id, TcpListener::bind("127.0.0.1:0").unwrap());
-    let peers = Vec::from_iter((1..=count).map(listen));
-    let seeds = peers
-        .iter()
-        .map(|(id, peer)| format!("{id}@{}", peer.local_addr().unwrap()));
-    let seeds = Vec::from_iter(seeds);
-    let starting = peers.into_iter().map(|(id, peer)| {
-        let broker = adapt(builder())
-            .broker_id(id)
-            .peer_listener(peer)
-            .seeds(seeds.join(","));
-        broker
-            .configure(|config| config.rack = id.to_string())
-            .start()
-    });
-    try_join_all(starting).await.unwrap()
+    embedded::start_brokers(count, |id| {
+        adapt(builder()).configure(|config| config.rack = id.to_string())
+    })
+    .await
 }
 
 /// Three brokers that know each other, with the topic.

@@ -7,12 +7,13 @@ mod recovery;
 use highwater_broker::Broker;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::eventually;
 use highwater_proto::batch::{ProducerStamp, set_transactional};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::kafka::connection::Connection;
-use crate::kafka::records::{self, batch, eventually, fetched, produce, produced};
+use crate::kafka::records::{self, batch, fetched, produce, produced};
 
 struct Producer {
     client: Connection,
@@ -242,7 +243,8 @@ async fn refusals_have_the_codes_of_their_versions() {
 #[tokio::test]
 async fn a_later_batch_cannot_begin_a_transaction_of_version_2() {
     let (_broker, mut producer) = start().await;
-    assert!(producer.send(12, 1).await.is_err());
+    let refused = producer.send(12, 1).await;
+    assert_eq!(refused, Err(ErrorCode::OutOfOrderSequenceNumber));
     assert_eq!(producer.send(12, 0).await, Ok(0));
 }
 

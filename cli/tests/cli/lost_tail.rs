@@ -9,12 +9,11 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use highwater_client::{Client, GroupConsumer, Offset};
+use highwater_kit::PATIENCE;
 use serde_json::Value;
 
 use crate::support::{DevBroker, highwater};
 
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(60);
 const GIVEN_UP: &str = "the one that is given up";
 
 fn client(broker: &DevBroker, arguments: &[&str]) -> Command {

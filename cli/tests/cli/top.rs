@@ -1,15 +1,13 @@
 //! `top` while records come and go.
 
 use std::process::Output;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::support::{DevBroker, highwater};
 use highwater_client::{Client, NewTopic, Offset, Record};
+use highwater_kit::PATIENCE;
 use serde_json::Value;
 use tokio::task::AbortHandle;
-
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Ends with this.
 struct Load(AbortHandle);

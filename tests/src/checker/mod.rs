@@ -31,7 +31,7 @@ use std::fmt;
 
 use highwater_proto::Offset;
 
-use crate::history::{Ledger, ReadOutcome, ReadRecord, SendOutcome};
+use crate::history::{History, Ledger, ReadOutcome, ReadRecord, SendOutcome};
 use crate::stamp::Place;
 use evidence::Evidence;
 pub use violation::{Rule, Violation};
@@ -58,6 +58,17 @@ pub struct Circumstances {
     /// replaced. It may keep answering readers with what was committed while it led, and need not
     /// report newer records.
     pub lingering_leaders: bool,
+}
+
+/// Checks a history, and prints and returns what was checked.
+///
+/// # Panics
+/// When a promise was broken.
+pub fn judge(history: &History, finals: &[FinalLog], circumstances: &Circumstances) -> Summary {
+    let verdict = check(&history.ledger(), finals, circumstances);
+    println!("{}", verdict.summary);
+    verdict.assert_clean();
+    verdict.summary
 }
 
 /// What was checked, so that a test can see that it tested something.

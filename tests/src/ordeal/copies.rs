@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
+use highwater_kit::cluster::Cluster;
 
 use super::crashes::start_all;
 use super::stage::{BROKERS, PATIENCE, Stage, Suffered};
-use crate::cluster::Cluster;
 use crate::data_files::copy_folder;
 
 /// "Try a backup": first without `fork`, which must end each copy, and then with it.

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_client::Client;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::Setup;
 use highwater_proto::{Offset, TopicId};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -26,9 +28,7 @@ use super::members::{self, MEMBERS, Processed};
 use super::operator::Operator;
 use super::producers::{Told, Writing};
 use super::report::{Line, Report};
-use crate::cluster::Cluster;
 use crate::history::History;
-use crate::process::Setup;
 use crate::stamp::Place;
 use crate::workload::places;
 use crate::workload::router::Router;

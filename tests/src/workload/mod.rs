@@ -35,7 +35,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::checker::FinalLog;
+use crate::checker::{Circumstances, FinalLog, Summary, judge};
 use crate::history::{History, Ledger, ReadOutcome};
 use crate::stamp::Place;
 use api::Failure;
@@ -332,6 +332,17 @@ impl Load {
                     .block_on(read_all(&mut router, *place, history))
             })
             .collect()
+    }
+
+    /// Finishes, and judges what the clients saw. Blocks.
+    ///
+    /// # Panics
+    /// When it cannot finish, or a promise was broken.
+    pub fn judge(self, circumstances: &Circumstances) -> (Summary, Vec<FinalLog>) {
+        println!("failures: {:?}", self.failures());
+        let history = self.history().clone();
+        let finals = self.finish().expect("the load finishes");
+        (judge(&history, &finals, circumstances), finals)
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use highwater_client::Client;
+use highwater_kit::wait_for;
 use highwater_proto::v1::groups_service_client::GroupsServiceClient;
 use highwater_proto::{ApiError, Offset, v1};
 use highwater_tests::checker::Circumstances;
@@ -35,8 +36,8 @@ fn latest(scene: &Scene, router: &mut Router, place: Place) -> Option<Offset> {
 fn wait_until_all_has_expired(scene: &Scene, load: &Load, places: &[Place]) {
     let mut router = scene.router();
     for place in places {
-        let end = scene.wait_for("a high watermark", || latest(scene, &mut router, *place));
-        scene.wait_for("retention", || {
+        let end = wait_for("a high watermark", || latest(scene, &mut router, *place));
+        wait_for("retention", || {
             load.hurry();
             earliest(scene, &mut router, *place).filter(|start| *start > end)
         });
@@ -64,7 +65,7 @@ fn a_broker_that_missed_more_than_the_others_keep_catches_up_and_counts() {
         expiring: places.into_iter().collect(),
         ..Circumstances::default()
     };
-    Scene::judge(load, &circumstances);
+    load.judge(&circumstances);
 }
 
 const GROUP: &str = "billing";
@@ -153,7 +154,7 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     let begun = admin.set_group_offsets(GROUP, &first);
     scene.runtime.block_on(begun).unwrap();
     let coordinator = |scene: &Scene| {
-        scene.wait_for("a coordinator", || {
+        wait_for("a coordinator", || {
             let described = scene.runtime.block_on(admin.raw().describe_group(GROUP));
             Some(described.ok()?.coordinator_broker_id)
         })
@@ -165,7 +166,7 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     let committing = commit(&addresses, GROUP, PARTITIONS, COMMITS, "away");
     scene.runtime.block_on(committing);
     scene.cluster.start(away).unwrap();
-    scene.wait_for("a snapshot", || {
+    wait_for("a snapshot", || {
         let log = scene.cluster.broker(away).log();
         log.contains("began anew after a snapshot").then_some(())
     });
@@ -177,7 +178,7 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     // With that state it can take over when the first is gone.
     scene.cluster.kill(leads).unwrap();
     coordinator(&scene);
-    let offsets = scene.wait_for("the offsets", || {
+    let offsets = wait_for("the offsets", || {
         scene
             .runtime
             .block_on(admin.raw().group_offsets(GROUP))

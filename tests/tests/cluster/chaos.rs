@@ -70,5 +70,5 @@ fn nothing_acknowledged_is_lost_or_doubled_in_a_chain_of_faults() {
     }
     scene.cluster.wait_ready().unwrap();
     wait_for_acks_in(&load, &places, 10);
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }

@@ -1,6 +1,6 @@
 //! The client crate's producer and consumer while brokers are killed and frozen.
 
-use highwater_tests::checker::{Circumstances, check};
+use highwater_tests::checker::{Circumstances, judge};
 use highwater_tests::workload::client_run::{ClientRun, MAX_ON_THEIR_WAY};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -13,10 +13,7 @@ const MORE_THAN_ON_THEIR_WAY: u64 = 2 * MAX_ON_THEIR_WAY as u64;
 fn finish(run: ClientRun<'_>, circumstances: &Circumstances) {
     run.wait_for_acks(500).unwrap();
     let (history, finals) = run.finish().unwrap();
-    let verdict = check(&history.ledger(), &finals, circumstances);
-    println!("{}", verdict.summary);
-    verdict.assert_clean();
-    let summary = verdict.summary;
+    let summary = judge(&history, &finals, circumstances);
     assert_eq!(summary.unknown, 0, "every record was delivered: {summary}");
     assert_eq!(summary.acked, summary.final_records, "{summary}");
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::path::Path;
 
-use highwater_tests::cluster::Cluster;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::Broker;
+use highwater_kit::wait_for;
 use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
-use highwater_tests::process::Broker;
 use highwater_tests::workload::api::Api;
 
 use crate::cluster::damage::{assert_equal_replicas, replicas};
@@ -18,7 +19,7 @@ use crate::cluster::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
 pub(crate) fn reasons(scene: &Scene, broker: u32) -> BTreeSet<String> {
     let _context = scene.runtime.enter();
     let api = Api::new(scene.cluster.broker(broker).address());
-    let described = scene.wait_for("an answer", || {
+    let described = wait_for("an answer", || {
         scene.runtime.block_on(api.describe_cluster()).ok()
     });
     let findings = described.findings.into_iter();
@@ -29,7 +30,7 @@ pub(crate) fn reasons(scene: &Scene, broker: u32) -> BTreeSet<String> {
 fn create(scene: &Scene, broker: u32, topic: &str, replicas: u32) {
     let _context = scene.runtime.enter();
     let api = Api::new(scene.cluster.broker(broker).address());
-    scene.wait_for("a topic", || {
+    wait_for("a topic", || {
         let creating = api.create_topic(topic, 1, replicas, &[]);
         match scene.runtime.block_on(creating) {
             Ok(_) => Some(()),
@@ -98,7 +99,7 @@ fn a_damaged_replica_of_the_controller_is_replaced_and_the_data_of_partitions_st
         );
         assert_eq!(replicas(&scene, victim, places[0]), before.1);
         wait_for_acks_in(&load, &places, 20);
-        scene.wait_for("only another log", || {
+        wait_for("only another log", || {
             let now = controller_logs(&data_dir);
             now.is_disjoint(&before.0).then_some(())
         });
@@ -117,7 +118,7 @@ fn a_damaged_replica_of_the_controller_is_replaced_and_the_data_of_partitions_st
         assert!(!reasons(&scene, down).contains("CONTROLLER_REPLICA_REPLACED"));
     }
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
     assert_equal_replicas(&scene, &places);
 }
 
@@ -156,7 +157,7 @@ fn a_broker_that_is_set_back_while_all_are_down_is_rebuilt() {
     scene.cluster.wait_ready().unwrap();
     assert!(reasons(&scene, victim).contains("DIRECTORY_SET_BACK"));
     for place in places.iter().chain(&later) {
-        scene.wait_for("another replica in place of each", || {
+        wait_for("another replica in place of each", || {
             let now = replicas(&scene, victim, *place);
             (now.len() == 1 && now.is_disjoint(&before)).then_some(())
         });
@@ -169,8 +170,8 @@ fn a_broker_that_is_set_back_while_all_are_down_is_rebuilt() {
     wait_for_acks_in(&load, &places, 50);
     scene.cluster.start(other).unwrap();
     assert!(!reasons(&scene, other).contains("DIRECTORY_SET_BACK"));
-    Scene::judge(load, &calm());
-    Scene::judge(more, &calm());
+    load.judge(&calm());
+    more.judge(&calm());
     places.extend(later);
     assert_equal_replicas(&scene, &places);
 }
@@ -260,7 +261,7 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
 
     // An old broker reaches no other, though it returns with a vote of the old majority.
     scene.cluster.spawn(2).unwrap();
-    scene.wait_for("a broker that is refused", || {
+    wait_for("a broker that is refused", || {
         let log = scene.cluster.broker(2).log();
         log.contains(&format!("belongs to cluster {cluster}"))
             .then_some(())
@@ -274,5 +275,5 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     scene.cluster.kill(1).unwrap();
     scene.cluster.start(1).unwrap();
     wait_for_acks_in(&load, &places, 50);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }

@@ -2,12 +2,13 @@
 
 use std::net::TcpListener;
 
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::{Broker, Finished, START_TIMEOUT};
+use highwater_kit::wait_for;
 use highwater_proto::v1::DescribeClusterResponse;
 use highwater_tests::checker::FinalLog;
-use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::copy_folder;
 use highwater_tests::history::History;
-use highwater_tests::process::{Broker, Finished, START_TIMEOUT};
 use highwater_tests::workload::api::Api;
 use highwater_tests::workload::read_all;
 
@@ -53,7 +54,7 @@ fn assert_ends(scene: &mut Scene, number: u32, expected: &str) {
 fn described(scene: &Scene, number: u32) -> DescribeClusterResponse {
     let _context = scene.runtime.enter();
     let api = Api::new(scene.cluster.broker(number).address());
-    scene.wait_for("an answer", || {
+    wait_for("an answer", || {
         scene.runtime.block_on(api.describe_cluster()).ok()
     })
 }
@@ -146,7 +147,7 @@ fn copies_of_all_brokers_end_before_they_call_the_running_cluster() {
     live.cluster.start(3).unwrap();
     wait_for_acks_in(&load, &places, 20);
     assert_undisturbed(&live);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -176,7 +177,7 @@ fn a_broker_moves_after_a_kill_and_the_others_refuse_its_copy() {
     assert_eq!(restarts_seen(&live), restarts);
     wait_for_acks_in(&load, &places, 20);
     assert_undisturbed(&live);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -191,7 +192,7 @@ fn a_majority_of_copies_does_not_win_a_broker_that_restarts() {
     let load = live.load(places.clone());
     for starts in 1..=2 {
         live.cluster.start(3).unwrap();
-        live.wait_for("both copies to be refused", || {
+        wait_for("both copies to be refused", || {
             let log = live.cluster.broker(3).log();
             (log.matches("a second process for a running").count() >= 2 * starts).then_some(())
         });
@@ -200,7 +201,7 @@ fn a_majority_of_copies_does_not_win_a_broker_that_restarts() {
         assert_eq!(described(&live, 3).topic_count, 1);
         live.cluster.kill(3).unwrap();
     }
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -221,7 +222,7 @@ fn a_process_that_wakes_after_its_broker_was_restarted_elsewhere_ends() {
     assert_ends(&mut live, 3, "broker 3 is already running at");
     assert!(successor.is_running());
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }
 
 #[test]
@@ -257,7 +258,7 @@ fn forked_copies_are_a_cluster_of_their_own_with_all_records() {
     let only_here = copies.topic("only-in-the-copy", 1);
     let load = copies.load(only_here.clone());
     wait_for_acks_in(&load, &only_here, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
     assert_eq!(described(&live, 1).topic_count, 1);
     assert_undisturbed(&live);
     assert_undisturbed(&copies);
@@ -282,7 +283,7 @@ fn a_fork_calls_no_address_of_its_original_and_names_the_copy_that_was_left_out(
 
     // The first start ends before it has a majority.
     spawn(&mut copies, &[1]);
-    copies.wait_for("a start", || {
+    wait_for("a start", || {
         let log = copies.cluster.broker(1).log();
         log.contains("no connection to a broker").then_some(())
     });

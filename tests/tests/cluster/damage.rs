@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use highwater_client::{Admin, Moves};
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::{Broker, Setup};
+use highwater_kit::wait_for;
 use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
-use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
-use highwater_tests::process::{Broker, Setup};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::{Api, Failure, named};
 use highwater_tests::workload::{Load, places};
@@ -113,14 +114,14 @@ fn served(scene: &Scene, broker: u32, place: Place, upto: Offset) -> Result<Vec<
 pub(crate) fn assert_equal_replicas(scene: &Scene, places: &[Place]) {
     let mut router = scene.router();
     for place in places {
-        let end = scene.wait_for("the end", || {
+        let end = wait_for("the end", || {
             let asked = async { router.leader(*place).await.latest(*place).await };
             let end = scene.runtime.block_on(asked);
             end.inspect_err(|_| router.failed(*place)).ok()
         });
         let mut all = scene.cluster.numbers().map(|broker| {
             let held = || held(scene, broker, *place, end);
-            (broker, scene.wait_for("all that was committed", held))
+            (broker, wait_for("all that was committed", held))
         });
         let (_, first) = all.next().unwrap();
         for (broker, other) in all {
@@ -151,7 +152,7 @@ impl Hurt {
         let load = scene.load(places.clone());
         wait_for_acks_in(&load, &places, 200);
         let leader = scene.leader(places[0]);
-        let controller = scene.wait_for("a controller", || {
+        let controller = wait_for("a controller", || {
             let api = scene.router().any();
             let metadata = scene.runtime.block_on(api.metadata()).ok()?;
             metadata.controller_broker_id
@@ -160,7 +161,7 @@ impl Hurt {
         let victim = brokers.find(|broker| ![leader, controller].contains(broker));
         let victim = victim.unwrap();
         // The other two may have acknowledged everything without it.
-        scene.wait_for("records to damage", || {
+        wait_for("records to damage", || {
             held(&scene, victim, places[0], Offset(200))
         });
         Self {
@@ -193,7 +194,7 @@ impl Hurt {
 
     /// Waits until a new replica has taken the place of those that were here.
     fn wait_until_rebuilt(&self, before: &BTreeSet<PathBuf>) {
-        self.scene.wait_for("another replica", || {
+        wait_for("another replica", || {
             let now = replicas(&self.scene, self.victim, self.places[0]);
             (!now.is_empty() && now.is_disjoint(before)).then_some(())
         });
@@ -204,7 +205,7 @@ impl Hurt {
     /// entries that were not applied yet: then the replica is rebuilt.
     fn wait_until_whole(&self) {
         let (scene, victim, place) = (&self.scene, self.victim, self.places[0]);
-        scene.wait_for("the records", || held(scene, victim, place, Offset(200)));
+        wait_for("the records", || held(scene, victim, place, Offset(200)));
         self.wait_until_well();
     }
 
@@ -215,7 +216,7 @@ impl Hurt {
             let _context = self.scene.runtime.enter();
             Api::new(address)
         };
-        self.scene.wait_for("a broker that is well", || {
+        wait_for("a broker that is well", || {
             let described = self.scene.runtime.block_on(api.describe_cluster()).ok()?;
             let mut findings = described.findings.iter();
             (!findings.any(|finding| ILL.contains(&&*finding.reason))).then_some(())
@@ -235,7 +236,7 @@ impl Hurt {
         wait_for_acks_in(&load, &places, 50);
         scene.cluster.start(other).unwrap();
         wait_for_acks_in(&load, &places, 50);
-        Scene::judge(load, &calm());
+        load.judge(&calm());
         assert_equal_replicas(&scene, &places);
     }
 }
@@ -272,7 +273,7 @@ fn a_replica_with_flipped_bits_is_repaired_once_they_are_read() {
     });
     let (victim, place) = (hurt.victim, hurt.places[0]);
     // The damaged batch is never served, and its readers are sent elsewhere.
-    hurt.scene.wait_for("damage", || {
+    wait_for("damage", || {
         let refusal = served(&hurt.scene, victim, place, Offset(200)).err()?;
         assert!(!refusal.is(Reason::DataLoss), "{}", refusal.message);
         refusal.is(Reason::NotLeaderOrFollower).then_some(())
@@ -315,7 +316,7 @@ fn damaged_coordinators_of_groups_become_whole_and_the_groups_go_on() {
         scene.runtime.block_on(committing);
     }
     let admin = scene.admin();
-    let coordinators = scene.wait_for("where groups are kept", || {
+    let coordinators = wait_for("where groups are kept", || {
         let described = admin.raw().describe_topic("__consumer_groups");
         scene.runtime.block_on(described).ok()
     });
@@ -331,7 +332,7 @@ fn damaged_coordinators_of_groups_become_whole_and_the_groups_go_on() {
         file.set_len(4096).unwrap();
     }
     scene.cluster.start(victim).unwrap();
-    scene.wait_for("a cluster that is well", || {
+    wait_for("a cluster that is well", || {
         for finding in findings(&scene, "LOG_DAMAGED") {
             assert!(!finding.message.contains("repair"), "{finding:?}");
         }
@@ -346,7 +347,7 @@ fn damaged_coordinators_of_groups_become_whole_and_the_groups_go_on() {
     // They count: with another broker gone, nothing is answered or committed without them.
     scene.cluster.kill(1).unwrap();
     for group in &groups {
-        let offsets = scene.wait_for("the group's offsets", || {
+        let offsets = wait_for("the group's offsets", || {
             scene
                 .runtime
                 .block_on(admin.raw().group_offsets(group))
@@ -360,7 +361,7 @@ fn damaged_coordinators_of_groups_become_whole_and_the_groups_go_on() {
 
 /// Waits until the replicas of a partition move, or do not any more.
 fn wait_for_moves(scene: &Scene, admin: &Admin, what: &str, wanted: impl Fn(&[v1::Move]) -> bool) {
-    scene.wait_for(what, || {
+    wait_for(what, || {
         let moves = scene.runtime.block_on(admin.raw().moves(Some("events")));
         moves.ok().filter(|moves| wanted(moves))
     });
@@ -368,7 +369,7 @@ fn wait_for_moves(scene: &Scene, admin: &Admin, what: &str, wanted: impl Fn(&[v1
 
 /// Cancels the move of a partition, or gives the reason why that is refused.
 fn cancel_move(scene: &Scene, admin: &Admin, partition: u32) -> Result<(), Reason> {
-    scene.wait_for("an answer", || {
+    wait_for("an answer", || {
         let cancelling = admin.cancel_reassignments(Some("events"), Some(partition));
         match scene.runtime.block_on(cancelling) {
             Ok(_) => Some(Ok(())),
@@ -399,7 +400,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     }
     wait_for_moves(&scene, &admin, "the end of the moves", <[_]>::is_empty);
     for place in &places {
-        scene.wait_for("the first broker to lead", || {
+        wait_for("the first broker to lead", || {
             let transfer = admin.transfer_leader("events", place.partition.0, Some(1));
             scene.runtime.block_on(transfer).ok()?;
             (scene.leader(*place) == 1).then_some(())
@@ -408,7 +409,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 200);
     let victim = 3;
-    scene.wait_for("records on the victim", || {
+    wait_for("records on the victim", || {
         held(&scene, victim, places[0], Offset(200))
     });
     assert_eq!(lose_unapplied_entries(&mut scene, victim, &places[..1]), 1);
@@ -430,24 +431,24 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     let cancel = |scene: &Scene, partition| cancel_move(scene, &admin, partition);
     assert_eq!(cancel(&scene, 0), Err(Reason::PolicyViolation));
     scene.cluster.freeze(victim).unwrap();
-    scene.wait_for("its absence to be known", || cancel(&scene, 0).ok());
+    wait_for("its absence to be known", || cancel(&scene, 0).ok());
     wait_for_moves(&scene, &admin, "the end of the rebuilding", |moves| {
         moves.iter().all(|at| at.partition != 0)
     });
     scene.cluster.thaw(victim).unwrap();
-    scene.wait_for("the old replica", || {
+    wait_for("the old replica", || {
         let log = scene.cluster.broker(victim).log();
         log.contains("replica is back in its place").then_some(())
     });
     cancel(&scene, 1).unwrap();
-    scene.wait_for("another replica", || {
+    wait_for("another replica", || {
         let now = replicas(&scene, victim, places[0]);
         (!now.is_empty() && now.is_disjoint(&before)).then_some(())
     });
     let log = scene.cluster.broker(victim).log();
     assert_eq!(log.matches("--- start ").count(), 2, "{log}");
     wait_for_acks_in(&load, &places, 50);
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::fs;
 
 use highwater_client::{Admin, Client, Reassignment, Record, StartOffset};
-use highwater_tests::cluster::Cluster;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::wait_for;
 
 use crate::cluster::controller_damage::{offline_recover, reasons};
 use crate::cluster::recover::recover;
@@ -84,7 +85,7 @@ fn values(scene: &Scene, client: &Client) -> Vec<String> {
 
 /// Lets partitions begin again that lost their majority.
 fn recover_partitions(scene: &Scene, admin: &Admin) {
-    let lost = scene.wait_for("partitions without a leader", || {
+    let lost = wait_for("partitions without a leader", || {
         let lost = scene.runtime.block_on(admin.lost_partitions(&[])).ok()?;
         (!lost.is_empty()).then_some(lost)
     });
@@ -99,7 +100,7 @@ fn seeds_that_come_back_empty_found_nothing_beside_the_cluster_and_find_back_int
     let records = fill(&scene);
     lose_seeds(&mut scene);
     for seed in SEEDS {
-        scene.wait_for("a seed that names the cluster", || {
+        wait_for("a seed that names the cluster", || {
             let log = scene.cluster.broker(seed).log();
             log.contains("and broker 4 of cluster").then_some(())
         });
@@ -127,7 +128,7 @@ fn seeds_that_come_back_empty_found_nothing_beside_the_cluster_and_find_back_int
         scene.replace(&admin, seed);
     }
     recover_partitions(&scene, &admin);
-    scene.wait_for("replicas that can be made anew", || {
+    wait_for("replicas that can be made anew", || {
         let growing = admin.reassign(Reassignment::replication_factor("events", 3));
         scene.runtime.block_on(growing).ok()
     });
@@ -144,7 +145,7 @@ fn two_clusters_where_there_should_be_one_are_told_by_both() {
     scene.cluster.wait_ready().unwrap();
     scene.cluster.network().heal();
     for broker in [1, 4] {
-        scene.wait_for("a finding", || {
+        wait_for("a finding", || {
             reasons(&scene, broker)
                 .contains("OTHER_CLUSTER")
                 .then_some(())

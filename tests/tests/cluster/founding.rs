@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_tests::cluster::Cluster;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::wait_for;
 use highwater_tests::workload::api::Api;
 
 use crate::cluster::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
@@ -17,7 +18,7 @@ fn clusters(scene: &Scene) -> BTreeSet<Vec<u8>> {
     let asked = addresses.into_iter().map(|address| {
         let _context = scene.runtime.enter();
         let api = Api::new(address);
-        scene.wait_for("an answer", || {
+        wait_for("an answer", || {
             let metadata = scene.runtime.block_on(api.metadata()).ok()?;
             Some(metadata.cluster_id.to_vec())
         })
@@ -35,7 +36,7 @@ fn a_cluster_is_founded_once_and_not_before_all_seeds_are_there() {
         }
         for number in early {
             let early =
-                |broker: &mut highwater_tests::process::Broker| broker.is_ready_within(TOO_EARLY);
+                |broker: &mut highwater_kit::process::Broker| broker.is_ready_within(TOO_EARLY);
             assert!(
                 !cluster.change(number, early).unwrap(),
                 "broker {number} did not wait"
@@ -48,7 +49,7 @@ fn a_cluster_is_founded_once_and_not_before_all_seeds_are_there() {
         let places = scene.topic("events", 2);
         let load = scene.load(places.clone());
         wait_for_acks_in(&load, &places, 10);
-        Scene::judge(load, &calm());
+        load.judge(&calm());
     }
 }
 
@@ -61,7 +62,7 @@ fn brokers_that_are_killed_while_they_found_their_cluster_found_one() {
         for number in cluster.numbers() {
             cluster.spawn(number).unwrap();
         }
-        let wait = |broker: &mut highwater_tests::process::Broker| broker.is_ready_within(patience);
+        let wait = |broker: &mut highwater_kit::process::Broker| broker.is_ready_within(patience);
         cluster.change(1 + round % BROKERS, wait).unwrap();
         for number in cluster.numbers() {
             cluster.kill(number).unwrap();
@@ -77,5 +78,5 @@ fn brokers_that_are_killed_while_they_found_their_cluster_found_one() {
     let places = scene.topic("events", 2);
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 10);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }

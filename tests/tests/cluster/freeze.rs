@@ -1,5 +1,7 @@
 //! A leader whose process stands still: SIGSTOP.
 
+use highwater_kit::wait_for;
+
 use crate::cluster::scene::{Scene, lingering, rounds, wait_for_acks_in};
 
 #[test]
@@ -12,12 +14,12 @@ fn a_frozen_leader_is_replaced_and_acknowledges_nothing_when_it_thaws() {
         let leader = scene.leader(places[0]);
         scene.cluster.freeze(leader).unwrap();
         // What it acknowledged before may be on its way to the clients still.
-        scene.wait_for("another leader", || {
+        wait_for("another leader", || {
             (scene.leader(places[0]) != leader).then_some(())
         });
         wait_for_acks_in(&load, &places, 20);
         scene.cluster.thaw(leader).unwrap();
         wait_for_acks_in(&load, &places, 20);
     }
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use highwater_client::{Client, Producer, Record};
+use highwater_kit::wait_for;
 use highwater_tests::group_diary::{Happening, Line, Ownership};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
@@ -121,9 +122,7 @@ impl Play {
     fn leave(&mut self, number: u32) {
         let mut member = self.members.remove(&number).unwrap();
         member.signal(Signal::TERM);
-        let ended = self
-            .scene
-            .wait_for("a member to leave", || member.0.try_wait().unwrap());
+        let ended = wait_for("a member to leave", || member.0.try_wait().unwrap());
         assert!(ended.success(), "member {number} left with {ended}");
     }
 
@@ -139,7 +138,7 @@ impl Play {
 
     fn wait_for_member(&self, number: u32, is_there: bool) {
         let name = number.to_string();
-        self.scene.wait_for("a change of the members", || {
+        wait_for("a change of the members", || {
             let admin = self.client.admin();
             let group = self
                 .scene
@@ -153,7 +152,7 @@ impl Play {
 
     /// The broker that coordinates the group.
     fn coordinator(&self) -> u32 {
-        self.scene.wait_for("a coordinator", || {
+        wait_for("a coordinator", || {
             let admin = self.client.admin();
             let group = self
                 .scene

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_client::{Client, Producer, Rebalance, Record};
+use highwater_kit::until;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::Notify;
@@ -17,8 +18,6 @@ const GROUP: &str = "billing";
 const PARTITIONS: u32 = 6;
 /// Longer than brokers take to fail over, so that no live member is removed.
 const SESSION: Duration = Duration::from_secs(10);
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// What all members did together.
 #[derive(Default)]
@@ -139,15 +138,6 @@ async fn produce(producer: &Producer, count: u32) {
     }
     for delivery in deliveries {
         delivery.await.unwrap();
-    }
-}
-
-/// Looks again and again until something is so that no message tells of.
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let give_up_at = Instant::now() + PATIENCE;
-    while !is_so().await {
-        assert!(Instant::now() < give_up_at, "{what} takes too long");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_tests::process::Broker;
+use highwater_kit::process::Broker;
 
 use crate::cluster::scene::{Scene, calm, setup, wait_for_acks_in};
 
@@ -29,7 +29,7 @@ fn a_broker_that_lost_its_disk_is_refused_under_its_old_number() {
         "a broker without its data took part again"
     );
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -46,5 +46,5 @@ fn another_process_under_the_number_of_a_broker_is_refused() {
     impostor.spawn().unwrap();
     assert!(is_refused(&mut impostor), "there are two brokers 2");
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }

@@ -25,7 +25,7 @@ fn nothing_acknowledged_is_lost_or_doubled_when_brokers_are_killed() {
         scene.cluster.start(victim).unwrap();
     }
     wait_for_acks_in(&load, &places, 10);
-    let summary = Scene::judge(load, &calm());
+    let (summary, _) = load.judge(&calm());
     assert!(summary.acked > u64::from(rounds()) * 100, "{summary}");
     assert!(summary.unknown > 0, "no kill hit a request: {summary}");
     assert!(summary.records_read > summary.acked, "{summary}");
@@ -47,7 +47,7 @@ fn all_brokers_killed_at_once_come_back_with_everything() {
         scene.cluster.wait_ready().unwrap();
     }
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 /// Whether the only broker left acknowledges a record; every failure must be retriable.
@@ -103,5 +103,5 @@ fn without_a_majority_nothing_is_acknowledged_until_one_is_back() {
     wait_for_acks_in(&load, &places, 20);
     scene.cluster.start(3).unwrap();
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }

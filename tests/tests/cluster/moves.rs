@@ -1,7 +1,8 @@
 //! Replicas move, and brokers come and go, while records go in and out and brokers are killed.
 
 use highwater_client::{Admin, Moves, Reason, Reassignment};
-use highwater_tests::cluster::Cluster;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::wait_for;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -19,7 +20,7 @@ fn scene() -> Scene {
 impl Scene {
     /// Waits until nothing moves any more.
     fn until_moved(&self, admin: &Admin) {
-        self.wait_for("the end of all moves", || {
+        wait_for("the end of all moves", || {
             let moves = self.runtime.block_on(admin.raw().moves(None));
             moves.ok().filter(Vec::is_empty)
         });
@@ -27,7 +28,7 @@ impl Scene {
 
     /// Begins moves, however often that takes on a busy machine.
     pub(crate) fn begin_moves(&self, admin: &Admin, moves: &Moves) {
-        self.wait_for("moves to begin", || {
+        wait_for("moves to begin", || {
             let moving = admin.reassign(moves.clone());
             match self.runtime.block_on(moving) {
                 Ok(_) => Some(()),
@@ -40,7 +41,7 @@ impl Scene {
     }
 
     fn replicas(&self, admin: &Admin, partition: u32) -> Vec<u32> {
-        let described = self.wait_for("the topic's replicas", || {
+        let described = wait_for("the topic's replicas", || {
             self.runtime
                 .block_on(admin.raw().describe_topic(TOPIC))
                 .ok()
@@ -86,7 +87,7 @@ fn moves_end_whoever_is_killed_meanwhile() {
         }
     }
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -118,7 +119,7 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
         assert!(after == target || cancelled && after == before, "{after:?}");
     }
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -135,11 +136,11 @@ fn a_move_ends_although_its_new_broker_gets_an_empty_disk() {
     scene.begin_moves(&admin, &Moves::new().partition(TOPIC, 0, &target));
     scene.replace(&admin, new);
     scene.until_moved(&admin);
-    scene.wait_for("the replicas of the move", || {
+    wait_for("the replicas of the move", || {
         (scene.replicas(&admin, 0) == target).then_some(())
     });
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -166,7 +167,7 @@ fn a_broker_is_decommissioned_under_load() {
     for place in &places {
         assert!(!scene.replicas(&admin, place.partition.0).contains(&leaving));
     }
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -179,13 +180,13 @@ fn a_broker_that_lost_its_disk_is_replaced_under_load() {
     for lost in [3, 1] {
         scene.cluster.kill(lost).unwrap();
         std::fs::remove_dir_all(scene.cluster.broker(lost).data_dir()).unwrap();
-        scene.wait_for("the broker's death to be known", || {
+        wait_for("the broker's death to be known", || {
             let allowed = scene.runtime.block_on(admin.replace_broker(lost, false));
             allowed.ok()
         });
         scene.cluster.start(lost).unwrap();
         wait_for_acks_in(&load, &places, 20);
-        scene.wait_for("all replicas in sync", || {
+        wait_for("all replicas in sync", || {
             let described = scene
                 .runtime
                 .block_on(admin.raw().describe_topic(TOPIC))
@@ -197,5 +198,5 @@ fn a_broker_that_lost_its_disk_is_replaced_under_load() {
         scene.until_moved(&admin);
         wait_for_acks_in(&load, &places, 20);
     }
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }

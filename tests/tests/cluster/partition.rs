@@ -17,7 +17,7 @@ fn a_leader_that_is_cut_off_is_replaced_and_acknowledges_nothing_more() {
         scene.cluster.network().heal();
         wait_for_acks_in(&load, &places, 20);
     }
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_leader_that_is_not_heard_is_replaced() {
         scene.cluster.network().heal();
         wait_for_acks_in(&load, &places, 20);
     }
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn two_brokers_that_do_not_reach_each_other_go_on_through_the_third() {
         scene.cluster.network().heal();
     }
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }
 
 #[test]
@@ -70,5 +70,5 @@ fn broken_connections_and_delays_cost_nothing_but_time() {
     }
     scene.cluster.network().heal();
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }

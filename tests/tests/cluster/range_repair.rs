@@ -6,10 +6,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use highwater_client::{Admin, Reason, Reassignment, Record, StartOffset};
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::Setup;
+use highwater_kit::wait_for;
 use highwater_proto::{Offset, v1};
-use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, files};
-use highwater_tests::process::Setup;
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::PATIENCE;
 
@@ -67,13 +68,13 @@ impl Filled {
         for broker in filled.holders() {
             let end = Offset(RECORDS as u64);
             let held = || held(&filled.scene, broker, place, end);
-            filled.scene.wait_for("all records on each replica", held);
+            wait_for("all records on each replica", held);
         }
         filled
     }
 
     fn holders(&self) -> Vec<u32> {
-        let described = self.scene.wait_for("the topic", || {
+        let described = wait_for("the topic", || {
             let describing = self.admin.raw().describe_topic("events");
             self.scene.runtime.block_on(describing).ok()
         });
@@ -111,7 +112,7 @@ impl Filled {
     }
 
     fn lead(&self, broker: u32) {
-        self.scene.wait_for("another leader", || {
+        wait_for("another leader", || {
             let transfer = self.admin.transfer_leader("events", 0, Some(broker));
             self.scene.runtime.block_on(transfer).ok()?;
             (self.scene.leader(self.place) == broker).then_some(())
@@ -137,7 +138,7 @@ impl Filled {
 
     /// The offsets that a scrub finds damaged on a broker.
     fn scrub(&self, broker: u32) -> Vec<std::ops::Range<u64>> {
-        let report = self.scene.wait_for("a scrub", || {
+        let report = wait_for("a scrub", || {
             let scrubbing = self.admin.scrub(broker, Some("events"), None);
             let report = self.scene.runtime.block_on(scrubbing).ok();
             report.filter(|report| report.replicas == 1)
@@ -151,7 +152,7 @@ impl Filled {
         self.send(10);
         self.read().unwrap();
         let holders = self.holders();
-        self.scene.wait_for("whole replicas", || {
+        wait_for("whole replicas", || {
             let is_whole = holders.iter().all(|at| self.scrub(*at).is_empty());
             let is_well = ILL.iter().all(|ill| findings(&self.scene, ill).is_empty());
             (is_whole && is_well).then_some(())
@@ -177,7 +178,7 @@ impl Filled {
     }
 
     fn critical_finding(&self, saying: &str) -> v1::HealthFinding {
-        self.scene.wait_for(saying, || {
+        wait_for(saying, || {
             let mut found = findings(&self.scene, "SEGMENT_DAMAGED").into_iter();
             found.find(|at| at.state() == v1::HealthState::Critical && at.message.contains(saying))
         })
@@ -225,11 +226,11 @@ fn a_partition_is_shrunk_to_a_damaged_replica_only_once_that_is_repaired() {
     });
     filled.send(10);
     let (scene, admin) = (&filled.scene, &filled.admin);
-    scene.wait_for("a move to the preferred leader alone", || {
+    wait_for("a move to the preferred leader alone", || {
         let moving = admin.reassign(Reassignment::replication_factor("events", 1));
         scene.runtime.block_on(moving).ok()
     });
-    scene.wait_for("the move to wait, and to say why", || {
+    wait_for("the move to wait, and to say why", || {
         let waits = |broker| {
             scene
                 .cluster
@@ -243,7 +244,7 @@ fn a_partition_is_shrunk_to_a_damaged_replica_only_once_that_is_repaired() {
     assert_eq!(filled.holders().len(), 3);
     filled.scene.cluster.start(down).unwrap();
     let is_alone = || (filled.holders() == [kept]).then_some(());
-    filled.scene.wait_for("one replica", is_alone);
+    wait_for("one replica", is_alone);
     // What it fetched was durable before the others were deleted.
     filled.scene.cluster.kill(kept).unwrap();
     filled.scene.cluster.start(kept).unwrap();
@@ -277,11 +278,11 @@ fn shrink_to_unnoticed_damage(does_it_lead: bool) {
         filled.lead(other);
     }
     let (scene, admin) = (&filled.scene, &filled.admin);
-    scene.wait_for("a move to the preferred leader alone", || {
+    wait_for("a move to the preferred leader alone", || {
         let moving = admin.reassign(Reassignment::replication_factor("events", 1));
         scene.runtime.block_on(moving).ok()
     });
-    scene.wait_for("one replica", || (filled.holders() == [kept]).then_some(()));
+    wait_for("one replica", || (filled.holders() == [kept]).then_some(()));
     filled.assert_back();
 }
 
@@ -319,7 +320,7 @@ fn a_sole_replica_in_which_a_reader_met_damage_gets_its_advice_without_a_write()
     let broker = filled.holders()[0];
     filled.while_stopped(broker, |filled| filled.damage(broker, EARLY));
     assert_eq!(filled.read(), Err(Reason::DataLoss));
-    filled.scene.wait_for("the advice to repair", || {
+    wait_for("the advice to repair", || {
         let mut found = findings(&filled.scene, "LOG_DAMAGED").into_iter();
         found.find(|at| at.message.contains("--accept-loss"))
     });
@@ -367,7 +368,7 @@ fn records_that_are_damaged_on_all_replicas_are_an_error_and_writes_go_on() {
     }
     assert_eq!(filled.read(), Err(Reason::DataLoss));
     filled.critical_finding("--accept-loss --include-replicated --log ");
-    filled.scene.wait_for("the replica's own finding", || {
+    wait_for("the replica's own finding", || {
         let describing = filled.admin.raw().describe_topic("events");
         let mut described = filled.scene.runtime.block_on(describing).ok()?;
         let finding = described.partitions.remove(0).replica?.finding?;
@@ -388,7 +389,7 @@ fn a_scrub_misses_no_file_that_was_deleted_while_it_is_open() {
         let is_found = found.iter().any(|range| range.contains(&(number as u64)));
         assert!(is_found || filled.find(1, number).is_some(), "{found:?}");
         let restored = || filled.find(1, number);
-        filled.scene.wait_for("the file to be back", restored);
+        wait_for("the file to be back", restored);
     }
     filled.assert_back();
 }
@@ -402,7 +403,7 @@ fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
     };
     send(&filled.scene, "other", 0..RECORDS);
     let all = || held(&filled.scene, lossy, other, Offset(RECORDS as u64));
-    filled.scene.wait_for("all records", all);
+    wait_for("all records", all);
     let directory = replicas(&filled.scene, lossy, filled.place).pop_first();
     let directory = directory.unwrap().display().to_string();
     let (_, log) = directory.rsplit_once('-').unwrap();
@@ -420,7 +421,7 @@ fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
         fs::remove_file(filled.find(hurt, EARLY).unwrap().0).unwrap();
     });
     let restored = || filled.find(hurt, EARLY);
-    filled.scene.wait_for("the records to be back", restored);
+    wait_for("the records to be back", restored);
 }
 
 #[test]
@@ -452,9 +453,7 @@ fn the_scrubber_finds_and_repairs_what_nobody_reads() {
     let damaged = [EARLY, RECORDS - 1];
     for number in damaged {
         filled.damage(broker, number);
-        filled
-            .scene
-            .wait_for("the record", || filled.find(broker, number));
+        wait_for("the record", || filled.find(broker, number));
     }
     filled.assert_back();
     let passed = filled.scene.cluster.broker(broker).log();

@@ -8,8 +8,9 @@ use std::os::unix::fs::FileExt as _;
 use highwater_client::{
     Admin, Client, OfflinePartition, Offset, Producer, Reason, Reassignment, Record, StartOffset,
 };
+use highwater_kit::cluster::Cluster;
+use highwater_kit::wait_for;
 use highwater_proto::v1;
-use highwater_tests::cluster::Cluster;
 use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::Api;
@@ -42,7 +43,7 @@ pub(crate) fn findings(scene: &Scene, reason: &str) -> Vec<v1::HealthFinding> {
 }
 
 pub(crate) fn lost(scene: &Scene, admin: &Admin) -> Vec<OfflinePartition> {
-    scene.wait_for("an answer of all that are up", || {
+    wait_for("an answer of all that are up", || {
         scene.runtime.block_on(admin.lost_partitions(&[])).ok()
     })
 }
@@ -59,7 +60,7 @@ pub(crate) fn lost_with(
         name_as_lost(scene, admin, *broker);
     }
     let gone: BTreeSet<_> = gone.iter().collect();
-    scene.wait_for("partitions that have lost these brokers alone", || {
+    wait_for("partitions that have lost these brokers alone", || {
         let doomed = lost(scene, admin);
         let is_lost = |at: &OfflinePartition| {
             let mut silent = at.silent.iter();
@@ -72,7 +73,7 @@ pub(crate) fn lost_with(
 
 /// Says that a broker which is down has lost its disk.
 pub(crate) fn name_as_lost(scene: &Scene, admin: &Admin, broker: u32) {
-    scene.wait_for("the broker's death to be known", || {
+    wait_for("the broker's death to be known", || {
         let allowed = scene.runtime.block_on(admin.replace_broker(broker, false));
         allowed.ok()
     });
@@ -81,7 +82,7 @@ pub(crate) fn name_as_lost(scene: &Scene, admin: &Admin, broker: u32) {
 /// Recovers a partition. A newly elected controller has missed the lost brokers
 /// for less time than others.
 pub(crate) fn recover(scene: &Scene, admin: &Admin, partition: &OfflinePartition) {
-    scene.wait_for("a partition to begin again", || {
+    wait_for("a partition to begin again", || {
         let recovering = admin.recover_partition(partition);
         let Err(error) = scene.runtime.block_on(recovering) else {
             return Some(());
@@ -107,7 +108,7 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
     let admin = scene.admin();
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 100);
-    scene.wait_for("everything to be led", || {
+    wait_for("everything to be led", || {
         lost(&scene, &admin).is_empty().then_some(())
     });
 
@@ -124,7 +125,7 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
         assert!(again.is_err(), "it was looked at before it began again");
     }
     wait_for_acks_in(&load, &places, 50);
-    let told = scene.wait_for("findings", || {
+    let told = wait_for("findings", || {
         let told = findings(&scene, "PARTITION_RECOVERED");
         (told.len() == doomed.len()).then_some(told)
     });
@@ -139,20 +140,20 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
 
     // Its replicas belong to abandoned groups: they are kept and shown, and elect no leader.
     scene.cluster.start(3).unwrap();
-    scene.wait_for("replicas that nothing places there", || {
+    wait_for("replicas that nothing places there", || {
         (!findings(&scene, "UNKNOWN_REPLICA").is_empty()).then_some(())
     });
     wait_for_acks_in(&load, &places, 50);
 
     let growing = admin.reassign(Reassignment::replication_factor("events", REPLICAS));
     scene.runtime.block_on(growing).unwrap();
-    scene.wait_for("all replicas again", || {
+    wait_for("all replicas again", || {
         findings(&scene, "PARTITION_RECOVERED")
             .is_empty()
             .then_some(())
     });
     wait_for_acks_in(&load, &places, 50);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -163,7 +164,7 @@ fn a_broker_that_stands_still_for_a_moment_is_not_given_up() {
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 50);
     scene.cluster.freeze(3).unwrap();
-    let doomed = scene.wait_for("partitions without a leader", || {
+    let doomed = wait_for("partitions without a leader", || {
         let doomed = lost(&scene, &admin);
         let is_so = doomed.len() == 2 && doomed.iter().all(|at| at.lost == [3]);
         is_so.then_some(doomed)
@@ -171,7 +172,7 @@ fn a_broker_that_stands_still_for_a_moment_is_not_given_up() {
     for partition in &doomed {
         assert!(!partition.silent[0].lost_in.is_zero(), "{partition:?}");
         // A client that does not look at that asks the same.
-        let refused = scene.wait_for("an answer", || {
+        let refused = wait_for("an answer", || {
             let recovering = admin.recover_partition(partition);
             let refused = scene.runtime.block_on(recovering).unwrap_err();
             (!refused.is_retriable()).then_some(refused)
@@ -185,7 +186,7 @@ fn a_broker_that_stands_still_for_a_moment_is_not_given_up() {
     scene.cluster.thaw(3).unwrap();
     wait_for_acks_in(&load, &places, 50);
     assert_eq!(findings(&scene, "PARTITION_RECOVERED"), []);
-    Scene::judge(load, &lingering());
+    load.judge(&lingering());
 }
 
 #[test]
@@ -212,7 +213,7 @@ fn a_partition_that_begins_again_survives_a_crash_at_any_moment() {
     }
     scene.cluster.start(3).unwrap();
     wait_for_acks_in(&load, &places, 50);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -225,7 +226,7 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
     let damaged = lose_unapplied_entries(&mut scene, 3, &places);
     assert_eq!(damaged, 2);
     scene.cluster.start(3).unwrap();
-    let told = scene.wait_for("findings", || {
+    let told = wait_for("findings", || {
         let told = findings(&scene, "LOG_DAMAGED");
         (told.len() == damaged).then_some(told)
     });
@@ -241,7 +242,7 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
         );
     }
     // The broker is up and reports its replicas as unusable, so no operator has to name it.
-    let doomed = scene.wait_for("partitions that have lost broker 3 alone", || {
+    let doomed = wait_for("partitions that have lost broker 3 alone", || {
         let doomed = lost(&scene, &admin);
         let is_so = doomed.len() == damaged && doomed.iter().all(|at| at.lost == [3]);
         is_so.then_some(doomed)
@@ -250,11 +251,11 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
         recover(&scene, &admin, partition);
     }
     wait_for_acks_in(&load, &places, 50);
-    scene.wait_for("replicas that can be made anew", || {
+    wait_for("replicas that can be made anew", || {
         let growing = admin.reassign(Reassignment::replication_factor("events", REPLICAS));
         scene.runtime.block_on(growing).ok()
     });
-    scene.wait_for("all replicas again", || {
+    wait_for("all replicas again", || {
         let told = ["PARTITION_RECOVERED", "LOG_DAMAGED"];
         let is_well = told
             .iter()
@@ -262,7 +263,7 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
         is_well.then_some(())
     });
     wait_for_acks_in(&load, &places, 50);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }
 
 #[test]
@@ -292,7 +293,7 @@ fn a_recovery_that_meets_damage_is_not_reported_as_complete() {
     recover(&scene, &admin, &doomed);
 
     let complete = "a partition's recovery is complete";
-    let log = scene.wait_for("a second attempt", || {
+    let log = wait_for("a second attempt", || {
         let log = scene.cluster.broker(survivor).log();
         let failures = log.matches("a partition cannot be recovered").count();
         (failures > 1 || log.contains(complete)).then_some(log)
@@ -358,7 +359,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     };
     let before = named("before", 30);
     send(&scene, &producer, &before);
-    scene.wait_for("everything on the survivor", || {
+    wait_for("everything on the survivor", || {
         held(&scene, survivor, place, Offset(30))
     });
     scene.cluster.kill(survivor).unwrap();
@@ -389,12 +390,12 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     for broker in &doomed {
         scene.cluster.start(*broker).unwrap();
     }
-    scene.wait_for("replicas that nothing places there", || {
+    wait_for("replicas that nothing places there", || {
         (findings(&scene, "UNKNOWN_REPLICA").len() == doomed.len()).then_some(())
     });
     let growing = admin.reassign(Reassignment::replication_factor("events", 3));
     scene.runtime.block_on(growing).unwrap();
-    scene.wait_for("all replicas again", || {
+    wait_for("all replicas again", || {
         let told = findings(&scene, "PARTITION_RECOVERED");
         told.is_empty().then_some(())
     });

@@ -1,7 +1,8 @@
 //! Brokers that were removed from the cluster end by themselves, and say what is to be done.
 
 use highwater_client::{Admin, Reassignment};
-use highwater_tests::cluster::Cluster;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::wait_for;
 use highwater_tests::workload::PATIENCE;
 
 use crate::cluster::scene::{Scene, setup};
@@ -20,7 +21,7 @@ impl Scene {
 
     /// Waits until the cluster has a broker no more.
     pub(crate) fn until_removed(&self, admin: &Admin, number: u32) {
-        self.wait_for("the removal of a broker", || {
+        wait_for("the removal of a broker", || {
             let metadata = self
                 .runtime
                 .block_on(admin.raw().linearizable_metadata(&[]));

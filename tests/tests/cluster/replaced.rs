@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use highwater_client::Admin;
+use highwater_kit::wait_for;
 use highwater_storage::fs::RealFs;
 use highwater_storage::{Config, Starts, Store};
 use highwater_tests::stamp::Place;
@@ -20,7 +21,7 @@ impl Scene {
     pub(crate) fn replace(&mut self, admin: &Admin, broker: u32) {
         let data_dir = self.cluster.broker(broker).data_dir().to_owned();
         fs::remove_dir_all(data_dir).unwrap();
-        self.wait_for("leave to replace a broker that is down", || {
+        wait_for("leave to replace a broker that is down", || {
             let replacing = admin.replace_broker(broker, false);
             self.runtime.block_on(replacing).ok()
         });
@@ -29,7 +30,7 @@ impl Scene {
 
     /// Waits until each partition of a topic has so many replicas in sync, and none is on its way.
     pub(crate) fn until_in_sync(&self, admin: &Admin, topic: &str, replicas: usize) {
-        self.wait_for("all replicas in sync", || {
+        wait_for("all replicas in sync", || {
             let described = self
                 .runtime
                 .block_on(admin.raw().describe_topic(topic))
@@ -120,6 +121,6 @@ fn a_cluster_survives_a_power_cut_after_two_of_three_disks_were_replaced() {
     }
     assert_eq!(replicas(&scene, 2, places[0]), before);
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
     assert_equal_replicas(&scene, &places);
 }

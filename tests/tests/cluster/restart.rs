@@ -14,5 +14,5 @@ fn a_rolling_restart_loses_nothing() {
         scene.cluster.start(number).unwrap();
     }
     wait_for_acks_in(&load, &places, 20);
-    Scene::judge(load, &calm());
+    load.judge(&calm());
 }

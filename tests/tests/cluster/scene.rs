@@ -1,24 +1,22 @@
 //! A cluster, the clients around it and what they saw.
 
-use std::time::{Duration, Instant};
-
 use highwater_client::{Admin, Client};
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::Setup;
+use highwater_kit::setting;
+use highwater_kit::wait_for;
 use highwater_proto::TopicId;
-use highwater_tests::checker::{Circumstances, Summary, check};
-use highwater_tests::cluster::Cluster;
-use highwater_tests::process::Setup;
+use highwater_tests::checker::Circumstances;
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::Api;
 use highwater_tests::workload::router::Router;
-use highwater_tests::workload::{Load, PATIENCE, Sizes, places};
+use highwater_tests::workload::{Load, Sizes, places};
 use tokio::runtime::Runtime;
 
 /// Rounds of the tests that do something in a loop, unless the environment says otherwise.
 const DEFAULT_ROUNDS: u32 = 4;
 /// Brokers of the cluster, and replicas of each partition.
 pub(crate) const BROKERS: u32 = 3;
-/// Between two looks at something that no message tells of.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// A broker's program of this build, with so little room that segments and journals roll all the
 /// time.
@@ -28,10 +26,7 @@ pub(crate) fn setup() -> Setup {
 
 /// How often to do again what the test is about.
 pub(crate) fn rounds() -> u32 {
-    match std::env::var("HIGHWATER_TEST_ROUNDS") {
-        Ok(text) => text.parse().expect("HIGHWATER_TEST_ROUNDS is a number"),
-        Err(_) => DEFAULT_ROUNDS,
-    }
+    setting("HIGHWATER_TEST_ROUNDS", DEFAULT_ROUNDS)
 }
 
 /// A cluster and the runtime of its clients. The test itself runs outside the runtime and may
@@ -59,7 +54,7 @@ impl Scene {
         let scene = Self::around(Cluster::started(&setup, brokers).unwrap());
         for address in scene.cluster.addresses() {
             let api = scene.runtime.block_on(async { Api::new(address) });
-            scene.wait_for("all brokers to be up", || {
+            wait_for("all brokers to be up", || {
                 let known = scene.runtime.block_on(api.metadata()).ok()?.brokers;
                 let up = known.iter().filter(|broker| broker.alive).count();
                 (up == brokers as usize).then_some(())
@@ -96,7 +91,7 @@ impl Scene {
     ) -> Vec<Place> {
         let configs = [&[("segment.bytes", "65536")], configs].concat();
         let mut router = self.router();
-        let created = self.wait_for("a topic", || {
+        let created = wait_for("a topic", || {
             let api = router.any();
             let creating = api.create_topic(name, partitions, replicas, &configs);
             match self.runtime.block_on(creating) {
@@ -126,7 +121,7 @@ impl Scene {
     pub(crate) fn leader(&self, place: Place) -> u32 {
         // One router throughout: it asks another broker each time, and one may be frozen.
         let mut router = self.router();
-        self.wait_for("a leader", || {
+        wait_for("a leader", || {
             let address = self.runtime.block_on(router.leader_address(place))?;
             self.cluster.number_at(address)
         })
@@ -139,18 +134,6 @@ impl Scene {
         let addresses = addresses.join(",");
         let client = self.runtime.block_on(Client::connect(&addresses));
         client.unwrap().admin()
-    }
-
-    /// Looks until there is something.
-    pub(crate) fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(found) = look() {
-                return found;
-            }
-            assert!(Instant::now() < deadline, "waited in vain for {what}");
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        }
     }
 
     /// Every kind of client at work.
@@ -170,17 +153,6 @@ impl Scene {
     fn load_with(&self, places: Vec<Place>, sizes: Sizes) -> Load {
         let addresses = self.cluster.addresses();
         Load::new(self.runtime.handle(), addresses, places, sizes).everything()
-    }
-
-    /// Ends the load and judges what its clients saw.
-    pub(crate) fn judge(load: Load, circumstances: &Circumstances) -> Summary {
-        let history = load.history().clone();
-        let failures = load.failures();
-        let finals = load.finish().unwrap();
-        let verdict = check(&history.ledger(), &finals, circumstances);
-        println!("{}; failures: {failures:?}", verdict.summary);
-        verdict.assert_clean();
-        verdict.summary
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use highwater_kit::cluster::Cluster;
+use highwater_kit::wait_for;
 use highwater_proto::Reason;
 use highwater_proto::v1::ClusterMetadata;
-use highwater_tests::cluster::Cluster;
 use highwater_tests::workload::api::{Api, Failure};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -23,7 +24,7 @@ fn surely<T>(
     mut change: impl AsyncFnMut(Api) -> Result<T, Failure>,
 ) {
     let mut router = scene.router();
-    scene.wait_for(what, || {
+    wait_for(what, || {
         match scene.runtime.block_on(change(router.any())) {
             Ok(_) => Some(()),
             Err(failure) if failure.retriable => None,
@@ -53,7 +54,7 @@ fn names(metadata: ClusterMetadata) -> BTreeSet<String> {
 fn wait_until_seen(scene: &Scene, number: u32, expected: &BTreeSet<String>) {
     let _context = scene.runtime.enter();
     let api = Api::new(scene.cluster.broker(number).address());
-    scene.wait_for("the right topics", || {
+    wait_for("the right topics", || {
         let metadata = scene.runtime.block_on(api.metadata()).ok()?;
         (names(metadata) == *expected).then_some(())
     });
@@ -85,7 +86,7 @@ fn what_was_done_to_topics_stays_done_whichever_broker_is_killed() {
 
 /// Makes a topic, asking this broker.
 fn create_at(scene: &Scene, api: &Api, name: &str) {
-    scene.wait_for("a topic", || {
+    wait_for("a topic", || {
         match scene.runtime.block_on(api.create_topic(name, 1, 1, &[])) {
             Ok(_) => Some(()),
             Err(failure) if failure.is(Reason::TopicAlreadyExists) => Some(()),
@@ -122,7 +123,7 @@ fn what_one_broker_acknowledged_another_lists_that_had_not_heard_of_it() {
         );
         scene.cluster.network().heal();
         let mut listed = scene.runtime.block_on(listing).unwrap().ok();
-        let listed = scene.wait_for("a list of topics", || {
+        let listed = wait_for("a list of topics", || {
             let again = || scene.runtime.block_on(lagging.linearizable_metadata()).ok();
             listed.take().or_else(again)
         });
@@ -144,7 +145,7 @@ fn a_controller_that_is_cut_off_says_so_instead_of_telling_what_was_true() {
     let scene = Scene::around(Cluster::started(&setup, BROKERS).unwrap());
     create(&scene, "before");
     let mut router = scene.router();
-    let controller = scene.wait_for("a controller", || {
+    let controller = wait_for("a controller", || {
         let metadata = scene.runtime.block_on(router.any().metadata()).ok()?;
         metadata.controller_broker_id
     });
@@ -161,7 +162,7 @@ fn a_controller_that_is_cut_off_says_so_instead_of_telling_what_was_true() {
     let known = scene.runtime.block_on(api.metadata()).unwrap();
     assert_eq!(names(known), ["before".to_owned()].into());
     scene.cluster.network().heal();
-    let listed = scene.wait_for("the broker to be back", || {
+    let listed = wait_for("the broker to be back", || {
         scene.runtime.block_on(api.linearizable_metadata()).ok()
     });
     let both = ["before".to_owned(), "after".to_owned()];

@@ -10,6 +10,7 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use std::process::Command;
 
 use highwater_client::{Client, Offset, Record, StartOffset};
+use highwater_kit::wait_for;
 use rustix::process::Signal;
 
 use crate::cluster::group_processes::{Member, addresses};
@@ -76,7 +77,7 @@ impl Workers {
         let (mut log, mut printed) = (File::open(&self.log).unwrap(), String::new());
         log.seek(SeekFrom::End(0)).unwrap();
         feed(self);
-        self.scene.wait_for("more commits", || {
+        wait_for("more commits", || {
             log.read_to_string(&mut printed).unwrap();
             (printed.matches("committed").count() >= 5).then_some(())
         });
@@ -99,7 +100,7 @@ impl Workers {
 
     /// Waits until a worker is, or is not, a member of its group.
     fn wait_for_member(&self, number: u32, is_member: bool) {
-        self.scene.wait_for("a change of the members", || {
+        wait_for("a change of the members", || {
             let group = self
                 .scene
                 .runtime
@@ -118,7 +119,7 @@ impl Workers {
         self.assert_running();
         self.processes.clear();
         let admin = self.client.admin();
-        self.scene.wait_for("all transactions to end", || {
+        wait_for("all transactions to end", || {
             let open = self
                 .scene
                 .runtime
@@ -219,7 +220,7 @@ fn each_input_record_has_exactly_one_output_record() {
     }
     let mut done = 0;
     while done < produced {
-        done = copiers.scene.wait_for("more input to be committed", || {
+        done = wait_for("more input to be committed", || {
             let offsets = copiers
                 .scene
                 .runtime

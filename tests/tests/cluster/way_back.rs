@@ -4,6 +4,7 @@
 use std::fs;
 
 use highwater_client::{Admin, Client, OfflinePartition, Offset, Producer, Reassignment, Record};
+use highwater_kit::wait_for;
 use highwater_tests::stamp::Place;
 
 use crate::cluster::controller_damage::offline_recover;
@@ -54,7 +55,7 @@ fn read(scene: &Scene, client: &Client, group: &str, value: &str, count: u32) {
 fn set_replicas(scene: &Scene, admin: &Admin, replicas: u32) {
     let setting = admin.reassign(Reassignment::replication_factor(TOPIC, replicas));
     scene.runtime.block_on(setting).unwrap();
-    scene.wait_for("other replicas", || {
+    wait_for("other replicas", || {
         let moves = scene.runtime.block_on(admin.raw().moves(None)).ok()?;
         moves.is_empty().then_some(())
     });
@@ -63,7 +64,7 @@ fn set_replicas(scene: &Scene, admin: &Admin, replicas: u32) {
 /// All that is left of two of three brokers is on the third.
 fn lose_two_disks(scene: &mut Scene, places: &[Place], each: u64) {
     for place in places {
-        scene.wait_for("everything on the broker that stays", || {
+        wait_for("everything on the broker that stays", || {
             held(scene, 1, *place, Offset(each))
         });
     }
@@ -78,7 +79,7 @@ fn lose_two_disks(scene: &mut Scene, places: &[Place], each: u64) {
 
 /// What is to begin again, once nothing of it has to be waited for.
 fn doomed(scene: &Scene, admin: &Admin) -> Vec<OfflinePartition> {
-    scene.wait_for("partitions that can begin again", || {
+    wait_for("partitions that can begin again", || {
         let doomed = lost(scene, admin);
         let silent = doomed.iter().flat_map(|at| &at.silent);
         let is_sure = { silent }.all(|silent| silent.lost_in.is_zero());
@@ -124,13 +125,13 @@ fn records_and_groups_go_on_after_two_of_three_disks_are_gone() {
     for broker in [2, 3] {
         scene.cluster.start(broker).unwrap();
     }
-    scene.wait_for("all replicas of the topic to be made", || {
+    wait_for("all replicas of the topic to be made", || {
         let growing = admin.reassign(Reassignment::replication_factor(TOPIC, BROKERS));
         scene.runtime.block_on(growing).ok()
     });
     // Those of the coordinators are made by themselves.
     for reason in ["PARTITION_RECOVERED", "REPLICA_LOST", "REPLICA_REBUILDING"] {
-        scene.wait_for("all replicas again", || {
+        wait_for("all replicas again", || {
             findings(&scene, reason).is_empty().then_some(())
         });
     }

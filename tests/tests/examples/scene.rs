@@ -5,11 +5,11 @@ use std::io::{BufRead, BufReader, Read, Write as _};
 use std::process::{Child, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use highwater_client::{Client, NewTopic, StartOffset};
-use highwater_tests::cluster::Cluster;
-use highwater_tests::process::Setup;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::Setup;
+use highwater_kit::wait_for;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::runtime::Runtime;
 
@@ -17,10 +17,6 @@ use crate::examples::language::Program;
 
 const BROKERS: u32 = 3;
 const PARTITIONS: u32 = 4;
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(90);
-/// Between two looks at something that no message tells of.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 /// Brokers with a topic.
 pub(crate) struct Scene {
@@ -146,16 +142,11 @@ impl Scene {
     /// Ends the broker that leads a partition as a crash does.
     pub(crate) fn kill_leader(&mut self, topic: &str, partition: usize) {
         let admin = self.client.admin();
-        let give_up_at = Instant::now() + PATIENCE;
         // On a busy machine the leader may count as down for a moment.
-        let leader = loop {
+        let leader = wait_for("a leader", || {
             let described = self.runtime.block_on(admin.raw().describe_topic(topic));
-            if let Some(leader) = described.unwrap().partitions[partition].leader_broker_id {
-                break leader;
-            }
-            assert!(Instant::now() < give_up_at, "the partition has no leader");
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        };
+            described.unwrap().partitions[partition].leader_broker_id
+        });
         self.cluster.kill(leader).unwrap();
     }
 
@@ -240,17 +231,6 @@ pub(crate) fn wait_for_all(members: &[&Member], count: usize) {
         assert!(places.len() <= count, "more records than were produced");
         (places.len() == count).then_some(())
     });
-}
-
-fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        std::thread::sleep(LOOK_AGAIN_AFTER);
-    }
 }
 
 fn succeeded(output: &Output) -> String {

@@ -1,5 +1,6 @@
 //! The client crate's producer and consumer while the broker is killed.
 
+use highwater_tests::checker::{Circumstances, judge};
 use highwater_tests::workload::client_run::ClientRun;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -20,7 +21,7 @@ fn the_client_crate_delivers_each_record_once_and_in_order_over_kills() {
     }
     run.wait_for_acks(500).unwrap();
     let (history, finals) = run.finish().unwrap();
-    let summary = Scene::verdict(&history, &finals, &[]);
+    let summary = judge(&history, &finals, &Circumstances::default());
     println!("{summary}");
     assert_eq!(summary.unknown, 0, "every record was delivered: {summary}");
     assert_eq!(summary.acked, summary.final_records, "{summary}");

@@ -5,21 +5,20 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use highwater_kit::PATIENCE;
+use highwater_kit::process::{Broker, Setup};
 use highwater_proto::{Offset, v1};
+use highwater_tests::checker::Circumstances;
 use highwater_tests::checker::FinalLog;
 use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
 use highwater_tests::history::{ReadOutcome, ReadRecord};
-use highwater_tests::process::{Broker, Setup};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::named;
 use highwater_tests::workload::read_once;
 
 use crate::faults::scene::{Scene, setup};
-
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A stopped broker's files and what they held.
 struct Original {
@@ -53,7 +52,7 @@ impl Original {
         let bystander = scene.topic("bystander", 1, &configs);
         let load = scene.load([victim, bystander].concat()).everything();
         load.wait_for_acks(4_000).unwrap();
-        let (_, finals) = Scene::judge(load, &[]);
+        let (_, finals) = load.judge(&Circumstances::default());
         match end {
             End::Terminate => scene.broker.terminate().unwrap(),
             End::Kill | End::KillEarly => scene.broker.kill().unwrap(),

@@ -6,10 +6,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use highwater_kit::process::Setup;
 use highwater_proto::Reason;
+use highwater_tests::checker::Circumstances;
 use highwater_tests::checker::FinalLog;
 use highwater_tests::history::SendOutcome;
-use highwater_tests::process::Setup;
 use highwater_tests::skip;
 use highwater_tests::workload::{Load, Sizes, WriterKind, read_all};
 
@@ -140,7 +141,7 @@ fn a_full_disk_refuses_records_until_there_is_room_and_keeps_its_promises() {
         drop(ballast);
         load.wait_for_acks(200).unwrap();
     }
-    let (summary, _) = Scene::judge(load, &[]);
+    let (summary, _) = load.judge(&Circumstances::default());
     assert!(summary.refused > 0, "{summary}");
 }
 
@@ -179,5 +180,5 @@ fn deleting_a_topic_makes_room_on_a_full_disk() {
     let _ballast = disk.fill(0);
     scene.call(|| scene.api.delete_topic("doomed")).unwrap();
     load.wait_for_acks(300).unwrap();
-    Scene::judge(load, &[]);
+    load.judge(&Circumstances::default());
 }

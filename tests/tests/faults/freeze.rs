@@ -1,6 +1,7 @@
 //! A process that stands still: SIGSTOP.
 
 use highwater_proto::Reason;
+use highwater_tests::checker::Circumstances;
 use highwater_tests::history::SendOutcome;
 use rustix::process::Signal;
 
@@ -22,6 +23,6 @@ fn a_frozen_broker_times_requests_out_and_then_goes_on() {
     .unwrap();
     scene.broker.signal(Signal::CONT).unwrap();
     load.wait_for_acks(300).unwrap();
-    let (summary, _) = Scene::judge(load, &[]);
+    let (summary, _) = load.judge(&Circumstances::default());
     assert!(summary.unknown > 0, "{summary}");
 }

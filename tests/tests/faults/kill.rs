@@ -9,7 +9,7 @@ use highwater_tests::workload::Load;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::faults::scene::{Scene, rounds, setup};
+use crate::faults::scene::{Scene, expiring, rounds, setup};
 
 /// A topic whose segments are small, so that they roll all the time.
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "65536");
@@ -66,7 +66,7 @@ fn nothing_acknowledged_is_lost_or_doubled_by_kills() {
         scene.broker.start().unwrap();
     }
     load.wait_for_acks(200).unwrap();
-    let (summary, finals) = Scene::judge(load, &topics.expiring);
+    let (summary, finals) = load.judge(&expiring(&topics.expiring));
     assert!(summary.acked > u64::from(rounds()) * 200, "{summary}");
     assert!(summary.unknown > 0, "no kill hit a request: {summary}");
     assert!(
@@ -103,6 +103,6 @@ fn kills_during_recovery_lose_nothing() {
         }
     }
     load.wait_for_acks(200).unwrap();
-    let (summary, _) = Scene::judge(load, &topics.expiring);
+    let (summary, _) = load.judge(&expiring(&topics.expiring));
     assert!(summary.unknown > 0, "no kill hit a request: {summary}");
 }

@@ -1,11 +1,12 @@
 //! A single broker starts with less than it had written.
 
 use highwater_client::{Client, Record, StartOffset};
+use highwater_kit::{PATIENCE, wait_for};
 use highwater_proto::{Offset, Reason};
 use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::history::ReadOutcome;
 use highwater_tests::page_cache::OnDisk;
-use highwater_tests::workload::{PATIENCE, read_once};
+use highwater_tests::workload::read_once;
 
 use crate::faults::scene::{Scene, setup};
 
@@ -54,15 +55,15 @@ fn a_cached_topic_opens_with_what_is_intact_and_gives_no_offset_twice() {
     };
     scene.broker.start().unwrap();
 
-    let deadline = std::time::Instant::now() + PATIENCE;
-    let finding = loop {
+    let finding = wait_for("a finding", || {
         let described = scene.call(|| scene.api.describe_cluster()).unwrap();
         let mut findings = described.findings.into_iter();
-        match findings.find(|finding| finding.reason == "OFFSETS_SKIPPED") {
-            Some(finding) => break finding.message,
-            None => assert!(std::time::Instant::now() < deadline, "no finding"),
-        }
-    };
+        Some(
+            findings
+                .find(|finding| finding.reason == "OFFSETS_SKIPPED")?
+                .message,
+        )
+    });
     let new = produce(&scene, 1);
     assert!(new[0] >= 40, "{new:?}");
     for said in [

@@ -1,11 +1,9 @@
 //! A broker, the clients around it and what they saw.
 
-use std::collections::BTreeSet;
-
+use highwater_kit::process::{Broker, Setup};
+use highwater_kit::setting;
 use highwater_proto::TopicId;
-use highwater_tests::checker::{Circumstances, FinalLog, Summary, check};
-use highwater_tests::history::History;
-use highwater_tests::process::{Broker, Setup};
+use highwater_tests::checker::Circumstances;
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::{Api, Failure};
 use highwater_tests::workload::router::Router;
@@ -22,10 +20,7 @@ pub(crate) fn setup() -> Setup {
 
 /// How often to do again what the test is about.
 pub(crate) fn rounds() -> u32 {
-    match std::env::var("HIGHWATER_TEST_ROUNDS") {
-        Ok(text) => text.parse().expect("HIGHWATER_TEST_ROUNDS is a number"),
-        Err(_) => DEFAULT_ROUNDS,
-    }
+    setting("HIGHWATER_TEST_ROUNDS", DEFAULT_ROUNDS)
 }
 
 /// A broker and the runtime of its clients. The test itself runs outside the runtime and may block.
@@ -84,25 +79,12 @@ impl Scene {
         let addresses = vec![self.broker.address()];
         Load::new(self.runtime.handle(), addresses, places, Sizes::default())
     }
+}
 
-    /// Ends the load and judges what its clients saw.
-    pub(crate) fn judge(load: Load, expiring: &[Place]) -> (Summary, Vec<FinalLog>) {
-        let history = load.history().clone();
-        let failures = load.failures();
-        let finals = load.finish().unwrap();
-        let summary = Self::verdict(&history, &finals, expiring);
-        println!("{summary}; failures: {failures:?}");
-        (summary, finals)
-    }
-
-    /// Judges a history.
-    pub(crate) fn verdict(history: &History, finals: &[FinalLog], expiring: &[Place]) -> Summary {
-        let circumstances = Circumstances {
-            expiring: expiring.iter().copied().collect::<BTreeSet<_>>(),
-            ..Circumstances::default()
-        };
-        let verdict = check(&history.ledger(), finals, &circumstances);
-        verdict.assert_clean();
-        verdict.summary
+/// The records of these partitions expire.
+pub(crate) fn expiring(places: &[Place]) -> Circumstances {
+    Circumstances {
+        expiring: places.iter().copied().collect(),
+        ..Circumstances::default()
     }
 }

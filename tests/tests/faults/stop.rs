@@ -1,5 +1,7 @@
 //! Orderly stops, and who may use a data directory.
 
+use highwater_tests::checker::Circumstances;
+
 use crate::faults::scene::{Scene, setup};
 
 #[test]
@@ -13,7 +15,7 @@ fn a_stop_under_load_loses_nothing() {
         scene.broker.start().unwrap();
     }
     load.wait_for_acks(300).unwrap();
-    let (summary, _) = Scene::judge(load, &[]);
+    let (summary, _) = load.judge(&Circumstances::default());
     assert!(summary.acked >= 1_200, "{summary}");
 }
 
@@ -45,7 +47,7 @@ fn a_second_broker_is_kept_out_of_the_directory() {
     );
     // The first one has not noticed.
     load.wait_for_acks(20).unwrap();
-    Scene::judge(load, &[]);
+    load.judge(&Circumstances::default());
 }
 
 #[test]

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
+use highwater_kit::process::Broker;
+use highwater_kit::wait_until;
 use highwater_proto::{Reason, TopicId, v1};
-use highwater_tests::process::Broker;
 use highwater_tests::stamp::Place;
 use highwater_tests::topic_model::{Change, Told, Topic, TopicModel};
-use highwater_tests::workload::PATIENCE;
 use highwater_tests::workload::api::{Api, Failure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -150,15 +149,6 @@ fn topic_of(described: &v1::DescribeTopicResponse) -> Topic {
             .filter(set_on_topic)
             .map(|config| (config.name.clone(), config.value.clone()))
             .collect(),
-    }
-}
-
-/// Waits until something holds that nothing tells of.
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
-        std::thread::park_timeout(Duration::from_millis(5));
     }
 }
 

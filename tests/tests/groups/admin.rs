@@ -1,8 +1,9 @@
 //! What an admin sees of a cluster, of a topic, and of the group that reads it.
 
 use highwater_client::{GroupState, Offset};
+use highwater_kit::until;
 
-use crate::groups::stage::{GROUP, Stage, TOPIC, receive, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, receive};
 
 #[tokio::test]
 async fn an_admin_sees_what_a_topic_holds() {

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use futures::StreamExt;
 use highwater_client::{GroupPartition, MemberDescription, Offset, Record, StartOffset};
+use highwater_kit::{until, wait_on};
 
-use crate::groups::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, places, receive, turn_until};
 
 fn partition(number: u32) -> GroupPartition {
     GroupPartition {
@@ -21,7 +22,7 @@ async fn records_come_as_a_stream() {
     let mut member = stage.member().await;
     let mut stream = std::pin::pin!(member.stream().take(3));
     for offset in 0..3 {
-        let record = in_time("a record", stream.next()).await.unwrap().unwrap();
+        let record = wait_on("a record", stream.next()).await.unwrap().unwrap();
         assert_eq!(record.offset, offset);
     }
 }

@@ -4,11 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use highwater_client::{ConsumedRecord, Offset, Processed, StartOffset};
+use highwater_kit::{until, wait_on};
 use tokio::sync::{AcquireError, Semaphore};
 
-use crate::groups::stage::{
-    Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, until,
-};
+use crate::groups::stage::{Diary, GROUP, SESSION, SHORT, Stage, TOPIC, places, receive};
 
 #[tokio::test]
 async fn a_partition_is_drained_before_it_is_given_away() {
@@ -86,7 +85,7 @@ async fn after_a_crash_exactly_what_was_not_committed_comes_again() {
             Ok::<(), Infallible>(())
         }
     });
-    while in_time("the first two", work.next()).await.unwrap().offset < Offset(2) {}
+    while wait_on("the first two", work.next()).await.unwrap().offset < Offset(2) {}
     tokio::select! {
         () = until("all that is not slow", async || is_done.pages().len() == 4) => {}
         beyond = work.next() => panic!("offset 2 is not done: {beyond:?}"),
@@ -123,7 +122,7 @@ async fn who_stops_in_the_middle_goes_on_with_what_was_not_processed() {
         }
     });
     assert_eq!(
-        in_time("the first", work.next()).await.unwrap().offset,
+        wait_on("the first", work.next()).await.unwrap().offset,
         Offset(1)
     );
     tokio::select! {
@@ -215,7 +214,7 @@ async fn until_processed(
     far: [u64; 4],
 ) {
     while processed != far {
-        let further = in_time("progress", next()).await;
+        let further = wait_on("progress", next()).await;
         processed[further.partition as usize] = further.offset.0;
     }
 }

@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use highwater_client::{Committed, Error, Offset, Rebalance};
+use highwater_kit::{until, wait_on};
 
-use crate::groups::stage::{Diary, SHORT, Stage, in_time, places, receive, until};
+use crate::groups::stage::{Diary, SHORT, Stage, places, receive};
 
 #[tokio::test]
 async fn the_next_owner_goes_on_where_the_listener_committed_what_is_revoked() {
@@ -36,7 +37,7 @@ async fn the_next_owner_goes_on_where_the_listener_committed_what_is_revoked() {
     assert_eq!(places(&received), [(given, 2)]);
     assert_eq!(stage.committed().await, [(given, 2)]);
     let committed = committed.lock().unwrap().pop().unwrap();
-    in_time("the end of the commit", committed).await.unwrap();
+    wait_on("the end of the commit", committed).await.unwrap();
 }
 
 #[tokio::test]
@@ -97,7 +98,7 @@ async fn who_closes_is_told_that_all_is_revoked_and_may_commit_before_it_leaves(
         assert_eq!(stage.committed().await, expected);
         assert_eq!(stage.members().await, 0);
         let asked = committed.lock().unwrap().pop().unwrap();
-        in_time("the end of the commit", asked).await.unwrap();
+        wait_on("the end of the commit", asked).await.unwrap();
         assert!(committed.lock().unwrap().is_empty(), "it is told once");
     }
 }

@@ -9,8 +9,9 @@ use highwater_client::{
     Compression, Consumer, Error, Header, NamedProducer, NewTopic, Offset, Reason, Record,
     StartOffset,
 };
+use highwater_kit::{until, wait_on};
 
-use crate::groups::stage::{Stage, TOPIC, in_time, places, receive, until};
+use crate::groups::stage::{Stage, TOPIC, places, receive};
 
 async fn reader(stage: &Stage, start: StartOffset) -> Consumer {
     stage
@@ -24,7 +25,7 @@ async fn reader(stage: &Stage, start: StartOffset) -> Consumer {
 
 async fn rest(consumer: &mut Consumer) -> Vec<(u32, u64)> {
     let mut places = Vec::new();
-    while let Some(record) = in_time("the end", consumer.next_until_end()).await.unwrap() {
+    while let Some(record) = wait_on("the end", consumer.next_until_end()).await.unwrap() {
         places.push((record.partition, record.offset));
     }
     places.sort_unstable();
@@ -219,7 +220,7 @@ async fn a_named_producer_continues_where_its_predecessor_committed() {
     let mut new = builder().named("tailer").await.unwrap();
     let waiting = crate::groups::misuse::told(&stage.client, "waiting for its position");
     let (position, ()) = tokio::join!(new.last_stored(), async {
-        in_time("the report", waiting).await;
+        wait_on("the report", waiting).await;
         open.abort().await.unwrap();
     });
     assert_eq!(position.unwrap().unwrap(), "1");

@@ -1,10 +1,11 @@
 //! Two processes with one member id or instance id.
 
+use highwater_kit::until;
 use highwater_proto::v1::groups_service_client::GroupsServiceClient;
 use highwater_proto::{ApiError, Reason, v1};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::groups::stage::{GROUP, Stage, TOPIC, receive, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, receive};
 
 /// A member as a program in another language writes it, on a connection of its own.
 pub(crate) struct RawMember {

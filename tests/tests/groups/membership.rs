@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use highwater_client::Reason;
+use highwater_kit::{until, wait_on};
 
 use crate::groups::identity::RawMember;
 use crate::groups::stage::{
-    Diary, GROUP, SESSION, SHORT, Stage, TOPIC, in_time, places, receive, turn_until, until,
+    Diary, GROUP, SESSION, SHORT, Stage, TOPIC, places, receive, turn_until,
 };
 
 #[tokio::test]
@@ -77,7 +78,7 @@ async fn what_was_received_is_committed_before_it_is_given_away() {
     }
     stage.produce(0, &["b"]).await;
     stage.produce(1, &["b"]).await;
-    let (of_first, of_second) = in_time("both", async {
+    let (of_first, of_second) = wait_on("both", async {
         tokio::join!(receive(&mut first, 1), receive(&mut second, 1))
     })
     .await;

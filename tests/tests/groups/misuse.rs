@@ -10,8 +10,9 @@ use highwater_client::{
     Client, Error, Event, GroupConsumerBuilder, Offset, ProcessingError, Record, StartOffset,
     TopicPartition,
 };
+use highwater_kit::wait_on;
 
-use crate::groups::stage::{GROUP, SHORT, Stage, TOPIC, in_time};
+use crate::groups::stage::{GROUP, SHORT, Stage, TOPIC};
 
 type Program = fn(&Stage) -> LocalBoxFuture<'_, Result<()>>;
 
@@ -50,7 +51,7 @@ async fn every_misuse_ends_in_an_error_or_an_event() {
             let told = told(&stage.client, words);
             let began_at = std::time::Instant::now();
             tokio::select! {
-                () = in_time(name, told) => {}
+                () = wait_on(name, told) => {}
                 Err(error) = program(&stage) => {
                     assert!(error.to_string().contains(words), "{name}: {error}");
                 }
@@ -204,7 +205,7 @@ async fn a_broker_that_is_away_is_reported_by_all_that_wait_for_it() {
         "the consumer keeps trying",
         "records wait",
     ];
-    let reports = words.map(|words| in_time(words, told(&stage.client, words)));
+    let reports = words.map(|words| wait_on(words, told(&stage.client, words)));
     stage.broker.shutdown().await;
     drop(producer.send(Record::to(TOPIC)).await.unwrap());
     join_all(reports).await;
@@ -245,5 +246,5 @@ async fn a_broker_that_allows_few_streams_is_reported_with_its_setting() {
     let report = told(&stage.client, "server.http2.max_concurrent_streams");
     let consumer = stage.client.consumer().assign(TOPIC, 0, StartOffset::at(0));
     let _consumer = consumer.build().await.unwrap();
-    in_time("the report", report).await;
+    wait_on("the report", report).await;
 }

@@ -3,8 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use highwater_client::{GroupConsumerBuilder, Offset, OffsetReset, Reason, Record, StartOffset};
+use highwater_kit::wait_on;
 
-use crate::groups::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, places, receive, turn_until};
 
 fn group(stage: &Stage, reset: OffsetReset) -> GroupConsumerBuilder {
     let consumer = stage.client.consumer().offset_reset(reset);
@@ -53,7 +54,7 @@ async fn who_begins_at_the_end_commits_where_that_was() {
 async fn a_member_can_refuse_to_choose_where_to_begin() {
     let stage = Stage::new(1).await;
     let mut member = group(&stage, OffsetReset::Fail).build().await.unwrap();
-    let error = in_time("a failure", member.recv()).await.unwrap_err();
+    let error = wait_on("a failure", member.recv()).await.unwrap_err();
     assert_eq!(error.reason(), Reason::OffsetOutOfRange);
 }
 

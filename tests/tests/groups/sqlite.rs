@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use highwater_broker::Broker;
 use highwater_client::{Client, NewTopic, Record};
+use highwater_kit::until;
 use rusqlite::Connection;
-
-use crate::groups::stage::until;
 
 /// Payments that are sent before each kill.
 const ROUND: i64 = 1_000;

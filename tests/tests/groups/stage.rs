@@ -1,13 +1,14 @@
 //! A broker in memory, and what the tests do to it.
 
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_broker::{Broker, BrokerBuilder, Config};
 use highwater_client::{
     Client, Commits, ConsumedRecord, GroupConsumer, GroupConsumerBuilder, NewTopic, Rebalance,
     Record,
 };
+use highwater_kit::{until, wait_on};
 
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const GROUP: &str = "billing";
@@ -17,8 +18,6 @@ pub(crate) const SESSION: Duration = Duration::from_secs(1);
 pub(crate) const SHORT: Duration = Duration::from_millis(500);
 /// Bytes of a batch.
 const BATCH: usize = 1 << 10;
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A broker and a client of it.
 pub(crate) struct Stage {
@@ -144,7 +143,7 @@ impl Diary {
 pub(crate) async fn receive(consumer: &mut GroupConsumer, count: usize) -> Vec<ConsumedRecord> {
     let mut records = Vec::new();
     for _ in 0..count {
-        records.push(in_time("a record", consumer.recv()).await.unwrap());
+        records.push(wait_on("a record", consumer.recv()).await.unwrap());
     }
     records
 }
@@ -155,20 +154,6 @@ pub(crate) fn places(records: &[ConsumedRecord]) -> Vec<(u32, u64)> {
         .iter()
         .map(|record| (record.partition, record.offset));
     places.collect()
-}
-
-pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let waited = tokio::time::timeout(PATIENCE, future).await;
-    waited.unwrap_or_else(|_| panic!("waited in vain for {what}"))
-}
-
-/// Looks again and again until something is so that no message tells of.
-pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let give_up_at = Instant::now() + PATIENCE;
-    while !is_so().await {
-        assert!(Instant::now() < give_up_at, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }
 
 /// Lets a member do what it has to until something is so. It gets no record.

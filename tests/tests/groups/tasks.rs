@@ -4,8 +4,9 @@ use highwater_client::{
     ConfigChanges, Error, GroupMember, MemberEvent, Offset, OffsetCommit, Reason, Record,
     TopicPartition,
 };
+use highwater_kit::wait_on;
 
-use crate::groups::stage::{GROUP, Stage, TOPIC, in_time};
+use crate::groups::stage::{GROUP, Stage, TOPIC};
 use crate::groups::transactions::open;
 
 fn stage_named(name: &str) -> highwater_client::Stage {
@@ -18,7 +19,7 @@ fn stage_named(name: &str) -> highwater_client::Stage {
 }
 
 async fn next(member: &mut GroupMember) -> MemberEvent {
-    in_time("an event", member.next()).await.unwrap()
+    wait_on("an event", member.next()).await.unwrap()
 }
 
 /// A new member and its first event.

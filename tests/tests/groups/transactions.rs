@@ -8,8 +8,9 @@ use highwater_client::{
     Reason, Record, StartOffset, TopicPartition, Transaction, TransactionOwner, TransactionState,
     TransactionalProducer,
 };
+use highwater_kit::{until, wait_on};
 
-use crate::groups::stage::{GROUP, Stage, TOPIC, in_time, places, receive, turn_until, until};
+use crate::groups::stage::{GROUP, Stage, TOPIC, places, receive, turn_until};
 
 const OUTPUT: &str = "invoices";
 
@@ -31,7 +32,7 @@ impl Stage {
             .await
             .unwrap();
         let mut values = Vec::new();
-        while let Some(record) = in_time("the end", consumer.next_until_end()).await.unwrap() {
+        while let Some(record) = wait_on("the end", consumer.next_until_end()).await.unwrap() {
             values.push(String::from_utf8(record.value.unwrap().to_vec()).unwrap());
         }
         values.join(" ")
@@ -416,7 +417,7 @@ async fn a_deleted_input_topic_interrupts_a_commit_like_a_rebalance() {
 async fn batches_until(consumer: &mut BatchConsumer, end: u64, is_open: bool) -> usize {
     let mut batches = 0;
     loop {
-        match in_time("the end", consumer.recv_batch()).await.unwrap() {
+        match wait_on("the end", consumer.recv_batch()).await.unwrap() {
             BatchEvent::Batch { .. } => batches += 1,
             BatchEvent::AtEnd {
                 offset,

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_client::{ConsumedRecord, ProcessingError, StartOffset};
+use highwater_kit::wait_on;
 use tokio::sync::Notify;
 
-use crate::groups::stage::{Diary, Stage, in_time};
+use crate::groups::stage::{Diary, Stage};
 
 const DEAD: &str = "orders-failed";
 
@@ -50,7 +51,7 @@ async fn what_fails_is_tried_again_and_put_aside_and_the_rest_is_done() {
     };
     let mut record = None;
     let until = async { record = Some(stopped.await) };
-    in_time("the end", worker.until(until)).await.unwrap();
+    wait_on("the end", worker.until(until)).await.unwrap();
     let record = record.unwrap();
     assert_eq!(record.key.as_deref(), Some(&b"b"[..]));
     let headers: Vec<_> = record
@@ -88,7 +89,7 @@ async fn without_a_place_for_it_what_fails_ends_the_worker_and_comes_again() {
     let worker = stage
         .group()
         .run(1, move |record| handle(record, diary.clone()));
-    let ended = in_time("the end", worker.until(std::future::pending::<()>())).await;
+    let ended = wait_on("the end", worker.until(std::future::pending::<()>())).await;
     let error = ended.unwrap_err();
     assert!(
         matches!(error, ProcessingError::Handler { offset: 1, .. }),

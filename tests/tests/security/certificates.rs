@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{Client, Credentials, Error, Tls, TlsProblem};
+use highwater_kit::eventually;
 use highwater_proto::v1::alter_user_request::Action;
 use rcgen::{
     CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
@@ -14,7 +15,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::security::stage::{
-    alter_ada, create_ada, eventually, failed_login, get, refusal, wait_for_text, with_methods,
+    alter_ada, create_ada, failed_login, get, refusal, wait_for_text, with_methods,
 };
 use crate::security::tls::{Authority, problem, round_trip, showing, write};
 

@@ -1,6 +1,5 @@
 //! The steps of docs/run/security.md that close an open cluster while it serves.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -8,9 +7,10 @@ use highwater_broker::Broker;
 use highwater_client::{
     Client, Credentials, Error, NewTopic, Producer, Reason, Record, StartOffset, TlsProblem,
 };
+use highwater_kit::ReservedPort;
+use highwater_kit::embedded::seed_list;
 use rcgen::SanType;
 use tempfile::TempDir;
-use tokio::net::TcpSocket;
 
 use crate::security::stage::{create_ada, get, refusal, wait_for_text, with_methods};
 use crate::security::tls::{Authority, problem, showing, write};
@@ -27,16 +27,8 @@ enum Phase {
 struct Host {
     id: u32,
     files: TempDir,
-    /// Bound and not listening, so that no other test gets the port.
-    client: TcpSocket,
-    peer: TcpSocket,
-}
-
-fn reserve_port() -> TcpSocket {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
-    socket
+    client: ReservedPort,
+    peer: ReservedPort,
 }
 
 impl Host {
@@ -44,8 +36,8 @@ impl Host {
         Self {
             id,
             files: tempfile::tempdir().unwrap(),
-            client: reserve_port(),
-            peer: reserve_port(),
+            client: ReservedPort::new(),
+            peer: ReservedPort::new(),
         }
     }
 
@@ -55,8 +47,8 @@ impl Host {
         let builder = showing(self.files.path(), identity)
             .data_dir(self.files.path().join("data"))
             .broker_id(self.id)
-            .address(self.client.local_addr().unwrap())
-            .peer_address(self.peer.local_addr().unwrap())
+            .address(self.client.address())
+            .peer_address(self.peer.address())
             .seeds(seeds)
             .configure(|config| {
                 config.cluster.missed_heartbeats = 20;
@@ -95,8 +87,7 @@ async fn assert_closed(broker: &Broker, authority: &Authority) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_closed_broker_by_broker_while_records_are_written() {
     let (hosts, authority) = ([1, 2, 3].map(Host::new), Authority::new("company"));
-    let seed = |host: &Host| format!("{}@{}", host.id, host.peer.local_addr().unwrap());
-    let seeds = hosts.each_ref().map(seed).join(",");
+    let seeds = seed_list(hosts.iter().map(|host| host.peer.address()));
     let mut brokers = join_all(
         hosts
             .iter()

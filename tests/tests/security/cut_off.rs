@@ -4,14 +4,15 @@ use highwater_client::access::{
     Mechanism, Operation, Principal, Resource, Rule, UserAction, Verifier,
 };
 use highwater_client::{Admin, Client, NewTopic};
+use highwater_kit::cluster::Cluster;
+use highwater_kit::eventually;
+use highwater_kit::process::Setup;
 use highwater_proto::v1;
 use highwater_proto::v1::fetch_service_client::FetchServiceClient;
 use highwater_proto::v1::produce_service_client::ProduceServiceClient;
-use highwater_tests::cluster::Cluster;
-use highwater_tests::process::Setup;
 use tonic::transport::Endpoint;
 
-use crate::security::stage::{WithHeader, eventually};
+use crate::security::stage::WithHeader;
 
 const REFUSED: &str = "TOPIC_AUTHORIZATION_FAILED";
 

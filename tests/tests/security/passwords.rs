@@ -4,13 +4,14 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use highwater_broker::{Broker, Clock};
 use highwater_client::{Client, Credentials};
+use highwater_kit::eventually;
 use highwater_proto::v1::alter_user_request::{Action, Delete, SetPassword};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use crate::security::stage::{
-    HOUR_MS, WithHeader, alter_ada, builder, create_ada, end_of, eventually, log_in, refusal,
-    verifiers, with_methods,
+    HOUR_MS, WithHeader, alter_ada, builder, create_ada, end_of, log_in, refusal, verifiers,
+    with_methods,
 };
 use crate::security::tls::round_trip;
 

@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 use std::path::Path;
-use std::time::Duration;
 
 use highwater_auth::scram::{Hash, Verifier};
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_client::{ApiError, Client, Credentials, Error, Reason};
+use highwater_kit::eventually;
 use highwater_proto::v1::access_service_client::AccessServiceClient;
 use highwater_proto::v1::alter_user_request::{Action, Create};
 use highwater_proto::v1::auth_service_client::AuthServiceClient;
@@ -157,19 +157,4 @@ pub(crate) async fn failed_login(audit: &Path, expected: Value) -> Value {
         })
     })
     .await
-}
-
-pub(crate) async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut looks = tokio::time::interval(Duration::from_millis(50));
-    let looking = async {
-        loop {
-            looks.tick().await;
-            if let Some(found) = look().await {
-                return found;
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), looking)
-        .await
-        .unwrap()
 }

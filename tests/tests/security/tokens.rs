@@ -9,6 +9,7 @@ use highwater_auth::jwt::testing::{AUDIENCE, ISSUER, Issuer};
 use highwater_auth::{Secret, sasl};
 use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{ApiError, Credentials, NewTopic, Reason, Record, StartOffset};
+use highwater_kit::eventually;
 use highwater_proto::v1::LoginRequest;
 use highwater_proto::v1::auth_service_client::AuthServiceClient;
 use serde_json::json;
@@ -18,8 +19,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::security::stage::{
-    HOUR_MS, WithHeader, builder, end_of, endpoint, eventually, failed_login, log_in, refusal,
-    wait_for_text,
+    HOUR_MS, WithHeader, builder, end_of, endpoint, failed_login, log_in, refusal, wait_for_text,
 };
 
 const FIRST: Issuer = Issuer("first");

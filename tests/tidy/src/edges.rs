@@ -74,6 +74,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         &["highwater-access", "highwater-auth", "highwater-proto"],
     ),
     ("highwater-sqlite-example", &["highwater-client"]),
+    ("highwater-kit", &["highwater-broker"]),
     ("highwater-diagnosis", &["highwater-client"]),
     ("highwater-terminal", &[]),
     (
@@ -81,12 +82,13 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         &["highwater-client", "highwater-terminal"],
     ),
     ("highwater-streams-plan", &[]),
-    // The broker is for its tests only.
+    // The broker and the kit are for its tests only.
     (
         "highwater-streams",
         &[
             "highwater-broker",
             "highwater-client",
+            "highwater-kit",
             "highwater-proto",
             "highwater-streams-plan",
         ],
@@ -115,6 +117,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-mirror",
             "highwater-proto",
             // Only in tests.
+            "highwater-kit",
             "highwater-streams",
             "highwater-streams-plan",
             "highwater-formats",
@@ -140,6 +143,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-auth",
             "highwater-broker",
             "highwater-client",
+            "highwater-kit",
             "highwater-proto",
             "highwater-storage",
         ],
@@ -172,6 +176,8 @@ fn crates_depend_only_downward() {
         allowed.extend(layer.iter().map(|name| (name.clone(), below.clone())));
         below.extend(layer);
     }
+    // For its tests. No layer may use the kit, or its tests would wait for the whole broker.
+    below.push("highwater-kit".to_owned());
     allowed.insert("highwater-broker".to_owned(), below);
     let mut wrong = Vec::new();
     let mut seen = 0;

@@ -26,6 +26,7 @@ use highwater_auth::scram::{Hash, Verifier};
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::eventually;
 use highwater_proto::batch::Compression;
 use highwater_proto::{ApiError, Reason, v1};
 use tonic::transport::{Channel, Endpoint};

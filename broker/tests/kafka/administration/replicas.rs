@@ -1,39 +1,16 @@
 //! Assignments, reassignments and elections in a cluster of three.
 
-use std::net::TcpListener;
-use std::time::Duration;
-
-use futures::future::try_join_all;
+use highwater_kit::embedded::start_brokers;
+use highwater_kit::until;
 
 use super::*;
 
 async fn three_brokers() -> Vec<Broker> {
-    let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-    let seeds = listeners
-        .each_ref()
-        .map(|(id, listener)| format!("{id}@{}", listener.local_addr().unwrap()));
-    let starts = listeners.map(|(id, listener)| {
-        builder()
-            .broker_id(id)
-            .peer_listener(listener)
-            .seeds(seeds.join(","))
-            // A busy machine must not move leaders.
-            .configure(|config| config.cluster.missed_heartbeats = 15)
-            .start()
-    });
-    try_join_all(starts).await.unwrap()
-}
-
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let mut looks = tokio::time::interval(Duration::from_millis(20));
-    let waiting = async {
-        while !holds().await {
-            looks.tick().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), waiting)
-        .await
-        .unwrap();
+    // A busy machine must not move leaders.
+    start_brokers(3, |_| {
+        builder().configure(|config| config.cluster.missed_heartbeats = 15)
+    })
+    .await
 }
 
 /// The replicas of the partitions of the only topic.
@@ -97,7 +74,10 @@ async fn replicas_go_where_they_are_assigned_and_their_number_can_change() {
     ] {
         assert_eq!(reassign(&mut kafka, target, may_resize).await, expected);
     }
-    until(async || ongoing(&mut kafka).await.is_empty()).await;
+    until("the end of the move", async || {
+        ongoing(&mut kafka).await.is_empty()
+    })
+    .await;
     let too_few = add_partitions(&mut kafka, "a", 2, &[&[3]]).await;
     assert_eq!(too_few, ErrorCode::InvalidReplicaAssignment);
     assert_eq!(
@@ -107,7 +87,10 @@ async fn replicas_go_where_they_are_assigned_and_their_number_can_change() {
     for broker in &brokers {
         let mut kafka = Connection::to(broker).await;
         assert_eq!(replicas(&mut kafka).await, [[2, 1], [3, 1]]);
-        until(async || quorum(&mut kafka).await.current_voters.len() == 3).await;
+        until("three voters", async || {
+            quorum(&mut kafka).await.current_voters.len() == 3
+        })
+        .await;
     }
 }
 
@@ -117,14 +100,20 @@ async fn a_broker_without_a_replica_has_the_preferred_leader_elected() {
     let mut kafka = Connection::to(&brokers[2]).await;
     create(&mut kafka, assigned("a", &[(0, &[1, 2])])).await;
     let partition = async |kafka: &mut _| all_topics(kafka).await[0].partitions.remove(0);
-    until(async || partition(&mut kafka).await.isr_nodes.len() == 2).await;
+    until("two replicas in sync", async || {
+        partition(&mut kafka).await.isr_nodes.len() == 2
+    })
+    .await;
     let leader = partition(&mut kafka).await.leader_id;
     let follower = 3 - leader;
     assert_eq!(
         reassign(&mut kafka, Some(&[follower, leader]), false).await,
         ErrorCode::None
     );
-    until(async || elect(&mut kafka, 0, 0).await == ErrorCode::None).await;
+    until("an election", async || {
+        elect(&mut kafka, 0, 0).await == ErrorCode::None
+    })
+    .await;
     assert_eq!(partition(&mut kafka).await.leader_id, follower);
     for (election_type, index, expected) in [
         (0, 0, ErrorCode::ElectionNotNeeded),
@@ -156,7 +145,10 @@ async fn a_broker_that_is_down_stalls_a_move_to_it_but_not_the_feature_level() {
     };
     assert_eq!(ongoing(&mut kafka).await[0].partitions, [expected]);
     assert_eq!(reassign(&mut kafka, None, false).await, ErrorCode::None);
-    until(async || ongoing(&mut kafka).await.is_empty()).await;
+    until("the end of the move", async || {
+        ongoing(&mut kafka).await.is_empty()
+    })
+    .await;
     assert_eq!(replicas(&mut kafka).await, [[1]]);
 
     create(&mut kafka, assigned("__b", &[(0, &[1])])).await;

@@ -10,11 +10,12 @@ mod offsets;
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::eventually;
 use highwater_proto::v1::groups_service_client::GroupsServiceClient;
 use tonic::transport::Channel;
 
 use crate::kafka::connection::Connection;
-use crate::kafka::records::{self, eventually};
+use crate::kafka::records;
 
 /// Longer than any test.
 const TIMEOUT_MS: i32 = 600_000;

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use highwater_broker::Broker;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
+use highwater_kit::eventually;
 use highwater_proto::v1;
 use v1::TransactionFate;
 use v1::admin_service_client::AdminServiceClient;
@@ -15,7 +16,7 @@ use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::Producer;
 use crate::kafka::connection::Connection;
-use crate::kafka::records::{create, eventually, grpc};
+use crate::kafka::records::{create, grpc};
 use crate::kafka::replicas::{start_brokers, until_up};
 
 /// The first partition of this topic coordinates `g`. If there is a second, that coordinates `x`.

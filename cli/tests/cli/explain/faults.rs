@@ -120,7 +120,7 @@ async fn a_leader_that_cannot_be_reached_from_here() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_that_do_not_hear_each_other() {
-    let (cluster, passages) = Cluster::start_with_passages().await;
+    let (cluster, network) = Cluster::start_with_passages().await;
     let addresses = cluster.addresses();
     run(&addresses, &["topic", "create", "t", "-p", "1", "-r", "3"]).await;
     of_topic(&addresses, 0, "serving").await;
@@ -129,7 +129,7 @@ async fn replicas_that_do_not_hear_each_other() {
     for broker in admin.raw().metadata(&[]).await.unwrap().brokers {
         seek(async || admin.raw().describe_topic_on(&broker, "t").await.ok()).await;
     }
-    drop(passages);
+    drop(network);
     let said = of_topic(&addresses, 0, "election_overdue").await;
     assert!(said.contains("they have elected no leader for "), "{said}");
 }

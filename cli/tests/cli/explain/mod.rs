@@ -5,8 +5,6 @@ mod compaction;
 mod faults;
 mod group;
 mod producers;
-#[path = "../../../../broker/tests/cluster/reserved_port.rs"]
-mod reserved_port;
 mod scrub;
 mod silence;
 pub(crate) mod stage;

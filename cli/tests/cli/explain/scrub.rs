@@ -28,7 +28,7 @@ pub(super) fn damage(data: &Path) {
 }
 
 /// Three records on two brokers. The first broker that is returned has damage, the second is down.
-async fn damaged_and_down() -> (Cluster, usize, usize) {
+async fn damaged_and_down() -> (Cluster, u32, u32) {
     let mut cluster = Cluster::start().await;
     let all = cluster.addresses();
     run(&all, &["topic", "create", "t", "-p", "1", "-r", "2"]).await;
@@ -41,14 +41,16 @@ async fn damaged_and_down() -> (Cluster, usize, usize) {
     let whole = run(&all, &["cluster", "scrub", "t"]).await;
     let holders = whole.as_array().unwrap().iter();
     let holders = holders.filter(|row| row["replicas"] == 1 && row["bytes"] != 0);
-    let number = |row: &Value| usize::try_from(row["broker"].as_u64().unwrap()).unwrap();
+    let number = |row: &Value| u32::try_from(row["broker"].as_u64().unwrap()).unwrap();
     let [kept, gone] = holders.map(number).collect::<Vec<_>>()[..] else {
         panic!("two brokers hold it: {whole:#}");
     };
     let admin = client.admin();
     let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
     seek(async || {
-        let described = admin.raw().describe_topic_on(&brokers[kept - 1], "t");
+        let described = admin
+            .raw()
+            .describe_topic_on(&brokers[kept as usize - 1], "t");
         (described.await.ok()?.partitions[0].high_watermark == 3).then_some(())
     })
     .await;

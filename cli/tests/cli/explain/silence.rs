@@ -5,13 +5,14 @@ use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 
 use highwater_broker::Broker;
+use highwater_kit::ReservedPort;
+use highwater_kit::embedded::seed_list;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::reserved_port::ReservedPort;
-use super::stage::{Cluster, attempt, numbers, reserved_ports, run, seek};
+use super::stage::{Cluster, attempt, run, seek};
 
-/// In the environment of a process that is to be a broker: its number, and the ports of all.
+/// In the environment of a process that is to be a broker: its number, peer address and seeds.
 const BROKER: &str = "HIGHWATER_TEST_BROKER";
 
 /// What `cluster health` says of a broker that does not answer, if it does.
@@ -79,15 +80,15 @@ struct Processes {
     /// With the address of each.
     brokers: Vec<(Child, String)>,
     /// Where they listen for each other.
-    _ports: Vec<ReservedPort>,
+    _ports: [ReservedPort; 3],
 }
 
 impl Processes {
     /// Starts this program again, once for each of three brokers, and waits until all serve.
     fn start() -> Self {
-        let reserved = reserved_ports();
-        let ports: Vec<_> = numbers(&reserved).iter().map(u16::to_string).collect();
-        let started = (1..=3).map(|number| {
+        let ports = [(); 3].map(|()| ReservedPort::new());
+        let seeds = seed_list(ports.iter().map(ReservedPort::address));
+        let started = (1..).zip(&ports).map(|(number, port)| {
             let child = Command::new(std::env::current_exe().unwrap())
                 .args([
                     "--exact",
@@ -95,7 +96,7 @@ impl Processes {
                     "--ignored",
                 ])
                 .arg("--nocapture")
-                .env(BROKER, format!("{number} {}", ports.join(" ")))
+                .env(BROKER, format!("{number} {} {seeds}", port.address()))
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .spawn()
@@ -104,7 +105,7 @@ impl Processes {
         });
         let mut processes = Self {
             brokers: started.collect(),
-            _ports: reserved,
+            _ports: ports,
         };
         for (child, address) in &mut processes.brokers {
             let told = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -146,17 +147,15 @@ impl Drop for Processes {
 #[ignore = "other tests start it, as a process of its own"]
 async fn a_broker_of_another_test() {
     let told = std::env::var(BROKER).unwrap();
-    let mut numbers = told.split(' ').map(|number| number.parse::<u16>().unwrap());
-    let number = numbers.next().unwrap();
-    let ports: Vec<u16> = numbers.collect();
-    let seeds = ports.iter().zip(1..);
-    let seeds = seeds.map(|(port, number)| format!("{number}@127.0.0.1:{port}"));
+    let [number, address, seeds] = told.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{BROKER} is {told}");
+    };
     let directory = tempfile::tempdir().unwrap();
     let broker = Broker::builder()
-        .broker_id(number.into())
+        .broker_id(number.parse().unwrap())
         .data_dir(directory.path().join("data"))
-        .peer_address(format!("127.0.0.1:{}", ports[usize::from(number) - 1]))
-        .seeds(seeds.collect::<Vec<_>>().join(","))
+        .peer_address(address)
+        .seeds(seeds)
         .configure(|config| {
             config.shards.threads = 1;
             config.storage.journal_file_bytes = 1 << 20;

@@ -4,20 +4,19 @@
 use std::net::SocketAddr;
 use std::process::Output;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use highwater_broker::Broker;
 use highwater_broker::fs::{Fault, FsOperation, SimFs};
 use highwater_client::{Admin, Client, Moves, Record, TransactionOwner, TransactionState};
+use highwater_kit::PATIENCE;
+use highwater_kit::network::Network;
 use highwater_proto::v1::ReplicaStanding;
 use serde_json::{Value, json};
 
 use super::faults::is_stored;
 use super::scrub::{DAMAGED, damage};
-use super::stage::{Cluster, Passages, Stage, attempt, metric, of_topic, run, seek, until_says};
-
-/// What is waited for takes less than this, or never comes.
-const PATIENCE: Duration = Duration::from_secs(90);
+use super::stage::{Cluster, Stage, attempt, metric, of_topic, run, seek, until_says};
 
 /// A way in which partition 0 of `t` comes to take no records.
 #[derive(Clone, Copy, Debug)]
@@ -154,10 +153,26 @@ async fn all_tools_agree_on_each_way_in_which_a_partition_takes_no_records() {
     }
 }
 
+/// So many brokers, all of which are controllers, and the network between them.
+async fn cluster_of(brokers: u32) -> (Cluster, Network) {
+    if brokers == 3 {
+        return Cluster::start_with_passages().await;
+    }
+    let mut cluster = Cluster::new(brokers, brokers, |id, config| {
+        // So that the second replica of a partition goes to broker 4.
+        config.rack = if id == 4 { "b" } else { "a" }.to_owned();
+        config.groups.coordinators = 1;
+        config.cluster.controller_voters = config.cluster.seeds().len();
+    });
+    let network = cluster.network();
+    cluster.start_all(&Vec::from_iter(1..=brokers)).await;
+    (cluster, network)
+}
+
 /// Brokers in trouble.
 enum Scene {
     One(Box<Stage>),
-    Many(Cluster, #[expect(dead_code, reason = "kept open")] Passages),
+    Many(Cluster, #[expect(dead_code, reason = "kept open")] Network),
 }
 
 impl Row {
@@ -244,14 +259,14 @@ async fn provoke(way: Way) -> Scene {
         | Way::CacheLostAndDown => 3,
         _ => 5,
     };
-    let (mut cluster, passages) = Cluster::of(size).await;
+    let (mut cluster, network) = cluster_of(size).await;
     match way {
         // A move to 4 alone asks that broker just before, which leaves no time to cut it off.
         Way::OnlyReplicaMovesToTheDead => {
-            move_to_the_dead(&mut cluster, &passages, "1", "1,4").await;
+            move_to_the_dead(&mut cluster, &network, "1", "1,4").await;
         }
         Way::MajorityMovesToTheDead => {
-            move_to_the_dead(&mut cluster, &passages, "1,2,3", "1,4,5").await;
+            move_to_the_dead(&mut cluster, &network, "1,2,3", "1,4,5").await;
         }
         Way::OnlyLogDamaged => damage_the_only_log(&mut cluster).await,
         Way::OnlyReplicaDown => create_on(&cluster, "t", "3").await,
@@ -264,7 +279,7 @@ async fn provoke(way: Way) -> Scene {
             cluster.stop(3).await;
         }
         Way::OnlyReplicaDown => cluster.stop(3).await,
-        Way::CutOff => passages.close(&[1, 2, 3]),
+        Way::CutOff => network.close(&[1, 2, 3]),
         Way::CacheLostAndDown => lose_cache_and_broker(&mut cluster).await,
         Way::MajorityDown | Way::RebuildingAndDown | Way::RebuildingAndLost => {
             cluster.stop(2).await;
@@ -292,7 +307,7 @@ async fn provoke(way: Way) -> Scene {
             "{second}"
         );
     }
-    Scene::Many(cluster, passages)
+    Scene::Many(cluster, network)
 }
 
 async fn alone(way: Way) -> Stage {
@@ -366,7 +381,8 @@ async fn lose_cache_and_broker(cluster: &mut Cluster) {
     }
     cluster.stop(3).await;
     cluster.stop(2).await;
-    cluster.forget_clean_stop(2);
+    // It takes its stop for a power loss.
+    std::fs::remove_file(cluster.data_dir(2).join("run")).unwrap();
     cluster.restart(2).await;
 }
 
@@ -401,7 +417,7 @@ async fn damage_the_only_log(cluster: &mut Cluster) {
 }
 
 /// Starts a stopped broker with an empty disk. Returns what the command noted.
-async fn replace(cluster: &mut Cluster, broker: usize) -> String {
+async fn replace(cluster: &mut Cluster, broker: u32) -> String {
     let number = broker.to_string();
     let output = insist(&cluster.addresses(), &["cluster", "replace", &number]).await;
     cluster.lose_disk(broker);
@@ -411,7 +427,7 @@ async fn replace(cluster: &mut Cluster, broker: usize) -> String {
 
 /// Moves `t` with one record, and lets the new brokers die after they have caught up and before
 /// they hear of their promotion. That moment is short, so a miss is undone and tried again.
-async fn move_to_the_dead(cluster: &mut Cluster, passages: &Passages, from: &str, to: &str) {
+async fn move_to_the_dead(cluster: &mut Cluster, network: &Network, from: &str, to: &str) {
     create_on(cluster, "t", from).await;
     let address = cluster.addresses_of(&[1, 2, 3]);
     let client = Client::connect(&address).await.unwrap();
@@ -420,11 +436,7 @@ async fn move_to_the_dead(cluster: &mut Cluster, passages: &Passages, from: &str
     delivery.await.unwrap();
     let (admin, brokers) = (client.admin(), to.split(','));
     let to_ids: Vec<u32> = brokers.map(|id| id.parse().unwrap()).collect();
-    let new: Vec<_> = to_ids
-        .iter()
-        .map(|id| *id as usize)
-        .filter(|id| *id > 3)
-        .collect();
+    let new: Vec<_> = to_ids.iter().copied().filter(|id| *id > 3).collect();
     let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
     for _ in 0..20 {
         if from == "1" {
@@ -435,14 +447,14 @@ async fn move_to_the_dead(cluster: &mut Cluster, passages: &Passages, from: &str
         }
         let give_up_at = Instant::now() + PATIENCE;
         for broker in &new {
-            while !holds(&admin, &brokers[broker - 1], "t").await {
+            while !holds(&admin, &brokers[*broker as usize - 1], "t").await {
                 assert!(
                     Instant::now() < give_up_at,
                     "broker {broker} copies nothing"
                 );
             }
         }
-        passages.close(&new);
+        network.close(&new);
         let is_hit = seek(async || {
             let explained = printed(&attempt(&address, &["topic", "explain", "t"]).await);
             let said = explained[0]["explanation"].as_str()?;
@@ -450,7 +462,9 @@ async fn move_to_the_dead(cluster: &mut Cluster, passages: &Passages, from: &str
             let is_hit = plan.iter().any(|one| one.is_lossless || from == "1");
             let is_over = explained[0]["progress"] == "stuck" || said.contains("replicas move");
             let metadata = admin.raw().metadata(&[]).await.ok()?;
-            let is_known = new.iter().all(|id| !metadata.brokers[id - 1].alive);
+            let is_known = new
+                .iter()
+                .all(|id| !metadata.brokers[*id as usize - 1].alive);
             (is_hit || is_over && is_known).then_some(is_hit)
         })
         .await;
@@ -460,7 +474,7 @@ async fn move_to_the_dead(cluster: &mut Cluster, passages: &Passages, from: &str
             }
             return;
         }
-        passages.close(&[]);
+        network.close(&[]);
         if from == "1" {
             insist(&address, &["topic", "alter", "t", "-r", "1"]).await;
         }
@@ -481,8 +495,8 @@ async fn holds(admin: &Admin, broker: &highwater_proto::v1::Broker, topic: &str)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_to_dead_brokers_is_recovered_without_loss_and_leaves_nothing_behind() {
-    let (mut cluster, passages) = Cluster::of(5).await;
-    move_to_the_dead(&mut cluster, &passages, "1,2,3", "1,4,5").await;
+    let (mut cluster, network) = cluster_of(5).await;
+    move_to_the_dead(&mut cluster, &network, "1,2,3", "1,4,5").await;
     let address = cluster.addresses();
     for broker in ["4", "5"] {
         insist(&address, &["cluster", "replace", broker]).await;
@@ -524,7 +538,8 @@ async fn a_move_to_dead_brokers_is_recovered_without_loss_and_leaves_nothing_beh
     for broker in 1..=3 {
         cluster.stop(broker).await;
         cluster.restart(broker).await;
-        assert_eq!(cluster.logs_of(broker, topic_id), 1, "on broker {broker}");
+        let logs = std::fs::read_dir(cluster.data_dir(broker).join("topics").join(topic_id));
+        assert_eq!(logs.unwrap().count(), 1, "on broker {broker}");
     }
     let address = cluster.addresses();
     let read = insist(&address, &["consume", "t", "-e"]).await;
@@ -533,7 +548,7 @@ async fn a_move_to_dead_brokers_is_recovered_without_loss_and_leaves_nothing_beh
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cached_partition_that_waits_for_a_lost_broker_is_recovered() {
-    let (mut cluster, _passages) = Cluster::of(3).await;
+    let (mut cluster, _network) = cluster_of(3).await;
     create_on(&cluster, "t", "1,2,3").await;
     lose_cache_and_broker(&mut cluster).await;
     let address = cluster.addresses();
@@ -590,7 +605,7 @@ async fn a_recovery_names_its_user_and_its_partition_in_the_audit_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_names_the_transactions_that_it_cuts_and_commits_the_committed() {
-    let (mut cluster, _passages) = Cluster::of(5).await;
+    let (mut cluster, _network) = cluster_of(5).await;
     create_on(&cluster, "t", "1,2,3").await;
     let client = Client::connect(&cluster.addresses()).await.unwrap();
     let admin = client.admin();
@@ -602,7 +617,7 @@ async fn a_recovery_names_the_transactions_that_it_cuts_and_commits_the_committe
         .unwrap();
     let holders = &coordinator.partitions[0].replica_broker_ids;
     let doomed: Vec<_> = (1..=5).filter(|id| !holders.contains(id)).collect();
-    let survivor = holders[0] as usize;
+    let survivor = holders[0];
     let far = format!("{},{},{survivor}", doomed[0], doomed[1]);
     create_on(&cluster, "far", &far).await;
 
@@ -617,7 +632,9 @@ async fn a_recovery_names_the_transactions_that_it_cuts_and_commits_the_committe
     }
     let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
     seek(async || {
-        let described = admin.raw().describe_topic_on(&brokers[survivor - 1], "far");
+        let described = admin
+            .raw()
+            .describe_topic_on(&brokers[survivor as usize - 1], "far");
         (described.await.ok()?.partitions[0].high_watermark == 2).then_some(())
     })
     .await;
@@ -635,7 +652,7 @@ async fn a_recovery_names_the_transactions_that_it_cuts_and_commits_the_committe
     })
     .await;
     for broker in &doomed {
-        cluster.stop(*broker as usize).await;
+        cluster.stop(*broker).await;
     }
     cluster.restart(survivor).await;
     let address = cluster.addresses();

@@ -1,11 +1,11 @@
 //! Bad records, lost input and lost brokers.
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_broker::Broker;
 use highwater_client::{Header, NewTopic, Record};
+use highwater_kit::embedded::start_brokers;
 use highwater_streams::aggregate::{max, sum};
 use highwater_streams::{Client, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
@@ -204,21 +204,12 @@ async fn counts_are_right_after_one_of_three_brokers_is_lost_abruptly() {
 
 /// Two copies count words, and `lose` ends a broker in the middle.
 async fn count_on_three_brokers(lose: impl AsyncFnOnce(Broker)) {
-    let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-    let seeds = listeners
-        .each_ref()
-        .map(|(id, at)| format!("{id}@{}", at.local_addr().unwrap()))
-        .join(",");
-    let brokers = listeners.map(|(id, listener)| {
+    let broker = |_| {
         Broker::builder()
             .in_memory()
-            .broker_id(id)
-            .peer_listener(listener)
-            .seeds(&seeds)
             .configure(|config| config.cluster.missed_heartbeats = 20)
-            .start()
-    });
-    let mut cluster = Cluster::of(futures::future::try_join_all(brokers).await.unwrap(), 3).await;
+    };
+    let mut cluster = Cluster::of(start_brokers(3, broker).await, 3).await;
     let (first, mut second) = tokio::join!(
         cluster.start(word_count(app())),
         cluster.start(word_count(app()))

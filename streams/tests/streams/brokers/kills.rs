@@ -89,9 +89,9 @@ fn key_of(number: u64) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_copies_lose_nothing_and_repeat_nothing() {
-    let seed = setting("HIGHWATER_SEED", rand::random());
+    let seed: u64 = setting("HIGHWATER_SEED", rand::random());
     println!("HIGHWATER_SEED={seed}");
-    let kills = setting("HIGHWATER_STREAMS_KILLS", 4);
+    let kills: u64 = setting("HIGHWATER_STREAMS_KILLS", 4);
     futures::stream::iter(0..kills.div_ceil(KILLS_PER_RUN))
         .for_each_concurrent(PARALLEL_RUNS, |run| {
             let left = kills - run * KILLS_PER_RUN;

@@ -7,7 +7,6 @@ mod failures;
 mod kills;
 mod network;
 mod processes;
-mod proxy;
 mod stored_format;
 mod time;
 mod upgrades;
@@ -18,16 +17,8 @@ use std::time::Duration;
 
 use highwater_broker::Broker;
 use highwater_client::{Client, ConsumedRecord, Consumer, NewTopic, Producer, Record, StartOffset};
+use highwater_kit::{PATIENCE, in_time, setting};
 use highwater_streams::{App, Backend, Running, Status, Stream, Summary, Time, Topic, at};
-
-/// Only a test that hangs takes this long.
-const PATIENCE: Duration = Duration::from_mins(2);
-
-async fn in_time<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
-        .await
-        .expect("the test hangs")
-}
 
 async fn until(copy: &mut Running, holds: impl Fn(&Status) -> bool) {
     let deadline = tokio::time::Instant::now() + PATIENCE;
@@ -98,10 +89,6 @@ fn assert_numbers(mut found: Vec<u64>, count: u64) {
     found.sort_by_key(|number| number % 10);
     expected.sort_by_key(|number| number % 10);
     assert_eq!(found, expected);
-}
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
 
 /// Brokers with the topic `in`.

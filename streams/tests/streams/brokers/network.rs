@@ -4,13 +4,29 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use highwater_broker::Broker;
+use highwater_kit::ReservedPort;
+use highwater_kit::network::Network;
 use highwater_streams::{App, Status, Topic};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::proxy::Proxy;
 use super::{Cluster, app, assert_numbers, in_time, pair, runs, send_numbers, setting, until};
 use crate::fixture::{minutes, seconds};
+
+/// A broker that its clients reach through a network.
+async fn behind_proxy(partitions: u32) -> (Arc<Network>, Cluster) {
+    let port = ReservedPort::new();
+    let network = Network::new(&[(1, port.address())].into()).unwrap();
+    let door = network.door(1).to_string();
+    let broker = Broker::builder().in_memory().address(port.address());
+    let broker = broker.configure(|config| config.server.client.advertised.clone_from(&door));
+    let brokers = vec![broker.start().await.unwrap()];
+    (
+        Arc::new(network),
+        Cluster::at(&door, brokers, partitions).await,
+    )
+}
 
 /// Repartitions numbers, and writes each with the count of its key so far.
 fn counting(app: App, on_number: impl Fn(u64) + Send + Sync + 'static) -> App {
@@ -43,16 +59,16 @@ async fn cuts_during_commits_lose_nothing_and_repeat_nothing() {
     println!("HIGHWATER_SEED={seed}");
     let (mut random, cuts) = (
         StdRng::seed_from_u64(seed),
-        setting("HIGHWATER_STREAMS_CUTS", 8),
+        setting("HIGHWATER_STREAMS_CUTS", 8_u64),
     );
-    let (proxy, cluster) = Proxy::with_cluster(2).await;
+    let (proxy, cluster) = behind_proxy(2).await;
     let mut copy = cluster.start(counting(app(), drop)).await;
     until(&mut copy, runs(4)).await;
     let mut output = cluster.follow("out").await;
     for cut in 0..cuts {
         let numbers = cut * NUMBERS_PER_CUT..(cut + 1) * NUMBERS_PER_CUT;
         send_numbers(&cluster.producer, numbers.clone()).await;
-        in_time(proxy.cut_after(random.random_range(0..16))).await;
+        in_time(proxy.break_after(random.random_range(0..16))).await;
         for _ in numbers {
             tokio::select! {
                 record = in_time(output.recv()) => drop(record.unwrap()),
@@ -66,8 +82,8 @@ async fn cuts_during_commits_lose_nothing_and_repeat_nothing() {
 
 #[tokio::test]
 async fn a_commit_that_is_held_up_beyond_the_session_counts_once() {
-    let (proxy, cluster) = Proxy::with_cluster(1).await;
-    let (network, stalled) = (proxy.clone(), Arc::new(std::sync::Once::new()));
+    let (proxy, cluster) = behind_proxy(1).await;
+    let (network, stalled) = (Arc::clone(&proxy), Arc::new(std::sync::Once::new()));
     let once = Arc::clone(&stalled);
     let app = counting(app().session_timeout(seconds(3)), move |number| {
         if number == 10 {
@@ -95,12 +111,12 @@ async fn a_commit_that_is_held_up_beyond_the_session_counts_once() {
 #[tokio::test]
 async fn processing_stops_while_the_output_takes_nothing() {
     const RECORDS: u64 = 5000;
-    let (proxy, cluster) = Proxy::with_cluster(1).await;
+    let (proxy, cluster) = behind_proxy(1).await;
     send_numbers(&cluster.producer, 0..RECORDS).await;
     // Only the size of the results makes this app commit.
     let app = app().commit_every(minutes(60)).session_timeout(minutes(2));
     let processed = Arc::new(AtomicU64::new(0));
-    let (network, counter) = (proxy.clone(), Arc::clone(&processed));
+    let (network, counter) = (Arc::clone(&proxy), Arc::clone(&processed));
     let large = app.stream(&Topic::<(), _>::text("in")).map(move |_| {
         if counter.fetch_add(1, Ordering::SeqCst) == 0 {
             network.set_stalled(true);

@@ -11,7 +11,7 @@ mod wanderer;
 use std::path::Path;
 
 use highwater_proto::Reason;
-use highwater_tests::checker::{Circumstances, check};
+use highwater_tests::checker::{Circumstances, judge};
 use highwater_tests::workload::client_run::ClientRun;
 use readers::Readers;
 use scene::{Scene, Version};
@@ -85,10 +85,7 @@ fn roll_forth_and_back(mut scene: Scene, use_features: impl Fn(&Scene, &str)) {
 
     run.wait_for_acks(RECORDS).unwrap();
     let (history, finals) = run.finish().unwrap();
-    let verdict = check(&history.ledger(), &finals, &Circumstances::default());
-    println!("{}", verdict.summary);
-    verdict.assert_clean();
-    let summary = verdict.summary;
+    let summary = judge(&history, &finals, &Circumstances::default());
     assert_eq!(summary.unknown, 0, "every record was delivered: {summary}");
     assert_eq!(summary.acked, summary.final_records, "{summary}");
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_client::{Admin, Client, NewTopic};
-use highwater_tests::cluster::Cluster;
-use highwater_tests::process::Setup;
+use highwater_kit::cluster::Cluster;
+use highwater_kit::process::Setup;
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::places;
 use tempfile::TempDir;

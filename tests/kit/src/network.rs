@@ -1,5 +1,5 @@
-//! The network between the brokers of a cluster: it can be cut, slowed down and broken, in one
-//! direction or in both.
+//! The network between the brokers of a cluster, or between a broker and its clients: it can be
+//! cut, slowed down and broken, in one direction or in both.
 //!
 //! Each broker has a *door*, an address that the others use instead of its own. The door forwards
 //! the bytes to the broker. It identifies the caller by the process that owns the other end of the
@@ -9,6 +9,10 @@
 //! A *way* leads from one broker to another and carries the bytes of that direction on all
 //! connections between the two, whichever broker opened them. While a way is cut, bytes wait. They
 //! arrive when it is healed, like TCP retransmissions, and no connection gets an error.
+//!
+//! Clients, and brokers in the test's process, cannot be told apart, so their bytes take no way.
+//! [`Network::close`], [`Network::set_stalled`] and [`Network::break_after`] act on the doors, and
+//! so on every caller.
 //!
 //! Left out: loss, duplicates and reordering of packets, which TCP hides.
 
@@ -43,10 +47,32 @@ struct Condition {
     breaks: u64,
 }
 
+/// How the doors are, for every caller.
+#[derive(Default)]
+struct Doors {
+    /// The brokers to which no connection leads.
+    closed: Vec<u32>,
+    is_stalled: bool,
+    chunks_until_break: Option<u32>,
+    /// How often all connections were broken.
+    breaks: u64,
+}
+
+impl Doors {
+    /// Returns whether all connections break at this chunk.
+    fn count_chunk(&mut self) -> bool {
+        let is_break = self.chunks_until_break == Some(0);
+        self.chunks_until_break = self.chunks_until_break.and_then(|left| left.checked_sub(1));
+        self.breaks += u64::from(is_break);
+        is_break
+    }
+}
+
 /// A way, by the numbers of its brokers.
 type Way = (u32, u32);
 
 struct Shared {
+    doors: watch::Sender<Doors>,
     ways: BTreeMap<Way, watch::Sender<Condition>>,
     /// The ways of callers that are not brokers: always open.
     elsewhere: watch::Sender<Condition>,
@@ -58,7 +84,7 @@ struct Shared {
     connections: Mutex<Vec<Weak<Connection>>>,
 }
 
-/// See the module. Dropping it closes all doors.
+/// A proxy in front of each broker, on a thread of its own. Dropping it closes all doors.
 pub struct Network {
     shared: Arc<Shared>,
     doors: BTreeMap<u32, SocketAddr>,
@@ -80,6 +106,7 @@ impl Network {
         let numbers = || brokers.keys().copied();
         let ways = numbers().flat_map(|from| numbers().map(move |to| (from, to)));
         let shared = Arc::new(Shared {
+            doors: watch::Sender::default(),
             ways: ways.map(|way| (way, watch::Sender::default())).collect(),
             elsewhere: watch::Sender::default(),
             processes: Mutex::default(),
@@ -88,7 +115,11 @@ impl Network {
         });
         let mut doors = BTreeMap::new();
         for (broker, address) in brokers {
-            let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
+            // The caller may be in another runtime, where it must not block on this one.
+            let _context = runtime.enter();
+            let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+            listener.set_nonblocking(true)?;
+            let listener = TcpListener::from_std(listener)?;
             let door = listener.local_addr()?;
             runtime.spawn(serve_door(Arc::clone(&shared), listener, *broker, *address));
             doors.insert(*broker, door);
@@ -163,6 +194,29 @@ impl Network {
         );
     }
 
+    /// Ends the connections to these brokers, new ones too, and opens the doors of all others.
+    pub fn close(&self, brokers: &[u32]) {
+        let doors = &self.shared.doors;
+        doors.send_modify(|doors| doors.closed = brokers.to_vec());
+    }
+
+    /// While it is stalled, connections stay open and carry nothing.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        let doors = &self.shared.doors;
+        doors.send_modify(|doors| doors.is_stalled = is_stalled);
+    }
+
+    /// Lets so many chunks of bytes pass, loses the next, and breaks all connections.
+    pub async fn break_after(&self, chunks: u32) {
+        let shared = &self.shared;
+        shared
+            .doors
+            .send_modify(|doors| doors.chunks_until_break = Some(chunks));
+        shared
+            .until_doors(|doors| doors.chunks_until_break.is_none())
+            .await;
+    }
+
     fn change(&self, wanted: impl Fn(Way) -> bool, change: impl Fn(&mut Condition)) {
         self.shared.touch();
         for (way, condition) in &self.shared.ways {
@@ -191,6 +245,10 @@ impl Drop for Network {
 }
 
 impl Shared {
+    async fn until_doors(&self, holds: impl FnMut(&Doors) -> bool) {
+        drop(self.doors.subscribe().wait_for(holds).await);
+    }
+
     fn way(&self, from: Option<u32>, to: Option<u32>) -> watch::Receiver<Condition> {
         let known = from.zip(to).and_then(|way| self.ways.get(&way));
         known.unwrap_or(&self.elsewhere).subscribe()
@@ -318,8 +376,14 @@ async fn serve_door(shared: Arc<Shared>, listener: TcpListener, broker: u32, add
         });
         shared.note(&connection);
         tokio::spawn(async move {
-            // Failures of a connection are for those who use it: both ends are closed.
-            let _ = carry(stream, address, &connection).await;
+            let breaks = connection.shared.doors.borrow().breaks;
+            let is_ended = |doors: &Doors| doors.breaks > breaks || doors.closed.contains(&broker);
+            tokio::select! {
+                biased;
+                () = connection.shared.until_doors(is_ended) => {}
+                // Failures of a connection are for those who use it: both ends are closed.
+                _ = carry(stream, address, &connection) => {}
+            }
         });
     }
 }
@@ -379,7 +443,9 @@ async fn pass(
                 tokio::time::sleep_until(read_at + delay).await;
                 connection.opened(direction).await?;
             }
-            if bytes.is_empty() {
+            let shared = &connection.shared;
+            shared.until_doors(|doors| !doors.is_stalled).await;
+            if bytes.is_empty() || shared.doors.send_if_modified(Doors::count_chunk) {
                 break;
             }
             to.write_all(&bytes).await?;
@@ -395,8 +461,8 @@ async fn pass(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::in_time;
 
-    const SOON: Duration = Duration::from_secs(10);
     /// Long enough for a byte that passes all the same.
     const NOTHING_COMES: Duration = Duration::from_millis(100);
 
@@ -411,10 +477,9 @@ mod tests {
     impl Pair {
         async fn new() -> Self {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let nowhere = SocketAddr::from(([127, 0, 0, 1], 9));
+            let nowhere = crate::ReservedPort::new().address();
             let brokers = BTreeMap::from([(1, nowhere), (2, listener.local_addr().unwrap())]);
-            let network = tokio::task::spawn_blocking(move || Network::new(&brokers));
-            let network = network.await.unwrap().unwrap();
+            let network = Network::new(&brokers).unwrap();
             network.set_process(1, Some(std::process::id()));
             let mut near = TcpStream::connect(network.door(2)).await.unwrap();
             let (mut far, _) = listener.accept().await.unwrap();
@@ -430,8 +495,11 @@ mod tests {
     }
 
     async fn arrives(to: &mut TcpStream) {
-        let read = tokio::time::timeout(SOON, to.read_u8()).await;
-        assert_eq!(read.expect("in time").unwrap(), b'x');
+        assert_eq!(in_time(to.read_u8()).await.unwrap(), b'x');
+    }
+
+    async fn ends(end: &mut TcpStream) {
+        assert_eq!(in_time(end.read(&mut [0])).await.unwrap(), 0);
     }
 
     async fn is_held(from: &mut TcpStream, to: &mut TcpStream) {
@@ -474,10 +542,33 @@ mod tests {
     async fn broken_connections_end_on_both_sides() {
         let mut pair = Pair::new().await;
         pair.network.break_connections(2, 1);
-        for end in [&mut pair.near, &mut pair.far] {
-            let read = tokio::time::timeout(SOON, end.read_u8()).await;
-            assert!(read.expect("in time").is_err());
-        }
+        ends(&mut pair.near).await;
+        ends(&mut pair.far).await;
+    }
+
+    #[tokio::test]
+    async fn a_closed_door_ends_old_and_new_connections() {
+        let mut pair = Pair::new().await;
+        pair.network.close(&[1]);
+        passes(&mut pair.near, &mut pair.far).await;
+        pair.network.close(&[2]);
+        ends(&mut pair.near).await;
+        ends(&mut pair.far).await;
+        ends(&mut TcpStream::connect(pair.network.door(2)).await.unwrap()).await;
+    }
+
+    #[tokio::test]
+    async fn a_stall_holds_bytes_and_a_break_loses_the_chunk_that_it_counted_to() {
+        let mut pair = Pair::new().await;
+        pair.network.set_stalled(true);
+        is_held(&mut pair.near, &mut pair.far).await;
+        pair.network.set_stalled(false);
+        arrives(&mut pair.far).await;
+        tokio::join!(biased; pair.network.break_after(1), async {
+            passes(&mut pair.near, &mut pair.far).await;
+            pair.near.write_all(b"x").await.unwrap();
+            ends(&mut pair.far).await;
+        });
     }
 
     #[tokio::test]
@@ -491,7 +582,6 @@ mod tests {
                 .is_err()
         );
         pair.network.heal();
-        let read = tokio::time::timeout(SOON, pair.far.read_u8()).await;
-        assert!(read.expect("in time").is_err());
+        ends(&mut pair.far).await;
     }
 }

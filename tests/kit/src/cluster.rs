@@ -7,8 +7,10 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result};
 use rustix::process::Signal;
 
+use crate::ReservedPort;
+use crate::embedded::seed_list;
 use crate::network::Network;
-use crate::process::{Broker, Setup, free_address};
+use crate::process::{Broker, Setup};
 
 /// Brokers with the numbers 1, 2 and so on. Dropping it kills their processes.
 ///
@@ -17,7 +19,7 @@ use crate::process::{Broker, Setup, free_address};
 pub struct Cluster {
     brokers: BTreeMap<u32, Broker>,
     /// Where each listens for the others.
-    behind_doors: BTreeMap<u32, SocketAddr>,
+    behind_doors: BTreeMap<u32, ReservedPort>,
     network: Network,
 }
 
@@ -36,10 +38,15 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::new`].
     pub fn of_each(count: u32, setup: impl Fn(u32) -> Setup) -> Result<Self> {
-        let behind_doors = (1..=count)
-            .map(|number| Ok((number, free_address()?)))
-            .collect::<Result<BTreeMap<_, _>>>()?;
-        let network = Network::new(&behind_doors)?;
+        let behind_doors: BTreeMap<_, _> = (1..=count)
+            .map(|number| (number, ReservedPort::new()))
+            .collect();
+        let ports = behind_doors.iter();
+        let network = Network::new(
+            &ports
+                .map(|(number, port)| (*number, port.address()))
+                .collect(),
+        )?;
         let mut cluster = Self {
             brokers: BTreeMap::new(),
             behind_doors,
@@ -73,7 +80,10 @@ impl Cluster {
         setup
             .clone()
             .set("broker_id", number)
-            .set("server.peer.address", quoted(&self.behind_doors[&number]))
+            .set(
+                "server.peer.address",
+                quoted(&self.behind_doors[&number].address()),
+            )
             .set("server.peer.advertised", quoted(&self.network.door(number)))
             .set("cluster.seeds", quoted(&self.seeds()))
     }
@@ -81,9 +91,11 @@ impl Cluster {
     /// The list of seeds that each broker is given.
     #[must_use]
     pub fn seeds(&self) -> String {
-        let seeds = self.behind_doors.keys();
-        let seeds = seeds.map(|number| format!("{number}@{}", self.network.door(*number)));
-        seeds.collect::<Vec<_>>().join(",")
+        seed_list(
+            self.behind_doors
+                .keys()
+                .map(|number| self.network.door(*number)),
+        )
     }
 
     /// The numbers of the brokers.

@@ -4,23 +4,23 @@
 //! wrote about itself. The folder goes when the test succeeds; when it fails, it is kept and the
 //! end of the broker's log is printed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use rand::Rng as _;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+
+use crate::ReservedPort;
 
 /// A broker that is not there by then is not coming.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,9 +30,6 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const READY: &str = "ready ";
 /// Lines of the log that are printed when a test fails.
 const LOG_TAIL_LINES: usize = 60;
-/// Ports that the operating system does not give to outgoing connections, so that a broker finds
-/// its own again.
-const PORTS: std::ops::Range<u16> = 10_000..32_000;
 
 /// How to run a broker.
 #[derive(Clone, Debug)]
@@ -100,8 +97,8 @@ pub struct Broker {
     setup: Setup,
     folder: Option<tempfile::TempDir>,
     data_dir: PathBuf,
-    address: SocketAddr,
-    http_address: SocketAddr,
+    port: ReservedPort,
+    http_port: ReservedPort,
     starts: u32,
     running: Option<Running>,
 }
@@ -132,8 +129,8 @@ impl Broker {
             setup,
             data_dir,
             folder: Some(folder),
-            address: free_address()?,
-            http_address: free_address()?,
+            port: ReservedPort::new(),
+            http_port: ReservedPort::new(),
             starts: 0,
             running: None,
         })
@@ -152,13 +149,13 @@ impl Broker {
     /// Where clients find it, whether or not it runs.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.port.address()
     }
 
     /// Where it serves probes and metrics while it runs.
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
-        self.http_address
+        self.http_port.address()
     }
 
     /// Number of the process, while there is one.
@@ -402,8 +399,8 @@ impl Broker {
     fn write_config(&self) -> Result<PathBuf> {
         let mut text = String::new();
         writeln!(text, "data_dir = {:?}", self.data_dir)?;
-        writeln!(text, "server.client.address = \"{}\"", self.address)?;
-        writeln!(text, "server.http.address = \"{}\"", self.http_address)?;
+        writeln!(text, "server.client.address = \"{}\"", self.address())?;
+        writeln!(text, "server.http.address = \"{}\"", self.http_address())?;
         for (key, value) in &self.setup.settings {
             writeln!(text, "{key} = {value}")?;
         }
@@ -446,21 +443,6 @@ fn forward_lines(stdout: ChildStdout, lines: &Sender<String>) {
             return;
         }
     }
-}
-
-/// An address without a listener that no other test of this process gets.
-pub(crate) fn free_address() -> Result<SocketAddr> {
-    const ATTEMPTS: u32 = 1_000;
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut taken = TAKEN.lock().expect("nobody panics with the lock");
-    for _ in 0..ATTEMPTS {
-        let port = rand::rng().random_range(PORTS);
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        if TcpListener::bind(address).is_ok() && taken.insert(port) {
-            return Ok(address);
-        }
-    }
-    bail!("no free port among {PORTS:?}")
 }
 
 #[cfg(test)]

@@ -10,13 +10,16 @@ use socket2::{Domain, Socket, Type};
 /// The socket is bound and never listens: the kernel then gives the port to no connection and to
 /// nobody who asks for any port. That others may bind it beside is so on Linux only; elsewhere it
 /// is given back at once.
-pub(crate) struct ReservedPort {
+#[derive(Debug)]
+pub struct ReservedPort {
     address: SocketAddr,
     _held: Option<Socket>,
 }
 
 impl ReservedPort {
-    pub(crate) fn new() -> Self {
+    /// Reserves any free port.
+    #[expect(clippy::new_without_default, reason = "no two are alike")]
+    pub fn new() -> Self {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.set_reuse_address(true).unwrap();
         socket
@@ -29,7 +32,8 @@ impl ReservedPort {
         }
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
+    /// Where to listen.
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 }

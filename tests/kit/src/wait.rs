@@ -1,0 +1,71 @@
+//! Waiting for what no message tells of. Each function panics after [`PATIENCE`], with the place of
+//! its caller.
+
+use std::panic::Location;
+use std::time::{Duration, Instant};
+
+/// Only a test that hangs waits this long, even on a busy machine.
+pub const PATIENCE: Duration = Duration::from_mins(2);
+
+/// The pause between two looks. It is short at first, so that a passing state is seen, and longer
+/// when things are slow: brokers need the processor meanwhile.
+fn pause(began: Instant) -> Duration {
+    (began.elapsed() / 20).clamp(Duration::from_millis(10), Duration::from_millis(50))
+}
+
+/// The output of a future that must end.
+#[track_caller]
+pub fn in_time<T>(future: impl Future<Output = T>) -> impl Future<Output = T> {
+    wait_on("what is awaited", future)
+}
+
+/// As [`in_time`], for a future that its place alone does not identify.
+#[track_caller]
+pub fn wait_on<T>(what: &str, future: impl Future<Output = T>) -> impl Future<Output = T> {
+    let caller = Location::caller();
+    async move {
+        let waited = tokio::time::timeout(PATIENCE, future).await;
+        waited.unwrap_or_else(|_| panic!("waited in vain for {what} at {caller}"))
+    }
+}
+
+/// Looks until there is something.
+#[track_caller]
+pub fn eventually<T>(look: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
+    in_time(poll(look))
+}
+
+/// Looks until something holds.
+#[track_caller]
+pub fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    wait_on(what, poll(async move || holds().await.then_some(())))
+}
+
+async fn poll<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = look().await {
+            return found;
+        }
+        tokio::time::sleep(pause(began)).await;
+    }
+}
+
+/// As [`eventually`], outside of a runtime. Blocks.
+#[track_caller]
+pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        std::thread::sleep(pause(began));
+    }
+}
+
+/// As [`until`], outside of a runtime. Blocks.
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()));
+}
