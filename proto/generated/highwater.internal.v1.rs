@@ -4981,6 +4981,9 @@ pub struct MeasuredLag {
     /// record, it has no timestamp, or it cannot be read.
     #[prost(int64, optional, tag = "2")]
     pub next_timestamp_ms: ::core::option::Option<i64>,
+    /// The first offset that the partition holds. Brokers of older versions leave it out.
+    #[prost(uint64, tag = "3")]
+    pub log_start_offset: u64,
 }
 /// A leader asks how far its followers have compacted their logs.
 #[derive(Clone, PartialEq, ::prost::Message)]

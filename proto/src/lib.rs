@@ -7,6 +7,7 @@ mod codec;
 pub mod election;
 mod error;
 mod ids;
+pub mod lag;
 mod re2;
 mod reason;
 pub mod transaction;

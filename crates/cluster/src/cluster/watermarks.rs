@@ -165,7 +165,8 @@ fn measure_lag(
         return None;
     }
     let (shared, log) = (&partition.shared, &partition.log);
-    let from = Offset(question.offset).max(log.start());
+    let start = log.start();
+    let from = Offset(question.offset).max(start);
     let mut upto = shared.high_watermark();
     // Offsets after the last record do not count as lag.
     if shared.last_stable_offset() == upto
@@ -183,6 +184,7 @@ fn measure_lag(
         }
     };
     Some(wire::MeasuredLag {
+        log_start_offset: start.0,
         high_watermark: upto.0,
         next_timestamp_ms: next_timestamp_ms.filter(|timestamp_ms| *timestamp_ms >= 0),
     })

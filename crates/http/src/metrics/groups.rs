@@ -47,8 +47,8 @@ impl Groups {
             group: Lag {
                 records: catalog.gauges(
                     "highwater_group_lag_records",
-                    "Records that the group has not committed yet, in the partitions that it \
-                     committed to and that have leaders",
+                    "Records that are there and that the group has not committed yet, in the \
+                     partitions that it committed to and that have leaders",
                     &["group"],
                 ),
                 seconds: catalog.real_gauges(

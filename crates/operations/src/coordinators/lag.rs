@@ -1,7 +1,7 @@
 //! Consumer lag metrics for the groups that this broker coordinates.
 //!
 //! Lag is measured on demand, with no leader-local state, so it stays correct across leader
-//! changes. Partition leaders report their end offset and the age of the first record that the
+//! changes. Partition leaders report their offsets and the age of the first record that the
 //! group has not committed. If a leader does not answer, nothing is reported for its partition,
 //! rather than a stale value.
 
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use highwater_cluster::{MAX_QUESTIONS, measure_lags};
 use highwater_coordinator::{self as coordinator, Command};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, TopicIdPartition};
+use highwater_proto::{BrokerId, TopicIdPartition, lag};
 use tokio::sync::Mutex;
 use wire::watermark_service_client::WatermarkServiceClient;
 
@@ -28,7 +28,7 @@ pub struct PartitionLag {
     pub group: String,
     pub topic: String,
     pub partition: u32,
-    /// Records that are not committed yet. It is a difference of offsets, so those that were
+    /// Records that are there and unread. It is a difference of offsets, so those that were
     /// aborted, compacted or skipped before the last record count too.
     pub records: u64,
     /// The age of the oldest of them, or 0 if there is none. `None` if it has no timestamp or
@@ -165,7 +165,8 @@ impl Coordinators {
     fn lag(&self, committed: &Committed, measured: wire::MeasuredLag) -> Option<PartitionLag> {
         let image = self.partitions.cluster.image();
         let topic = image.topic(committed.partition.topic)?;
-        let records = measured.high_watermark.saturating_sub(committed.offset);
+        let held = measured.log_start_offset..measured.high_watermark;
+        let records = lag::records(Some(committed.offset), held);
         let seconds = match (records, measured.next_timestamp_ms) {
             (0, _) => Some(0.0),
             (_, then_ms) => then_ms.map(seconds_since),

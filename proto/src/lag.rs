@@ -1,0 +1,32 @@
+//! The lag of a consumer group in a partition: the records that are there and unread.
+
+use std::ops::Range;
+
+/// The offsets that a group has yet to read, of those that a partition holds. Without a commit, or
+/// with one whose records are deleted, these are all.
+#[must_use]
+pub fn unread(committed: Option<u64>, held: Range<u64>) -> Range<u64> {
+    let next = committed.unwrap_or(0).max(held.start);
+    next.min(held.end)..held.end
+}
+
+/// The number of [`unread`] offsets.
+#[must_use]
+pub fn records(committed: Option<u64>, held: Range<u64>) -> u64 {
+    let unread = unread(committed, held);
+    unread.end - unread.start
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_records_that_are_there_count() {
+        for (committed, lag) in [(None, 10), (Some(4), 10), (Some(15), 5), (Some(25), 0)] {
+            assert_eq!(records(committed, 10..20), lag, "{committed:?}");
+        }
+        // A trim between the two lookups puts the start behind the end.
+        assert_eq!(records(Some(4), Range { start: 30, end: 20 }), 0);
+    }
+}
