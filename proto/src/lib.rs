@@ -6,6 +6,7 @@ pub mod batch;
 mod codec;
 pub mod election;
 mod error;
+mod finding;
 mod ids;
 pub mod lag;
 mod re2;
@@ -48,6 +49,7 @@ pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 
 pub use codec::{SizedCodec, SizedEncoder};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
+pub use finding::FindingReason;
 pub use ids::{
     BrokerId, Offset, PartitionIndex, ProducerEpoch, ProducerId, ReplicaId, Sequence, TopicId,
     TopicIdPartition, TopicPartition,

@@ -494,6 +494,7 @@ async fn unless_aborted(abort: CancellationToken, work: impl Future<Output = ()>
 mod tests {
     use highwater_consensus::ShardOperation;
     use highwater_controller::{CONTROLLER_GROUP, FOUNDING_REPLICA};
+    use highwater_proto::FindingReason;
 
     use super::*;
 
@@ -509,7 +510,9 @@ mod tests {
         let told = async {
             loop {
                 let mut findings = node.health.findings().into_iter();
-                if let Some(told) = findings.find(|one| one.reason == "CONTROLLER_FAILED") {
+                if let Some(told) =
+                    findings.find(|one| one.reason == FindingReason::ControllerFailed)
+                {
                     return told;
                 }
                 tokio::task::yield_now().await;

@@ -50,7 +50,7 @@ pub(super) fn health_state(state: HealthState) -> v1::HealthState {
 pub(super) fn health_finding(finding: HealthFinding) -> v1::HealthFinding {
     v1::HealthFinding {
         state: health_state(finding.state).into(),
-        reason: finding.reason,
+        reason: finding.reason.to_string(),
         message: finding.message,
         since_ms: finding.since_ms,
     }

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use highwater_consensus::now_ms;
+use highwater_proto::FindingReason;
 use highwater_storage::mutex::lock;
 use highwater_storage::{LogId, Store};
 pub use log_finding::{Help, LogFinding, Trouble};
@@ -281,7 +282,11 @@ impl Health {
                 "the data directory failed: {reason}. The broker acknowledges nothing any more; \
                  reads continue. Check the disk, then restart the broker"
             );
-            let failed = finding(HealthState::Critical, "DIRECTORY_FAILED", message);
+            let failed = finding(
+                HealthState::Critical,
+                FindingReason::DirectoryFailed,
+                message,
+            );
             found.insert(0, (None, failed));
         }
         let space = self.store.space();
@@ -292,7 +297,7 @@ impl Health {
                  topics; writes resume automatically",
                 space.free_bytes, space.floor_bytes
             );
-            let full = finding(HealthState::Critical, "DISK_FULL", message);
+            let full = finding(HealthState::Critical, FindingReason::DiskFull, message);
             found.push((None, full));
         }
         if let Some(waited) = self.store.journal_full_for()
@@ -303,7 +308,10 @@ impl Health {
                  room; they resume automatically. Check the disk, and what else uses it",
                 waited.as_secs()
             );
-            found.push((None, finding(HealthState::Warning, "JOURNAL_FULL", message)));
+            found.push((
+                None,
+                finding(HealthState::Warning, FindingReason::JournalFull, message),
+            ));
         }
         first_found.date_all(&mut found, now_ms());
         found.into_iter().map(|(_, finding)| finding).collect()
@@ -329,7 +337,7 @@ impl Health {
         findings.extend(unknown.iter().map(|(log, replica)| {
             finding(
                 HealthState::Warning,
-                "UNKNOWN_REPLICA",
+                FindingReason::UnknownReplica,
                 format!(
                     "{replica} is here and no topic of the cluster has it. It is kept; remove \
                     {}/topics/*/*-{log} by hand when it is not needed",
@@ -341,7 +349,7 @@ impl Health {
         findings.extend(failed.iter().map(|replica| {
             finding(
                 HealthState::Critical,
-                "REPLICA_NOT_STARTED",
+                FindingReason::ReplicaNotStarted,
                 format!(
                     "{replica}. The broker retries periodically; the other partitions are served"
                 ),
@@ -374,8 +382,7 @@ pub enum HealthState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthFinding {
     pub state: HealthState,
-    /// Stable name, such as `DISK_FULL`.
-    pub reason: String,
+    pub reason: FindingReason,
     /// A human-readable description of the problem, its location and its fix.
     pub message: String,
     /// When it was first found, in milliseconds since the Unix epoch, where that is known.
@@ -383,10 +390,10 @@ pub struct HealthFinding {
 }
 
 /// Creates a finding.
-pub fn finding(state: HealthState, reason: &str, message: String) -> HealthFinding {
+pub fn finding(state: HealthState, reason: FindingReason, message: String) -> HealthFinding {
     HealthFinding {
         state,
-        reason: reason.to_owned(),
+        reason,
         message,
         since_ms: None,
     }

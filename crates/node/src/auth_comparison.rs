@@ -8,6 +8,7 @@ use futures::future::join_all;
 use highwater_cluster::peer::{Peers, describe};
 use highwater_config::AuthConfig;
 use highwater_net::health::{Health, HealthState, finding};
+use highwater_proto::FindingReason;
 
 use super::tasks;
 
@@ -54,7 +55,7 @@ pub(super) async fn run(peers: Peers, health: Arc<Health>) {
                  settings",
                 other.broker_id
             );
-            finding(HealthState::Warning, "AUTH_DIFFERS", message)
+            finding(HealthState::Warning, FindingReason::AuthDiffers, message)
         }));
     }
 }

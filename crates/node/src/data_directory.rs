@@ -7,6 +7,7 @@ use highwater_cluster::trusted_clock::LastTime;
 use highwater_config::Config;
 use highwater_controller::{ControllerLogs, is_controller_log};
 use highwater_net::health::{HealthFinding, HealthState, finding};
+use highwater_proto::FindingReason;
 use highwater_storage::fs::Fs;
 use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
 use rand::Rng as _;
@@ -93,7 +94,7 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
         warn!(directory, "a directory belongs to no log; it is kept");
         findings.push(finding(
             HealthState::Warning,
-            "UNKNOWN_DIRECTORY",
+            FindingReason::UnknownDirectory,
             format!(
                 "directory {directory} in {data_dir} belongs to no log. It is kept; remove it by \
                  hand when it is not needed"
@@ -103,7 +104,7 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
     if let Some(damage) = &opened.damage {
         findings.push(finding(
             HealthState::Critical,
-            "JOURNAL_DAMAGED",
+            FindingReason::JournalDamaged,
             format!(
                 "the journal in {data_dir} is damaged: {damage}. Separate findings say what each \
                  log may lack. A partition that was created in the lost part does not start"

@@ -51,6 +51,7 @@ use highwater_machines::{GroupMachine, Hosted};
 use highwater_net::Listener;
 use highwater_net::health::{Health, HealthState, Readiness, finding};
 use highwater_net::metrics::Metrics;
+use highwater_proto::FindingReason;
 use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
 use start::Running;
@@ -160,7 +161,11 @@ async fn note_removal(
     removal::removed(&peers, &cluster).await;
     let message = Error::removed(&config).to_string();
     error!("{message}");
-    health.set_removed(finding(HealthState::Critical, "BROKER_REMOVED", message));
+    health.set_removed(finding(
+        HealthState::Critical,
+        FindingReason::BrokerRemoved,
+        message,
+    ));
     told.cancel();
 }
 
@@ -174,7 +179,11 @@ async fn note_displacement(
     let address = copies::displaced(&peers).await;
     let message = Error::duplicate(&config, address.clone()).to_string();
     error!("{message}");
-    health.set_removed(finding(HealthState::Critical, "DUPLICATE_BROKER", message));
+    health.set_removed(finding(
+        HealthState::Critical,
+        FindingReason::DuplicateBroker,
+        message,
+    ));
     told.send_replace(Some(address));
 }
 

@@ -27,7 +27,7 @@ use highwater_net::health::{
     Health, HealthFinding, HealthState, Help, LogFinding, Trouble, finding,
 };
 use highwater_partition::PartitionRole;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, FindingReason, PartitionIndex, TopicId};
 use highwater_storage::LogId;
 use tracing::{debug, error, info, warn};
 
@@ -129,7 +129,7 @@ impl ReplicaRepair {
                  the other controllers are a majority";
             finding(
                 HealthState::Critical,
-                "CONTROLLER_FAILED",
+                FindingReason::ControllerFailed,
                 message.to_owned(),
             )
         })
@@ -276,7 +276,7 @@ impl ReplicaRepair {
             };
             Some(finding(
                 HealthState::Warning,
-                "PARTITION_RECOVERED",
+                FindingReason::PartitionRecovered,
                 message,
             ))
         });

@@ -8,15 +8,13 @@ use std::time::Duration;
 
 use highwater_cluster::peer::{Peers, Stranger};
 use highwater_net::health::{Health, HealthFinding, HealthState, finding};
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, FindingReason};
 use uuid::Uuid;
 
 use super::tasks;
 
 /// Interval between checks, and between identity queries to peers.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Name of the finding.
-const OTHER_CLUSTER: &str = "OTHER_CLUSTER";
 
 /// Keeps the findings in `health` up to date, until it is dropped.
 pub(super) async fn tell(peers: Peers, health: Arc<Health>) {
@@ -44,7 +42,7 @@ fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> 
              its disk and founded a cluster anew, stop it, and let it come back into this one \
              with an empty data directory (`highwater cluster replace {broker}`)"
         );
-        finding(HealthState::Critical, OTHER_CLUSTER, message)
+        finding(HealthState::Critical, FindingReason::OtherCluster, message)
     });
     // One that is already reported has a known address, which is more useful.
     let is_told = |caller: &Stranger| answering.iter().any(|(id, _)| *id == caller.broker);
@@ -61,7 +59,7 @@ fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> 
                  that cluster is the right one, stop the brokers of this one before they accept \
                  records. Otherwise stop broker {broker} permanently"
             );
-            finding(HealthState::Warning, OTHER_CLUSTER, message)
+            finding(HealthState::Warning, FindingReason::OtherCluster, message)
         },
     );
     told.chain(callers).collect()

@@ -14,7 +14,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::budget::Budget;
 use highwater_net::clients::Clients;
 use highwater_net::health::{Health, HealthFinding, HealthState, finding};
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, FindingReason, Reason};
 use highwater_storage::SlowLog;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
@@ -122,7 +122,11 @@ impl Cluster {
         findings.extend(disk_stalled(self.shards.sync_age(), patience));
         findings.extend(partition_findings(&self.partitions));
         if let Err(error) = caller.authorizer().check_rule_age() {
-            findings.push(finding(HealthState::Critical, "RULES_OLD", error.message));
+            findings.push(finding(
+                HealthState::Critical,
+                FindingReason::RulesOld,
+                error.message,
+            ));
         }
         let hosted = self.partitions.hosted.load();
         let log_bytes = hosted.iter().map(|here| here.log.size().bytes).sum();

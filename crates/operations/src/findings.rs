@@ -5,6 +5,7 @@ use std::time::Duration;
 use highwater_cluster::{Partitions, UnderReplicated};
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_partition::NoRoom;
+use highwater_proto::FindingReason;
 use highwater_proto::election::PATIENCE;
 
 /// The health findings about partitions, other than those about their logs.
@@ -27,7 +28,11 @@ pub(crate) fn disk_stalled(sync_age: Option<Duration>, limit: Duration) -> Optio
         "a sync of the journal has been running for {seconds:.1} s, and every acknowledgement \
          waits for it. Check the disk, and what else uses it"
     );
-    Some(finding(HealthState::Critical, "DISK_STALLED", message))
+    Some(finding(
+        HealthState::Critical,
+        FindingReason::DiskStalled,
+        message,
+    ))
 }
 
 /// The finding that groups have no coordinator, if it applies.
@@ -47,7 +52,11 @@ fn without_coordinator(partitions: &Partitions) -> Option<HealthFinding> {
         1 + stuck.count(),
         topic.partitions.len()
     );
-    Some(finding(HealthState::Critical, "NO_COORDINATOR", message))
+    Some(finding(
+        HealthState::Critical,
+        FindingReason::NoCoordinator,
+        message,
+    ))
 }
 
 /// The finding that partitions led here refuse records because too few replicas are in sync.
@@ -68,7 +77,7 @@ fn not_enough_in_sync(found: &[UnderReplicated]) -> Option<HealthFinding> {
         wanted(first),
     );
     let state = HealthState::Critical;
-    Some(finding(state, "NOT_ENOUGH_REPLICAS", message))
+    Some(finding(state, FindingReason::NotEnoughReplicas, message))
 }
 
 /// The finding that partitions led here have replicas that are not in sync, if it applies.
@@ -77,7 +86,7 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
     let behind: Vec<_> = first.behind.iter().map(ToString::to_string).collect();
     Some(finding(
         HealthState::Warning,
-        "UNDER_REPLICATED",
+        FindingReason::UnderReplicated,
         format!(
             "{} of the partitions that this broker leads have replicas that are not in sync, such \
              as {}-{} on broker {}. Those on brokers that are up catch up by themselves",
@@ -107,7 +116,11 @@ fn compaction_stuck(partitions: &Partitions) -> Option<HealthFinding> {
         worst.index,
         status.dirty_bytes
     );
-    Some(finding(HealthState::Warning, "COMPACTION_STUCK", message))
+    Some(finding(
+        HealthState::Warning,
+        FindingReason::CompactionStuck,
+        message,
+    ))
 }
 
 /// The finding that partitions led here refuse new producers, if it applies.
@@ -138,7 +151,7 @@ fn refusing_producers(partitions: &Partitions) -> Option<HealthFinding> {
 pub(super) fn too_many_producers(no_room: NoRoom) -> HealthFinding {
     finding(
         HealthState::Warning,
-        "TOO_MANY_PRODUCERS",
+        FindingReason::TooManyProducers,
         no_room.to_string(),
     )
 }

@@ -1,6 +1,7 @@
 //! Health findings about the clock. Pure.
 
 use highwater_net::health::{HealthFinding, HealthState, finding};
+use highwater_proto::FindingReason;
 
 use super::judgement::{Cause, Doubt, Vote};
 
@@ -24,7 +25,11 @@ pub fn clock_finding(doubt: Option<Doubt>, notable_lead_ms: Option<i64>) -> Opti
         )
     };
     let message = message.or_else(|| notable_lead_ms.map(of_difference))?;
-    Some(finding(HealthState::Warning, "CLOCK_SKEW", message))
+    Some(finding(
+        HealthState::Warning,
+        FindingReason::ClockSkew,
+        message,
+    ))
 }
 
 fn of_doubt(doubt: Doubt) -> Option<String> {
@@ -162,7 +167,7 @@ mod tests {
     fn a_difference_that_does_no_harm_is_told() {
         assert_eq!(clock_finding(None, None), None);
         let finding = clock_finding(None, Some(-45_000)).unwrap();
-        assert_eq!(finding.reason, "CLOCK_SKEW");
+        assert_eq!(finding.reason, FindingReason::ClockSkew);
         assert!(finding.message.contains("45 seconds behind that of most"));
     }
 }

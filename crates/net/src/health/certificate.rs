@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use highwater_proto::FindingReason;
+
 use super::{HealthFinding, HealthState, finding};
 use crate::tls::{Age, Part, Tls};
 
@@ -24,15 +26,19 @@ pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
             ),
         };
         let message = format!("{problem}. {effect}");
-        findings.push(finding(state, "TLS_FILE_NOT_USED", message));
+        findings.push(finding(state, FindingReason::TlsFileNotUsed, message));
     }
     for message in tls.kept_lists() {
-        findings.push(finding(HealthState::Critical, "TLS_FILE_NOT_USED", message));
+        findings.push(finding(
+            HealthState::Critical,
+            FindingReason::TlsFileNotUsed,
+            message,
+        ));
     }
     for message in tls.unverified_lists() {
         findings.push(finding(
             HealthState::Warning,
-            "REVOCATION_LIST_UNVERIFIED",
+            FindingReason::RevocationListUnverified,
             message,
         ));
     }
@@ -47,7 +53,7 @@ pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
         );
         findings.push(finding(
             HealthState::Warning,
-            "REVOCATION_LIST_EXPIRED",
+            FindingReason::RevocationListExpired,
             message,
         ));
     }
@@ -67,7 +73,7 @@ fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
         );
         return Some(finding(
             HealthState::Critical,
-            "CERTIFICATE_EXPIRED",
+            FindingReason::CertificateExpired,
             message,
         ));
     }
@@ -77,7 +83,11 @@ fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
             "the certificate of this broker expires in {}. {REMEDY}",
             Age(left)
         );
-        finding(HealthState::Warning, "CERTIFICATE_EXPIRES", message)
+        finding(
+            HealthState::Warning,
+            FindingReason::CertificateExpires,
+            message,
+        )
     })
 }
 

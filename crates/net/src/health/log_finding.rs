@@ -1,7 +1,7 @@
 //! The wording of findings about a damaged or failed log and its replica, shared by all code that
 //! detects them.
 
-use highwater_proto::PartitionIndex;
+use highwater_proto::{FindingReason, PartitionIndex};
 use highwater_storage::LogId;
 
 use super::{HealthFinding, HealthState, finding};
@@ -140,19 +140,19 @@ impl From<LogFinding<'_>> for HealthFinding {
             None => format!("log {}", found.log),
         };
         let (reason, what) = match found.trouble {
-            Trouble::Damaged(why) => ("LOG_DAMAGED", format!("failed: {why}")),
-            Trouble::Failed(why) => ("LOG_FAILED", format!("failed: {why}")),
+            Trouble::Damaged(why) => (FindingReason::LogDamaged, format!("failed: {why}")),
+            Trouble::Failed(why) => (FindingReason::LogFailed, format!("failed: {why}")),
             Trouble::Lost => {
                 let reason = if comes_by_itself {
-                    "REPLICA_REBUILDING"
+                    FindingReason::ReplicaRebuilding
                 } else {
-                    "REPLICA_LOST"
+                    FindingReason::ReplicaLost
                 };
                 let why = "is lost, because the data directory was set back or replaced";
                 (reason, why.to_owned())
             }
             Trouble::Replaced => (
-                "REPLICA_REBUILDING",
+                FindingReason::ReplicaRebuilding,
                 "is being replaced by a new one".to_owned(),
             ),
         };
@@ -189,7 +189,7 @@ mod tests {
             Trouble::Damaged("a hole"),
             Help::AcceptLoss { repair_command },
         );
-        assert_eq!(found.reason, "LOG_DAMAGED");
+        assert_eq!(found.reason, FindingReason::LogDamaged);
         for said in [
             "replica 7 of partition 2 of topic orders failed: a hole. ",
             "run `repair it`",
@@ -202,7 +202,7 @@ mod tests {
             trouble: Trouble::Failed("no space"),
             help: Help::CheckDisk,
         });
-        assert_eq!(of_storage.reason, "LOG_FAILED");
+        assert_eq!(of_storage.reason, FindingReason::LogFailed);
         assert!(
             of_storage
                 .message
@@ -243,26 +243,31 @@ mod tests {
             (
                 Trouble::Lost,
                 Help::Rebuild,
-                "REPLICA_REBUILDING",
+                FindingReason::ReplicaRebuilding,
                 HealthState::Warning,
             ),
-            (Trouble::Lost, two, "REPLICA_LOST", HealthState::Critical),
+            (
+                Trouble::Lost,
+                two,
+                FindingReason::ReplicaLost,
+                HealthState::Critical,
+            ),
             (
                 Trouble::Replaced,
                 Help::Rebuild,
-                "REPLICA_REBUILDING",
+                FindingReason::ReplicaRebuilding,
                 HealthState::Warning,
             ),
             (
                 Trouble::Failed("x"),
                 Help::RebuildLater,
-                "LOG_FAILED",
+                FindingReason::LogFailed,
                 HealthState::Warning,
             ),
             (
                 Trouble::Failed("x"),
                 Help::Report,
-                "LOG_FAILED",
+                FindingReason::LogFailed,
                 HealthState::Critical,
             ),
         ] {

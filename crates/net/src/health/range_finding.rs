@@ -1,6 +1,6 @@
 //! The wording of findings about a replica that runs with damaged ranges.
 
-use highwater_proto::{BrokerId, PartitionIndex};
+use highwater_proto::{BrokerId, FindingReason, PartitionIndex};
 use highwater_storage::{DamagedRange, LogId};
 
 use super::{HealthFinding, HealthState, finding};
@@ -127,7 +127,7 @@ impl From<RangeFinding<'_>> for HealthFinding {
             "entries of partition {} of topic {} are damaged on this broker{more}: {}. {outlook}",
             found.partition, found.topic, found.range.reason
         );
-        finding(state, "SEGMENT_DAMAGED", message)
+        finding(state, FindingReason::SegmentDamaged, message)
     }
 }
 

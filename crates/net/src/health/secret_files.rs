@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_auth::file::is_open_to_others;
+use highwater_proto::FindingReason;
 use highwater_storage::mutex::lock;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -28,7 +29,7 @@ impl SecretFiles {
                 "{key} names {path}, which holds secrets and is open to all users of this machine. \
                  Close it: chmod o-rwx {path}"
             );
-            finding(HealthState::Warning, "SECRET_EXPOSED", message)
+            finding(HealthState::Warning, FindingReason::SecretExposed, message)
         });
         found.collect()
     }
@@ -79,6 +80,6 @@ mod tests {
         };
         assert!(start().is_empty());
         std::fs::write(directory.path().join("journal"), "").unwrap();
-        assert_eq!(start(), ["SECRET_EXPOSED"]);
+        assert_eq!(start(), [FindingReason::SecretExposed]);
     }
 }

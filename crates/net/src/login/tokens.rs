@@ -9,7 +9,7 @@ use highwater_auth::jwt::Error::{Expired, Signature, UnknownKey};
 use highwater_auth::jwt::{self, Claims, KeySet, Refusal};
 use highwater_config::TokenConfig;
 use highwater_consensus::Clock;
-use highwater_proto::Reason;
+use highwater_proto::{FindingReason, Reason};
 use prometheus::IntGauge;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
@@ -182,7 +182,11 @@ impl Keys {
             let problem = self.set.as_ref()?.check_usable().err()?;
             let message =
                 format!("auth.token.keys was read, and {problem}. All tokens are refused");
-            return Some(finding(HealthState::Critical, "TOKEN_KEYS_OLD", message));
+            return Some(finding(
+                HealthState::Critical,
+                FindingReason::TokenKeysOld,
+                message,
+            ));
         };
         let (state, effect) = if self
             .usable(now_ms)
@@ -197,6 +201,6 @@ impl Keys {
             (HealthState::Critical, "All tokens are refused".to_owned())
         };
         let message = format!("cannot read auth.token.keys: {problem}. {effect}");
-        Some(finding(state, "TOKEN_KEYS_OLD", message))
+        Some(finding(state, FindingReason::TokenKeysOld, message))
     }
 }

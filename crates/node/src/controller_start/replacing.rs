@@ -13,7 +13,7 @@ use highwater_cluster::peer::describe;
 use highwater_consensus::{FoundLog, Members, ReplicaId, ShardOperation};
 use highwater_controller::{CONTROLLER_GROUP, ControllerLogs, Start};
 use highwater_net::health::{HealthFinding, HealthState, finding};
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, FindingReason};
 use highwater_storage::{Part, RecoveredLog, Starts};
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -203,7 +203,11 @@ impl ControllerStart<'_> {
                  stays until the next start",
                 self.data_dir()
             );
-            return finding(HealthState::Warning, "DIRECTORY_SET_BACK", message);
+            return finding(
+                HealthState::Warning,
+                FindingReason::DirectorySetBack,
+                message,
+            );
         }
         let message = format!(
             "the controller's log in {} could not be used: {reason}. Another replica took its \
@@ -211,7 +215,11 @@ impl ControllerStart<'_> {
              start",
             self.data_dir()
         );
-        finding(HealthState::Warning, "CONTROLLER_REPLICA_REPLACED", message)
+        finding(
+            HealthState::Warning,
+            FindingReason::ControllerReplicaReplaced,
+            message,
+        )
     }
 
     /// Asks the cluster for a new controller replica, and starts it. Waits without a timeout,

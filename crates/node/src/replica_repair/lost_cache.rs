@@ -5,6 +5,7 @@ use std::ops::Range;
 use highwater_machines::HostedPartition;
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_partition::PartitionRole;
+use highwater_proto::FindingReason;
 use highwater_storage::{LostTail, Offset};
 
 /// Partitions that get a finding of their own for one reason. A power loss hits all at once.
@@ -28,7 +29,7 @@ fn abridged(mut all: Vec<HealthFinding>) -> Vec<HealthFinding> {
                 "{count} partitions on this broker may have lost records with the power \
                  (write.caching), of which {more} are not listed"
             );
-            listed.push(finding(next.state, &next.reason, message));
+            listed.push(finding(next.state, next.reason, message));
         }
     }
     listed
@@ -57,7 +58,7 @@ fn unsettled(whose: &str, lost: LostTail) -> HealthFinding {
          recover` continues without it",
         lost.from_offset
     );
-    finding(HealthState::Warning, "CACHE_LOST", message)
+    finding(HealthState::Warning, FindingReason::CacheLost, message)
 }
 
 fn settled(whose: &str, skipped: &Range<Offset>) -> HealthFinding {
@@ -68,7 +69,7 @@ fn settled(whose: &str, skipped: &Range<Offset>) -> HealthFinding {
          {end} on, so that no offset is given twice. Produce the lost records again if they are \
          needed. This stays until the broker restarts, or the partition starts at that offset"
     );
-    finding(HealthState::Warning, "OFFSETS_SKIPPED", message)
+    finding(HealthState::Warning, FindingReason::OffsetsSkipped, message)
 }
 
 #[cfg(test)]
